@@ -78,7 +78,7 @@ RecoveryInit ==
                 mayDiscard |-> FALSE]                        \* a recovery has skipped newer data, or has no catch-up
 
 -----------------------------------------------------------------------------
-(* WriteGate and TableMarkers *)
+(* WriteGate and TableMarkerProposer *)
 
 IsReservedByOther(s) == \E other \in Peers(s) : node[other].phase \in {"FinalCatchUp", "RequestVotes"}
 HasLease(s) == HasWitnesses => ~Outranks(promised, AppliedEpoch(s)) /\ ~IsReservedByOther(s)
@@ -118,7 +118,7 @@ ApplyMarker(s) ==
        /\ UNCHANGED <<catalogue, announced, surplus, acknowledged, promotions, node, fleetVars, promised, count, ghost>>
 
 -----------------------------------------------------------------------------
-(* How a recovery begins: SiteSurvey, StartupCheck and the operator *)
+(* How a recovery begins: StartupSiteSurvey, StartupCheck and the operator *)
 
 IsStarting(s) == node[s].startupBlock # "None" /\ node[s].phase = "Idle"
 
@@ -196,7 +196,7 @@ Requested(s) ==
     /\ UNCHANGED <<vars, fleetVars, promised, clock, count, ghost>>
 
 -----------------------------------------------------------------------------
-(* The phases: RecoveryDriver and EpochWriter *)
+(* The phases: RecoveryDriver and CatalogueEpochWriter *)
 
 NextPhase(phase, cause) ==
     LET afterCatchUp == IF HasWitnesses THEN "ReserveLease" ELSE "CommitEpoch" IN

@@ -7,9 +7,9 @@ namespace Regatta.Backups;
 
 public sealed partial class BackupRepository
 {
-    private const int MaxAttempts = 5;
+    private const int MaxSourceAttempts = 5;
 
-    private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan SourceRetryDelay = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan VerificationTtl = TimeSpan.FromDays(1);
 
     // When files in a storage with its own checksums were last found intact. An overwritten file has another key.
@@ -86,9 +86,9 @@ public sealed partial class BackupRepository
             {
                 return await read();
             }
-            catch (SourceUnavailableException) when (attempt < MaxAttempts)
+            catch (SourceUnavailableException) when (attempt < MaxSourceAttempts)
             {
-                await Task.Delay(RetryDelay, time, token);
+                await Task.Delay(SourceRetryDelay, time, token);
             }
         }
     }
@@ -102,7 +102,7 @@ public sealed partial class BackupRepository
                 + "run the backup with the same Regatta version as the node");
         BackedUpTable table = BackedUpTable.Create(
             name, reader.Files, file => upload.StoredNamesByContentHash.GetValueOrDefault(file, $"{file}-{upload.BackupId}"));
-        if (upload.HistoryId is { } storedHistoryId)
+        if (upload.ExistingBackupsHistoryId is { } storedHistoryId)
             ThrowIfOtherDeployment(storedHistoryId, table.HistoryId);
         long doneBytes = 0;
         for (int index = 0; index < table.Files.Length; index++)
@@ -192,6 +192,6 @@ public sealed partial class BackupRepository
         public long UploadedBytes { get; set; }
 
         /// <summary>The random id of the deployment that the existing backups came from, or null if there are no backups.</summary>
-        public string? HistoryId { get; set; }
+        public string? ExistingBackupsHistoryId { get; set; }
     }
 }

@@ -12,8 +12,8 @@ public sealed record StoredBackup(string Id, BackupManifest Manifest);
 /// <param name="RepairedFiles">The paths of stored files that were damaged, and were uploaded again.</param>
 public sealed record CreatedBackup(StoredBackup Backup, long UploadedBytes, IReadOnlyList<string> RepairedFiles);
 
-/// <param name="Problems">One message for each old backup that was kept because newer ones are damaged.</param>
-public sealed record BackupPruneResult(int DeletedCount, long FreedBytes, IReadOnlyList<string> Problems);
+/// <param name="KeptBackupWarnings">One message for each old backup that was kept because newer ones are damaged.</param>
+public sealed record BackupPruneResult(int DeletedBackupCount, long FreedBytes, IReadOnlyList<string> KeptBackupWarnings);
 
 /// <summary>
 /// Creates, lists, verifies, restores and prunes the incremental backups in a directory or an S3 bucket. Several processes can use the same
@@ -243,7 +243,7 @@ public sealed partial class BackupRepository(IBackupStorage storage, TimeProvide
                 upload.RecentManifests.Add(manifest);
                 foreach (BackedUpTable table in manifest.Tables)
                 {
-                    upload.HistoryId = table.HistoryId;
+                    upload.ExistingBackupsHistoryId = table.HistoryId;
                     foreach (BackedUpFile file in table.Files)
                         upload.StoredNamesByContentHash[file.Hash] = file.Stored;
                 }

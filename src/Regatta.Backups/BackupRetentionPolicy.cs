@@ -35,7 +35,7 @@ internal static class BackupRetentionPolicy
                 string? problem = null;
                 foreach (BackedUpTable successor in successors)
                 {
-                    problem = await verifier.FindDamageAsync(successor, oldCopy, token);
+                    problem = await verifier.FindDamageBlockingReplacementAsync(successor, oldCopy, token);
                     if (problem is null)
                         break;
                 }

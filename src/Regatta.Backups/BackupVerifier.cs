@@ -63,7 +63,7 @@ internal sealed class BackupVerifier(IBackupStorage storage)
 
     /// <summary>Returns damage that makes a table's copy unfit to replace an older one, or null if there is none.</summary>
     /// <exception cref="IOException">The check could not run.</exception>
-    public async Task<string?> FindDamageAsync(BackedUpTable table, BackedUpTable older, CancellationToken token)
+    public async Task<string?> FindDamageBlockingReplacementAsync(BackedUpTable table, BackedUpTable older, CancellationToken token)
     {
         if (!table.IsChecked)
         {

@@ -44,7 +44,7 @@ internal sealed class DirectoryBackupStorage(string root, TimeProvider time) : I
         {
             using (FileStream file = new(tempPath, FileMode.CreateNew, FileAccess.Write, FileShare.None))
             {
-                FileModes.DenyOthers(tempPath);
+                FileModes.RemoveWorldPermissions(tempPath);
                 await write(file);
                 await file.FlushAsync(cancellationToken);
                 DurableFile.Sync(file.SafeFileHandle, tempPath);

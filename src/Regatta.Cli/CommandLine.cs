@@ -145,7 +145,8 @@ internal static class CommandLine
         Token? previous = null;
         foreach (Token token in parsed.Tokens.TakeWhile(token => token.Type != TokenType.DoubleDash))
         {
-            if (token is { Type: TokenType.Argument, Value: ['-', not (>= '0' and <= '9' or '.'), ..] } && !NeedsValue(previous, parsed))
+            if (token is { Type: TokenType.Argument, Value: ['-', not (>= '0' and <= '9' or '.'), ..] }
+                && !IsOptionTakingValue(previous, parsed))
                 return token.Value;
             previous = token;
         }
@@ -158,13 +159,13 @@ internal static class CommandLine
     {
         foreach ((Token previous, Token token) in parsed.Tokens.Zip(parsed.Tokens.Skip(1)))
         {
-            if (token.Value is ['-', ..] && token.Value.Split('=')[0] is var name && NeedsValue(previous, parsed)
+            if (token.Value is ['-', ..] && token.Value.Split('=')[0] is var name && IsOptionTakingValue(previous, parsed)
                 && parsed.CommandResult.Command.AllOptions().Any(option => option.Name == name || option.Aliases.Contains(name)))
                 throw CommandException.UsageError($"{previous.Value} needs a value, but the option {name} follows it");
         }
     }
 
-    private static bool NeedsValue(Token? token, ParseResult parsed) => token?.Type == TokenType.Option
+    private static bool IsOptionTakingValue(Token? token, ParseResult parsed) => token?.Type == TokenType.Option
         && parsed.CommandResult.Command.AllOptions().Any(option =>
             (option.Name == token.Value || option.Aliases.Contains(token.Value)) && option.Arity.MinimumNumberOfValues > 0);
 
@@ -185,7 +186,7 @@ internal static class CommandLine
     private static string DescribeParseError(ParseResult parsed, string path)
     {
         if (parsed.UnmatchedTokens is not [string word, ..])
-            return UsageErrors.Describe(parsed.Errors[0]);
+            return ParseErrorRewriter.Describe(parsed.Errors[0]);
         IEnumerable<string> commandNames = parsed.CommandResult.Command.Subcommands.Select(sub => sub.Name);
         return commandNames.Any()
             ? $"`{path}` has no command {word}{TypoSuggestions.DidYouMean(word, commandNames)}"

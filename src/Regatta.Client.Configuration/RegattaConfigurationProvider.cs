@@ -28,7 +28,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
 
     // Only the RunWatchLoopAsync loop uses the following fields, so they need no lock.
     private readonly ReleaseAcknowledger _acknowledger = new(options);
-    private TimeSpan? _staleness;
+    private TimeSpan? _lastReadStaleness;
     private CachedConfiguration? _cacheFileContent;
     private (Dictionary<string, string?> Values, string Reason)? _lastRejection;
     private string? _lastReportedProblem;
@@ -85,7 +85,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
                 client ??= new RegattaClient(options.Client with
                 {
                     Application = options.Application,
-                    Answered = options.Client.Answered + (provenance => _staleness = provenance.Staleness),
+                    Answered = options.Client.Answered + (provenance => _lastReadStaleness = provenance.Staleness),
                 });
                 await ReadAndWatchAsync(client, stopping);
             }
@@ -164,10 +164,10 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     private async Task<RevisionFreshness> ReadWatermarkAsync(RegattaClient client, CancellationToken stopping)
     {
         DateTimeOffset requestedAt = options.Client.Clock.GetUtcNow();
-        _staleness = null;
+        _lastReadStaleness = null;
         RangeResponse response =
             await client.Kv.RangeAsync(new RangeRequest { Table = Table, Key = KeyRange.First, CountOnly = true }, stopping);
-        return new RevisionFreshness(response.Header.Revision, requestedAt - _staleness);
+        return new RevisionFreshness(response.Header.Revision, requestedAt - _lastReadStaleness);
     }
 
     /// <summary>Tries to apply new settings. If they are accepted, also updates the status and the cache file.</summary>

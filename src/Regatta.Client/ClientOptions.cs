@@ -87,7 +87,7 @@ public sealed record ClientOptions
     public Func<string>? TokenSource { get; init; }
 
     /// <summary>If set, nodes of other sites refuse the calls that change a site.</summary>
-    internal ByteString? SiteId { get; init; }
+    internal ByteString? ExpectedSiteId { get; init; }
 
     /// <summary>Creates options with the given endpoints and default values for everything else.</summary>
     /// <param name="endpoints">A comma-separated list of nodes, each as <c>HOST:PORT</c> or <c>https://HOST:PORT</c>.</param>

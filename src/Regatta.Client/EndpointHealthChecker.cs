@@ -95,13 +95,13 @@ internal sealed class EndpointHealthChecker(ChannelSet endpoints, Func<Metadata?
             isFirst = !_checksByNodeAndTable.TryGetValue((node.Address, table), out (Task<bool> Result, long StartedAt) last);
             if (!isFirst && (!last.Result.IsCompleted || time.GetElapsedTime(last.StartedAt) < CheckInterval / 2))
                 return last.Result;
-            Task<bool> check = Task.Run(() => RunCheckAsync(node, table));
+            Task<bool> check = Task.Run(() => TryFailOverAsync(node, table));
             _checksByNodeAndTable[(node.Address, table)] = (check, time.GetTimestamp());
             return check;
         }
     }
 
-    private async Task<bool> RunCheckAsync(ChannelRoute node, ByteString table)
+    private async Task<bool> TryFailOverAsync(ChannelRoute node, ByteString table)
     {
         // A review is shared, so it does not belong to the trace of the call that started it.
         Activity.Current = null;
@@ -114,7 +114,7 @@ internal sealed class EndpointHealthChecker(ChannelSet endpoints, Func<Metadata?
 
     private async Task<TimeSpan?> ProbeLagAsync(ChannelRoute node, ByteString table, bool isCurrent, CancellationToken token)
     {
-        SocketReadCounter activity = endpoints.GetReadActivity(node.Address);
+        SocketReadCounter activity = endpoints.GetReadCounter(node.Address);
         long readCount = activity.ReadCount;
         using AsyncUnaryCall<Int32Value> call =
             node.Invoker.AsyncUnaryCall(

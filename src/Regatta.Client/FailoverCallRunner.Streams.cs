@@ -20,11 +20,11 @@ internal sealed partial class FailoverCallRunner
     {
         Session? session = table is null ? null : GetSession(table);
         if (table is not null)
-            await HealthChecker.CheckBeforeStreamAsync(_endpoints.Current, table, token);
+            await HealthChecker.CheckBeforeStreamAsync(_channels.Current, table, token);
         using CallTelemetry? telemetry = CallTelemetry.Begin();
         for (int attempts = 1; ; attempts++)
         {
-            CallAttempt attempt = new(_endpoints.Current, session, session?.Token, telemetry);
+            CallAttempt attempt = new(_channels.Current, session, session?.Token, telemetry);
             using CancellationTokenSource idleTimeout = new(Timeout.InfiniteTimeSpan, Clock);
             using CancellationTokenRegistration registration = token.Register(idleTimeout.Cancel);
             using AsyncServerStreamingCall<TReply> stream = call(
@@ -32,7 +32,7 @@ internal sealed partial class FailoverCallRunner
             for (bool hasStarted = false; ; hasStarted = true)
             {
                 Task<StreamReadOutcome> next =
-                    ReadNextAsync(stream, idleTimeout, attempt, hasStarted, canFailOver: !hasStarted && attempts < _endpoints.Count, token);
+                    ReadNextAsync(stream, idleTimeout, attempt, hasStarted, canFailOver: !hasStarted && attempts < _channels.Count, token);
                 StreamReadOutcome result = await (telemetry?.AwaitAndRecordErrorAsync(next) ?? next);
                 if (result == StreamReadOutcome.Ended)
                 {

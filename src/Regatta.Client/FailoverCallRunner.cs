@@ -25,7 +25,7 @@ internal delegate AsyncServerStreamingCall<TReply> StreamingCall<TReply>(CallInv
 /// </remarks>
 internal sealed partial class FailoverCallRunner(ClientOptions options) : IDisposable
 {
-    private readonly ChannelSet _endpoints = new(
+    private readonly ChannelSet _channels = new(
         [.. options.Endpoints.Select(endpoint => endpoint.ToUri(options.Certificates is not null))], new ChannelSettings
         {
             ConnectTimeout = GetConnectTimeout(options),
@@ -48,7 +48,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
     public TimeProvider Clock => options.Clock;
 
     // A race can create two instances, which costs at most one extra review.
-    private EndpointHealthChecker HealthChecker => field ??= new(_endpoints, () => GetHeaders(sessionToken: null), options.Clock);
+    private EndpointHealthChecker HealthChecker => field ??= new(_channels, () => GetHeaders(sessionToken: null), options.Clock);
 
     /// <summary>Returns the session for a table's KV calls, or null if sessions are turned off.</summary>
     public Session? GetSession(ByteString table) => options.Session switch
@@ -84,7 +84,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
     {
         while (true)
         {
-            await using FailoverMonitor monitor = new(HealthChecker, _endpoints.Current, table, token);
+            await using WaitingCallFailoverMonitor monitor = new(HealthChecker, _channels.Current, table, token);
             try
             {
                 return await LongPollAsync(call, monitor.CallCancellation);
@@ -101,14 +101,14 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
     public Task<TReply> WriteAsync<TReply>(Session? session, UnaryCall<TReply> call, CancellationToken token) =>
         UnaryAsync(call, session, isWrite: true, options.Timeout, token);
 
-    public int EndpointCount => _endpoints.Count;
+    public int EndpointCount => _channels.Count;
 
     /// <summary>Opens a bidirectional stream to the current endpoint.</summary>
     public DuplexCall<TRequest, TReply> OpenDuplex<TRequest, TReply>(
         Func<CallInvoker, CallOptions, AsyncDuplexStreamingCall<TRequest, TReply>> call, bool isWrite, CancellationToken token)
         where TReply : class
     {
-        CallAttempt attempt = new(_endpoints.Current, Session: null, SentSessionToken: null, Telemetry: null);
+        CallAttempt attempt = new(_channels.Current, Session: null, SentSessionToken: null, Telemetry: null);
         CallOptions callOptions = new(GetHeaders(sessionToken: null), cancellationToken: token);
         return new DuplexCall<TRequest, TReply>(call(attempt.Invoker, callOptions), isWrite, (e, mayHaveWritten, callToken) =>
         {
@@ -123,10 +123,10 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
 
     /// <summary>Runs a watch that fails over to other endpoints; see <see cref="ResumingWatch"/>.</summary>
     public IAsyncEnumerable<WatchResponse> WatchAsync(CreateWatch request, CancellationToken token) =>
-        new ResumingWatch(_endpoints, HealthChecker, options, GetSession(request.Table), () => GetHeaders(sessionToken: null), request)
+        new ResumingWatch(_channels, HealthChecker, options, GetSession(request.Table), () => GetHeaders(sessionToken: null), request)
             .RunAsync(token);
 
-    public void Dispose() => _endpoints.Dispose();
+    public void Dispose() => _channels.Dispose();
 
     internal static bool CanFailOver(RpcException e, bool isWrite) =>
         BrokenCall.NeverSent(e) || (RpcErrors.IsUnavailable(e) && (!isWrite || WriteOutcomes.Of(e) == WriteOutcome.NotApplied));
@@ -146,7 +146,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
         DateTime? deadline = (options.Clock.GetUtcNow() + timeout)?.UtcDateTime;
         for (int failures = 0; ;)
         {
-            CallAttempt attempt = new(_endpoints.Current, session, session?.Token, telemetry);
+            CallAttempt attempt = new(_channels.Current, session, session?.Token, telemetry);
             string? sentToken = options.TokenSource?.Invoke();
             try
             {
@@ -172,7 +172,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
             catch (RpcException e) when (CanFailOver(e, isWrite))
             {
                 FailOver(attempt, e);
-                if (++failures >= _endpoints.Count)
+                if (++failures >= _channels.Count)
                     throw ToException(attempt, e, isWrite);
             }
             catch (RpcException e)
@@ -180,7 +180,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
                 // A node that lacks a table catches up before it refuses a write, so only a denial can be out of date.
                 bool canRetry = !isWrite || (e.StatusCode is StatusCode.Unauthenticated or StatusCode.PermissionDenied
                     && !BrokenCall.Broke(e) && WriteOutcomes.Of(e) != WriteOutcome.Applied);
-                if (canRetry && failures + 1 < _endpoints.Count && await HealthChecker.CheckAfterErrorAsync(attempt.Node, e, token))
+                if (canRetry && failures + 1 < _channels.Count && await HealthChecker.CheckAfterErrorAsync(attempt.Node, e, token))
                 {
                     failures++;
                     continue;
@@ -214,7 +214,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
             headers.Add("regatta-message", Uri.EscapeDataString(options.WriteMessage));
         if (options.Application.Length > 0)
             headers.Add("regatta-application", Uri.EscapeDataString(options.Application));
-        if (options.SiteId is { } site)
+        if (options.ExpectedSiteId is { } site)
             headers.Add("regatta-expected-site", site.ToBase64());
         return headers.Count > 0 ? headers : null;
     }
@@ -273,7 +273,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
 
     private void FailOver(in CallAttempt attempt, RpcException cause)
     {
-        _endpoints.Leave(attempt.Node);
+        _channels.Leave(attempt.Node);
         ClientTelemetry.RecordFailover(attempt.Node, cause);
         attempt.Telemetry?.RecordFailover(attempt.Node, cause);
     }

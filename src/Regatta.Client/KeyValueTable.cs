@@ -8,13 +8,13 @@ namespace Regatta.Client;
 /// <summary>Implements <c>IKeyValueTable</c> with the KV calls of a <c>RegattaClient</c>.</summary>
 internal sealed class KeyValueTable(RegattaClient client, string name) : IKeyValueTable
 {
-    private readonly ByteString _table = ByteString.CopyFromUtf8(name);
+    private readonly ByteString _tableName = ByteString.CopyFromUtf8(name);
 
     public string Name => name;
 
     public async Task<TableEntry?> GetAsync(string key, CancellationToken token)
     {
-        RangeResponse response = await client.Kv.RangeAsync(new RangeRequest { Table = _table, Key = EncodeKey(key) }, token);
+        RangeResponse response = await client.Kv.RangeAsync(new RangeRequest { Table = _tableName, Key = EncodeKey(key) }, token);
         return response.Kvs is [var pair] ? ToEntry(pair) : null;
     }
 
@@ -22,7 +22,7 @@ internal sealed class KeyValueTable(RegattaClient client, string name) : IKeyVal
     {
         (ByteString start, ByteString rangeEnd) = KeyRanges.OfPrefix(prefix);
         await foreach (RangeResponse page in client.Kv.IterateAsync(
-            new RangeRequest { Table = _table, Key = start, RangeEnd = rangeEnd }, token))
+            new RangeRequest { Table = _tableName, Key = start, RangeEnd = rangeEnd }, token))
         {
             foreach (KeyValue pair in page.Kvs)
                 yield return ToEntry(pair);
@@ -31,7 +31,7 @@ internal sealed class KeyValueTable(RegattaClient client, string name) : IKeyVal
 
     public async Task<long> PutAsync(string key, ReadOnlyMemory<byte> value, CancellationToken token) =>
         (long)(await client.Kv.PutAsync(
-            new PutRequest { Table = _table, Key = EncodeKey(key), Value = ByteString.CopyFrom(value.Span) }, token)).Header.Revision;
+            new PutRequest { Table = _tableName, Key = EncodeKey(key), Value = ByteString.CopyFrom(value.Span) }, token)).Header.Revision;
 
     public async Task<bool> TryPutAsync(string key, ReadOnlyMemory<byte> value, TableEntry? before, CancellationToken token)
     {
@@ -44,18 +44,19 @@ internal sealed class KeyValueTable(RegattaClient client, string name) : IKeyVal
             ModRevision = before?.Revision ?? 0,
         };
         RequestOp put = new() { RequestPut = new RequestOp.Types.Put { Key = EncodeKey(key), Value = ByteString.CopyFrom(value.Span) } };
-        return (await client.Kv.TxnAsync(new TxnRequest { Table = _table, Compare = { unchanged }, Success = { put } }, token)).Succeeded;
+        return (await client.Kv.TxnAsync(
+            new TxnRequest { Table = _tableName, Compare = { unchanged }, Success = { put } }, token)).Succeeded;
     }
 
     public async Task<bool> DeleteAsync(string key, CancellationToken token) =>
-        (await client.Kv.DeleteRangeAsync(new DeleteRangeRequest { Table = _table, Key = EncodeKey(key), Count = true }, token)).Deleted
+        (await client.Kv.DeleteRangeAsync(new DeleteRangeRequest { Table = _tableName, Key = EncodeKey(key), Count = true }, token)).Deleted
         > 0;
 
     public async IAsyncEnumerable<TableChange> WatchAsync(string prefix, long from, [EnumeratorCancellation] CancellationToken token)
     {
         (ByteString start, ByteString rangeEnd) = KeyRanges.OfPrefix(prefix);
         await foreach (WatchResponse message in client.Kv.WatchAsync(
-            new CreateWatch { Table = _table, Key = start, RangeEnd = rangeEnd, StartRevision = (ulong)from }, token))
+            new CreateWatch { Table = _tableName, Key = start, RangeEnd = rangeEnd, StartRevision = (ulong)from }, token))
         {
             foreach (WatchEvent change in message.Events)
                 yield return new TableChange(change.Kv.Key.ToStringUtf8(),

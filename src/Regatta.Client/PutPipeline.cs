@@ -94,19 +94,19 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
             ValueTask<bool> next = source.MoveNextAsync();
             // Do not hold records back while the source is waiting for input.
             if (!next.IsCompletedSuccessfully)
-                await FlushAsync(skipRefused, token);
+                await StartBatchWriteAsync(skipRefused, token);
             if (!await next)
                 break;
             // A key is in at most one pending batch, and at most once. That keeps its records in order, each with its own revision.
             while (AddOrGetConflictingBatch(source.Current) is { } predecessor)
             {
-                await FlushAsync(skipRefused, token);
+                await StartBatchWriteAsync(skipRefused, token);
                 await predecessor.Done.Task;
             }
             if (!UsesBatches || _currentBatch.Bytes >= Policy.TargetBatchBytes)
-                await FlushAsync(skipRefused, token);
+                await StartBatchWriteAsync(skipRefused, token);
         }
-        await FlushAsync(skipRefused, token);
+        await StartBatchWriteAsync(skipRefused, token);
     }
 
     /// <summary>Adds a record to the open batch, or returns the pending batch that has its key.</summary>
@@ -123,7 +123,7 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     }
 
     /// <summary>Starts to write the open batch when the window has room. Never throws, because the source may be in a read.</summary>
-    private async Task FlushAsync(bool skipRefused, CancellationToken token)
+    private async Task StartBatchWriteAsync(bool skipRefused, CancellationToken token)
     {
         if (_currentBatch.Records.Count == 0)
             return;

@@ -23,12 +23,12 @@ internal sealed class ResumingWatch(
     // watch on idle keys could otherwise resume at a compacted revision. The watch ID is arbitrary, as each stream has only one watch.
     private readonly CreateWatch _resumeRequest = new(request) { WatchId = 1, Progress = true };
     // The node's confirmation that it created the watch, from the most recent connection. Null until the watch has started.
-    private WatchResponse? _createResponse;
+    private WatchResponse? _lastCreatedResponse;
     private string? _sentSessionToken;
-    private int _failureCount;
+    private int _startFailureCount;
     private CancellationToken _failoverCancellation;
 
-    private bool HasStarted => _createResponse is not null;
+    private bool HasStarted => _lastCreatedResponse is not null;
 
     /// <summary>Streams the watch's messages until cancelled, reconnecting as needed.</summary>
     /// <exception cref="RegattaException">
@@ -43,7 +43,7 @@ internal sealed class ResumingWatch(
             {
                 ChannelRoute route = endpoints.Current;
                 _sentSessionToken = options.TokenSource?.Invoke();
-                await using (FailoverMonitor monitor = new(healthChecker, route, request.Table, token))
+                await using (WaitingCallFailoverMonitor monitor = new(healthChecker, route, request.Table, token))
                 {
                     _failoverCancellation = monitor.CallCancellation;
                     using AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call =
@@ -116,7 +116,8 @@ internal sealed class ResumingWatch(
         {
             return default;
         }
-        catch (RpcException e) when (FailoverCallRunner.CanFailOver(e, isWrite: false) && (HasStarted || ++_failureCount < endpoints.Count))
+        catch (RpcException e)
+            when (FailoverCallRunner.CanFailOver(e, isWrite: false) && (HasStarted || ++_startFailureCount < endpoints.Count))
         {
             endpoints.Leave(route);
             ClientTelemetry.RecordFailover(route, e);
@@ -140,11 +141,11 @@ internal sealed class ResumingWatch(
         _reconnectBackoff.Reset();
         ulong revision = message.Header.Revision;
         if (message.Created)
-            _createResponse = message;
+            _lastCreatedResponse = message;
         // Save the table's identity (history ID and incarnation), so that a reconnect can detect that the table was recreated. Skip this
         // until the node has reached the start revision, because a lagging node might still have an older table of the same name.
         if (message.Created ? request.StartRevision == 0 || !message.ChainHash.IsEmpty : revision >= request.StartRevision)
-            (_resumeRequest.HistoryId, _resumeRequest.Incarnation) = (_createResponse!.HistoryId, _createResponse.Incarnation);
+            (_resumeRequest.HistoryId, _resumeRequest.Incarnation) = (_lastCreatedResponse!.HistoryId, _lastCreatedResponse.Incarnation);
 
         if (message.Created)
         {

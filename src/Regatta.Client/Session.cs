@@ -58,7 +58,7 @@ public sealed class Session
             : throw new FormatException($"the session token is not valid: {problem}");
 
     /// <summary>Starts a session in which every call fails, not just the first, once its table is replaced or loses revisions.</summary>
-    internal static Session BeginWithoutRestart(Action onRejected) =>
+    internal static Session BeginWithStickyFailure(Action onRejected) =>
         new(SessionToken.Empty, changed: null) { OnTokenRejected = onRejected };
 
     /// <summary>

@@ -9,7 +9,7 @@ namespace Regatta.Client;
 /// </summary>
 public sealed class SiteCalls
 {
-    private const int MaxWaitMs = 1000;
+    private const int MaxWaitPerRequestMs = 1000;
 
     private readonly FailoverCallRunner _runner;
 
@@ -98,7 +98,7 @@ public sealed class SiteCalls
         while (true)
         {
             // Wait in several short calls instead of one long one, to notice a node that stops answering.
-            request.WaitMs = (uint)Math.Clamp((timeout - clock.GetElapsedTime(startedAt)).TotalMilliseconds, 0, MaxWaitMs);
+            request.WaitMs = (uint)Math.Clamp((timeout - clock.GetElapsedTime(startedAt)).TotalMilliseconds, 0, MaxWaitPerRequestMs);
             RevisionSitesResponse reply =
                 await _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).RevisionSitesAsync(request, options), token)
                     .ConfigureAwait(false);

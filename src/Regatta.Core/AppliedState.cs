@@ -34,10 +34,10 @@ public readonly record struct AppliedState(long Index, long Term, long Revision,
     public StagedRevisionScheme Staging { get; init; }
 
     /// <summary>
-    /// Whether a <see cref="RetireCommand"/> has announced that the table is about to be deleted or replaced. <c>Equals</c> ignores it,
-    /// because it can change without a new revision.
+    /// Whether a <see cref="MarkRetiringCommand"/> has announced that the table is about to be deleted or replaced. <c>Equals</c> ignores
+    /// it, because it can change without a new revision.
     /// </summary>
-    public bool IsRetiring { get; init; }
+    public bool IsPendingDeleteOrReplace { get; init; }
 
     public bool Equals(AppliedState other) =>
         (Index, Term, Revision, Incarnation, Chain) == (other.Index, other.Term, other.Revision, other.Incarnation, other.Chain);

@@ -10,7 +10,7 @@ namespace Regatta.Core;
 public readonly record struct ChainHash(UInt128 Value)
 {
     /// <summary>Length of <see cref="WriteTo"/>'s output.</summary>
-    public const int Bytes = 16;
+    public const int SizeInBytes = 16;
 
     public static ChainHash Seed(Incarnation incarnation)
     {
@@ -22,9 +22,9 @@ public readonly record struct ChainHash(UInt128 Value)
 
     public static ChainHash Next(ChainHash previous, long revision, ReadOnlySpan<byte> operations)
     {
-        Span<byte> header = stackalloc byte[Bytes + sizeof(long)];
+        Span<byte> header = stackalloc byte[SizeInBytes + sizeof(long)];
         previous.WriteTo(header);
-        BinaryPrimitives.WriteInt64LittleEndian(header[Bytes..], revision);
+        BinaryPrimitives.WriteInt64LittleEndian(header[SizeInBytes..], revision);
         var hash = new XxHash128();
         hash.Append(header);
         hash.Append(operations);

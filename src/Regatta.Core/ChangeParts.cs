@@ -3,10 +3,10 @@ namespace Regatta.Core;
 public enum ChangeParts
 {
     /// <summary>One record per revision, with the changes and their author and time (<see cref="CommandOrigin"/>).</summary>
-    Effects,
+    ChangesAndOrigin,
 
     /// <summary>Each revision's changes, followed by records that list the keys removed by its range deletes.</summary>
-    RemovedKeys,
+    WithRemovedKeys,
 
     /// <summary>
     /// Each revision's changes, the keys removed by its range deletes, and the values that it overwrote or deleted, if the changelog has

@@ -14,7 +14,7 @@ public sealed record DeleteRangeResult(long Revision, long Deleted, ImmutableArr
 public sealed record TxnResult(long Revision, bool Succeeded, ImmutableArray<TxnOpResult> Responses) : CommandResult(Revision);
 
 /// <summary>
-/// The result of a successful <see cref="CompactCommand"/>, <see cref="RetireCommand"/>, <see cref="GrantLeaseCommand"/> or
+/// The result of a successful <see cref="CompactCommand"/>, <see cref="MarkRetiringCommand"/>, <see cref="GrantLeaseCommand"/> or
 /// <see cref="RevokeLeaseCommand"/>.
 /// </summary>
 /// <param name="Revision">The table's revision after the command.</param>

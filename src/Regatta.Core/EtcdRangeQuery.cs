@@ -19,9 +19,9 @@ public readonly record struct EtcdRangeQuery(
 
     public EtcdSortOrder Order { get; init; }
 
-    public EtcdSortTarget Target { get; init; }
+    public EtcdSortTarget SortTarget { get; init; }
 
-    public bool IsInKeyOrder => Target == EtcdSortTarget.Key && Order != EtcdSortOrder.Descending;
+    public bool IsInKeyOrder => SortTarget == EtcdSortTarget.Key && Order != EtcdSortOrder.Descending;
 
     public bool HasFilters => (MinModRevision | MaxModRevision | MinCreateRevision | MaxCreateRevision) != 0;
 

@@ -47,7 +47,7 @@ public readonly record struct HistoryBreak(long Revision, long RevisionBeforeBre
     /// <param name="clockOffset">A number of revisions to add to the clock's value.</param>
     public static long ChooseRevision(long knownRevision, DateTimeOffset now, long clockOffset)
     {
-        long clockRevision = RevisionClock.At(now) + clockOffset;
+        long clockRevision = RevisionClock.RevisionAt(now) + clockOffset;
         bool followsClock = RevisionClock.IsInRange(now) && knownRevision >= MinTargetRevision
             && knownRevision <= clockRevision + RevisionClock.MaxSkewRevisions;
         return Math.Max(clockRevision, knownRevision + (followsClock ? SmallRevisionJump : RevisionJump));
@@ -57,7 +57,7 @@ public readonly record struct HistoryBreak(long Revision, long RevisionBeforeBre
     /// Whether <c>revision</c> is far enough above <c>knownRevision</c> to indicate a history break between them, rather than ordinary
     /// writes.
     /// </summary>
-    public static bool HasBreakBetween(long knownRevision, long revision) =>
+    public static bool GapImpliesBreak(long knownRevision, long revision) =>
         revision >= MinTargetRevision && revision - SmallRevisionJump >= knownRevision;
 
     /// <summary>
@@ -65,7 +65,7 @@ public readonly record struct HistoryBreak(long Revision, long RevisionBeforeBre
     /// time to a revision, catch up with the break's revision. Otherwise repeated breaks would run further and further ahead of that clock.
     /// </summary>
     public static TimeSpan GetProposalDelay(long revision, DateTimeOffset now, long clockOffset) =>
-        revision - RevisionClock.At(now) - clockOffset is > 0 and <= RevisionClock.MaxSkewRevisions + SmallRevisionJump
+        revision - RevisionClock.RevisionAt(now) - clockOffset is > 0 and <= RevisionClock.MaxSkewRevisions + SmallRevisionJump
             and var revisionsAhead
             ? RevisionClock.ToDuration(Math.Min(revisionsAhead, SmallRevisionJump))
             : TimeSpan.Zero;

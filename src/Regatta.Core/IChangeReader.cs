@@ -12,7 +12,7 @@ public interface IChangeReader
     /// Approximately how many bytes of the changelog this reader has not read yet. Unread records count even if they have since been
     /// compacted.
     /// </summary>
-    long BytesLeft { get; }
+    long UnreadBytes { get; }
 
     /// <summary>
     /// Reads as many records as fit in <paramref name="maxBytes"/>. If any are available, at least one is returned, even if it is larger.

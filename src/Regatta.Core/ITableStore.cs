@@ -20,7 +20,7 @@ public interface ITableStore : ITableReader
 
     /// <summary>
     /// Whether the store supports reads at past revisions (<see cref="ITableReader.OpenViewAt"/>). If so, the writer must report
-    /// overwritten and deleted keys to <see cref="ITableBatch.RecordReplaced"/>.
+    /// overwritten and deleted keys to <see cref="ITableBatch.RecordOldVersion"/>.
     /// </summary>
     bool KeepsHistory => false;
 
@@ -77,15 +77,16 @@ public interface ITableReader
     /// Tells whether this is an ordinary table, a staged table, or a ring's copy of a staged table. A write updates this property before it
     /// updates <see cref="Revision"/>.
     /// </summary>
-    StagedRevisionScheme Staging => default;
+    StagedRevisionScheme RevisionScheme => default;
 
-    bool IsRetiring => false;
+    bool IsPendingDeleteOrReplace => false;
 
     /// <summary>
     /// For a staged table, the lowest revision that watches may deliver. Earlier events are withheld because they might belong to an
     /// aborted release. It is 0 if there is no such limit.
     /// </summary>
-    long MinWatchRevision => Staging is { IsStaged: true } staging && CompactRevision >= staging.StagedSinceRevision ? CompactRevision : 0;
+    long MinWatchRevision =>
+        RevisionScheme is { IsStaged: true } staging && CompactRevision >= staging.StagedSinceRevision ? CompactRevision : 0;
 
     /// <summary>Returns all of the table's leases, ordered by id.</summary>
     /// <param name="withKeys">Whether to also read the keys attached to each lease. A lease can have many keys.</param>
@@ -102,7 +103,7 @@ public interface ITableReader
     /// <summary>
     /// The size counter last passed to <see cref="StartCountingSize"/>. Null if counting has not started since the store was opened.
     /// </summary>
-    TableSizeCounter? Size => null;
+    TableSizeCounter? SizeCounter => null;
 
     /// <summary>
     /// Starts tracking the table's size in the given counter, replacing any earlier counter. The store adds the size change of each later
@@ -133,9 +134,9 @@ public interface ITableReader
 public readonly record struct PointReadResult(long Revision, bool Found, RecordHeader Header, ReadOnlyMemory<byte> Value);
 
 /// <summary>A stored lease, as in etcd, with the keys that are attached to it.</summary>
-/// <param name="Ttl">Time to live, in seconds.</param>
+/// <param name="TtlSeconds">Time to live, in seconds.</param>
 /// <param name="GrantIndex">Index of the Raft entry that granted the lease. Distinguishes leases that had the same id.</param>
-public sealed record TableLease(long Id, long Ttl, long GrantIndex, IReadOnlyList<ReadOnlyMemory<byte>> Keys)
+public sealed record TableLease(long Id, long TtlSeconds, long GrantIndex, IReadOnlyList<ReadOnlyMemory<byte>> Keys)
 {
     /// <summary>
     /// The value of <see cref="GrantIndex"/> for a lease that was granted before the latest history break. Such a lease cannot be renewed.
@@ -170,7 +171,7 @@ public interface ITableBatch : IDisposable
     /// <summary>
     /// Records that a revision overwrote or deleted a key. Call this only if <see cref="ITableStore.KeepsHistory"/> is true.
     /// </summary>
-    void RecordReplaced(ReadOnlySpan<byte> key, long revision, in RecordHeader replaced)
+    void RecordOldVersion(ReadOnlySpan<byte> key, long revision, in RecordHeader replaced)
     {
     }
 
@@ -179,7 +180,7 @@ public interface ITableBatch : IDisposable
     {
     }
 
-    void SetLeaseKey(long id, ReadOnlySpan<byte> key, bool hasLease)
+    void SetLeaseAttachment(long id, ReadOnlySpan<byte> key, bool hasLease)
     {
     }
 

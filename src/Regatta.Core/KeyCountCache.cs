@@ -28,10 +28,10 @@ public sealed class KeyCountCache
 
     // Oldest first.
     private readonly List<CachedKeyCount> _entries = [];
-    private long _lastStoreId;
+    private long _lastAssignedStoreId;
 
     /// <summary>Returns a store's part of the cache. A store that replaces it, as in a restore, shares no counts with it.</summary>
-    public TableKeyCountCache For(ITableReader table) => new(this, Interlocked.Increment(ref _lastStoreId), table);
+    public TableKeyCountCache For(ITableReader table) => new(this, Interlocked.Increment(ref _lastAssignedStoreId), table);
 
     /// <summary>
     /// Looks for counts whose ranges contain the start of <paramref name="keys"/>, and do not end after it. Returns the one with the

@@ -4,7 +4,7 @@ namespace Regatta.Core;
 public static class PageSize
 {
     /// <summary>Default size of a page: 4 MiB, gRPC's usual limit for a message, minus space for the reply's header.</summary>
-    public const int Default = (4 << 20) - (1 << 10);
+    public const int DefaultBytes = (4 << 20) - (1 << 10);
 
     /// <summary>The size in bytes of a response that contains no records.</summary>
     internal const int ResponseOverhead = 32;

@@ -17,7 +17,7 @@ public readonly record struct RangeQuery(
     long MinCreateRevision = 0,
     long MaxCreateRevision = 0)
 {
-    public bool CountsAll =>
+    public bool IsUnfilteredRangeCount =>
         CountOnly && !Keys.IsSingle && (Limit | MinModRevision | MaxModRevision | MinCreateRevision | MaxCreateRevision) == 0;
 }
 

@@ -3,7 +3,7 @@ namespace Regatta.Core;
 public readonly record struct RecordHeader(long CreateRevision, long ModRevision, long Version)
 {
     /// <summary>The id of the key's lease, or 0 if it has none.</summary>
-    public long Lease { get; init; }
+    public long LeaseId { get; init; }
 }
 
 /// <summary>A key with its value. <see cref="Value"/> is empty if only keys were requested.</summary>

@@ -11,9 +11,10 @@ namespace Regatta.Core;
 /// The command that turns staged releases on (<c>Staging.StagedSinceRevision == Revision</c>) ignores <paramref name="BaseRevision"/>,
 /// because clients might still be writing. It is skipped if the table has already reached the command's revision, or has leases.
 /// </remarks>
-/// <param name="Revision">The table's revision after the command.</param>
+/// <param name="NewRevision">The table's revision after the command.</param>
 /// <param name="Staging">The table's role in staged releases from this revision on.</param>
-public sealed record ReleaseCommand(Incarnation Incarnation, long BaseRevision, long Revision, StagedRevisionScheme Staging) : TableCommand
+public sealed record ReleaseCommand(Incarnation Incarnation, long BaseRevision, long NewRevision, StagedRevisionScheme Staging)
+    : TableCommand
 {
     public ImmutableArray<HiddenRecord> HiddenRecords { get; init; } = [];
 
@@ -28,7 +29,7 @@ public sealed record ReleaseCommand(Incarnation Incarnation, long BaseRevision, 
     /// The new site epoch, if the leader site changes at this revision. It is ignored unless it is later than the table's epoch. Staged
     /// tables use this property instead of an <c>EpochCommand</c>.
     /// </summary>
-    public SiteEpoch Epoch { get; init; }
+    public SiteEpoch NewEpoch { get; init; }
 }
 
 /// <summary>A metadata record that is replicated and backed up with its table, but is stored outside the table's key space.</summary>

@@ -24,13 +24,13 @@ public static class RevisionClock
 
     private static readonly DateTimeOffset Start = new(2026, 1, 1, 0, 0, 0, TimeSpan.Zero);
 
-    public static long At(DateTimeOffset time) => Math.Clamp((time - Start).Ticks / TicksPerRevision, 0, MaxRevision);
+    public static long RevisionAt(DateTimeOffset time) => Math.Clamp((time - Start).Ticks / TicksPerRevision, 0, MaxRevision);
 
     /// <summary>
     /// Whether the given time can be converted to a revision, which is the case for the years 2026 to 4561. Any other time is certainly
-    /// wrong, and <c>At</c> clamps it to that range.
+    /// wrong, and <c>RevisionAt</c> clamps it to that range.
     /// </summary>
-    public static bool IsInRange(DateTimeOffset time) => At(time) is > 0 and < MaxRevision;
+    public static bool IsInRange(DateTimeOffset time) => RevisionAt(time) is > 0 and < MaxRevision;
 
     public static TimeSpan ToDuration(long revisions) => TimeSpan.FromTicks(revisions * TicksPerRevision);
 }

@@ -8,10 +8,10 @@ namespace Regatta.Core;
 /// <remarks>See docs/design/decisions/0050.</remarks>
 /// <param name="RingSlot">Identifies the copy: 0 for the staged table itself, and 1 to 31 for a ring's copy.</param>
 /// <param name="StagedSinceRevision">The revision at which staged releases were turned on.</param>
-/// <param name="ForkRevision">
+/// <param name="RingForkRevision">
 /// For a ring's copy, the revision at which it was copied from the staged table. The two share their history up to that revision.
 /// </param>
-public readonly record struct StagedRevisionScheme(int RingSlot, long StagedSinceRevision, long ForkRevision)
+public readonly record struct StagedRevisionScheme(int RingSlot, long StagedSinceRevision, long RingForkRevision)
 {
     public const int RevisionStride = 64;
 
@@ -30,7 +30,7 @@ public readonly record struct StagedRevisionScheme(int RingSlot, long StagedSinc
     /// that the revision came from another copy.
     /// </summary>
     public bool OwnsRevision(long revision) =>
-        !IsStaged || revision < StagedSinceRevision || revision % RevisionStride == (revision <= ForkRevision ? 0 : 2 * RingSlot);
+        !IsStaged || revision < StagedSinceRevision || revision % RevisionStride == (revision <= RingForkRevision ? 0 : 2 * RingSlot);
 
     /// <summary>
     /// Whether a watch can start at the given revision. A client that last saw revision R starts at R or R + 1. R must come from this copy
@@ -41,11 +41,11 @@ public readonly record struct StagedRevisionScheme(int RingSlot, long StagedSinc
     /// <summary>Converts a stored revision to the one that clients see.</summary>
     /// <remarks>
     /// The two differ in only one case. A ring's copy of a staged table begins with an extra revision that changes no key. Clients instead
-    /// see <see cref="ForkRevision"/>, the revision that was copied, so they get the same number whether or not their node has the copy
+    /// see <see cref="RingForkRevision"/>, the revision that was copied, so they get the same number whether or not their node has the copy
     /// yet.
     /// </remarks>
-    public long ToClientRevision(long revision) => IsRingCopy && revision == NextRevision(ForkRevision) ? ForkRevision : revision;
+    public long ToClientRevision(long revision) => IsRingCopy && revision == NextRevision(RingForkRevision) ? RingForkRevision : revision;
 
     /// <summary>The inverse of <see cref="ToClientRevision"/>, which explains when the two differ.</summary>
-    public long ToStoredRevision(long revision) => IsRingCopy && revision == ForkRevision ? NextRevision(ForkRevision) : revision;
+    public long ToStoredRevision(long revision) => IsRingCopy && revision == RingForkRevision ? NextRevision(RingForkRevision) : revision;
 }

@@ -11,8 +11,8 @@ namespace Regatta.Core;
 /// Some commands affect the revision differently. <see cref="ReplicatedBatch"/> creates one revision for each command in it.
 /// <see cref="InstallCommand"/> adopts a snapshot's revision. <see cref="BreakCommand"/> and <see cref="ReleaseCommand"/> jump ahead. An
 /// etcd transaction (<see cref="TxnCommand.IsEtcd"/>) or a <c>RevokeLeaseCommand</c> creates a revision only if it changes a key.
-/// <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/> and <see cref="RetireCommand"/> create none. Neither does a command that
-/// is skipped because this is not the leader site.
+/// <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/> and <see cref="MarkRetiringCommand"/> create none. Neither does a command
+/// that is skipped because this is not the leader site.
 /// </remarks>
 public abstract record TableCommand
 {
@@ -22,8 +22,8 @@ public abstract record TableCommand
 
 /// <summary>Records who made a write, when and why. It appears in the table's history, but never affects the table's state.</summary>
 /// <param name="Author">The client's name, without a NUL character; empty if the client is anonymous.</param>
-/// <param name="Time">Unix time in milliseconds, by the clock of the node that accepted the write at the leader site.</param>
-public sealed record CommandOrigin(string Author, long Time)
+/// <param name="UnixTimeMs">Unix time in milliseconds, by the clock of the node that accepted the write at the leader site.</param>
+public sealed record CommandOrigin(string Author, long UnixTimeMs)
 {
     /// <summary>The client's description of the change, like a commit message; empty if there is none.</summary>
     public string Message { get; init; } = "";
@@ -81,11 +81,11 @@ public sealed record DummyCommand : TableCommand;
 public sealed record CompactCommand(long Revision) : TableCommand;
 
 /// <summary>
-/// Sets the table's <c>IsRetiring</c> flag, because the table is about to be deleted or replaced. From then on, this site's nodes check
-/// that the table still exists before they acknowledge a write or a linearizable read. The command creates no revision, and later commands
-/// are applied as usual.
+/// Sets the table's <c>IsPendingDeleteOrReplace</c> flag, because the table is about to be deleted or replaced. From then on, this site's
+/// nodes check that the table still exists before they acknowledge a write or a linearizable read. The command creates no revision, and
+/// later commands are applied as usual.
 /// </summary>
-public sealed record RetireCommand : TableCommand;
+public sealed record MarkRetiringCommand : TableCommand;
 
 /// <summary>The command creates no revision.</summary>
 /// <param name="Id">The lease's id, which must be nonzero and not already in use.</param>
@@ -93,14 +93,14 @@ public sealed record RetireCommand : TableCommand;
 public sealed record GrantLeaseCommand(long Id, long Ttl) : TableCommand;
 
 /// <summary>Revokes a lease and deletes its keys. Creates a revision only if the lease has keys.</summary>
-/// <param name="Term">
+/// <param name="RequiredTerm">
 /// If not 0, the lease is revoked only if the command is appended to the Raft log in this term. This protects a lease that the leader of
 /// another term might have renewed.
 /// </param>
 /// <param name="GrantIndex">
 /// If not 0, the lease is revoked only if it was granted at this Raft index. This protects a newer lease that reuses the id.
 /// </param>
-public sealed record RevokeLeaseCommand(long Id, long Term, long GrantIndex) : TableCommand;
+public sealed record RevokeLeaseCommand(long Id, long RequiredTerm, long GrantIndex) : TableCommand;
 
 /// <summary>
 /// Changes the table's leader site by starting a new epoch. From this command's revision on, only the new leader site accepts writes. The
@@ -117,7 +117,7 @@ public sealed record EpochCommand(SiteEpoch Epoch, Incarnation Incarnation) : Ta
 /// force.
 /// </summary>
 /// <param name="Epoch">A site epoch that begins with the break. Ignored unless it is later than the table's epoch.</param>
-public sealed record BreakCommand(long Revision, SiteEpoch Epoch, Incarnation Incarnation) : TableCommand
+public sealed record BreakCommand(long TargetRevision, SiteEpoch Epoch, Incarnation Incarnation) : TableCommand
 {
     /// <summary>
     /// The revision of the table's latest history break, as known when this command was proposed. The command is skipped if another break
@@ -182,11 +182,13 @@ public abstract record TxnOp
         /// </summary>
         public bool IgnoreValue { get; init; }
 
-        /// <summary>Whether the key keeps its current lease, as with etcd's <c>ignore_lease</c>. If so, <see cref="Lease"/> is 0.</summary>
+        /// <summary>
+        /// Whether the key keeps its current lease, as with etcd's <c>ignore_lease</c>. If so, <see cref="LeaseId"/> is 0.
+        /// </summary>
         public bool IgnoreLease { get; init; }
 
         /// <summary>The id of the lease to attach the key to, or 0 for no lease.</summary>
-        public long Lease { get; init; }
+        public long LeaseId { get; init; }
 
         /// <summary>
         /// The lease's TTL in seconds. Set only in replicated puts, so that follower sites can create the lease themselves.

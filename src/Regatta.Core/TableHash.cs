@@ -29,8 +29,8 @@ public readonly record struct TableHash(UInt128 Value)
             hash.Append(prefix);
             hash.Append(key);
             hash.Append(value);
-            if (cursor.Header.Lease != 0)
-                hash.Append(BitConverter.GetBytes(cursor.Header.Lease));
+            if (cursor.Header.LeaseId != 0)
+                hash.Append(BitConverter.GetBytes(cursor.Header.LeaseId));
         }
 
         return new TableHash(hash.GetCurrentHashAsUInt128());

@@ -28,7 +28,7 @@ public static class FileModes
     }
 
     /// <summary>Removes all permissions for "others", like <c>chmod o-rwx</c>. Does nothing if another user owns the path.</summary>
-    public static void DenyOthers(string path)
+    public static void RemoveWorldPermissions(string path)
     {
         const UnixFileMode Others = UnixFileMode.OtherRead | UnixFileMode.OtherWrite | UnixFileMode.OtherExecute;
         try

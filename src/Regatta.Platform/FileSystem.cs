@@ -128,7 +128,7 @@ public static class FileSystem
         // On macOS, fsync leaves data in the drive's cache, so use F_FULLFSYNC. Fall back to fsync where that is unsupported, as on network
         // file systems.
         if (OperatingSystem.IsMacOS())
-            return LibC.Control(file, LibC.MacFullSync) == 0 || (SystemError.Code == LibC.MacNotSupported && LibC.Sync(file) == 0);
+            return LibC.Fcntl(file, LibC.MacFullSync) == 0 || (SystemError.Code == LibC.MacNotSupported && LibC.Sync(file) == 0);
         return LibC.Sync(file) == 0;
     }
 

@@ -17,16 +17,16 @@ public sealed class HeapMonitor
     private const long AllocatedBytesPerPoll = 1 << 20;
 
     // With this much room, checks on request are enough.
-    private const long SafeHeadroomBytes = 4L << 30;
+    private const long MinHeadroomBytesToSkipPolling = 4L << 30;
 
-    private const int WatchIntervalMs = 5;
+    private const int PollIntervalMs = 5;
     private const int MaxIdlePolls = 100;
 
     private readonly Lock _gate = new();
     private readonly Action _onOverloaded;
     private readonly long _maxLiveBytes;
     private readonly long _softLimitBytes;
-    private readonly long _growthBetweenGcsBytes;
+    private readonly long _allowedGrowthBetweenGcsBytes;
     private readonly long _maxGcThresholdBytes;
     private long _gcThresholdBytes;
     private long _allocatedAtLastPoll;
@@ -40,14 +40,14 @@ public sealed class HeapMonitor
         _maxLiveBytes = hardLimit / 3 * 2;
         // .NET gives the heap three quarters of its container.
         _gcThresholdBytes = _softLimitBytes = Math.Clamp((hardLimit / 3 * 4) - NativeReserveBytes, hardLimit / 2, _maxLiveBytes);
-        _growthBetweenGcsBytes = Math.Max(MinGrowthBetweenGcsBytes, hardLimit / 16);
+        _allowedGrowthBetweenGcsBytes = Math.Max(MinGrowthBetweenGcsBytes, hardLimit / 16);
         // A heap that has no room left to grow must still be checked.
         _maxGcThresholdBytes = hardLimit / 8 * 7;
     }
 
     /// <summary>Checks the heap, unless little was allocated since the last time. Can collect garbage, so hold no lock.</summary>
     /// <returns>Whether it has checked.</returns>
-    public bool Poll()
+    public bool TryCheckHeap()
     {
         if (GC.GetTotalAllocatedBytes() - Volatile.Read(ref _allocatedAtLastPoll) < AllocatedBytesPerPoll)
             return false;
@@ -55,11 +55,11 @@ public sealed class HeapMonitor
         {
             long usedBytes = Math.Max(GC.GetTotalMemory(forceFullCollection: false), GC.GetGCMemoryInfo().TotalCommittedBytes);
             if (usedBytes > _gcThresholdBytes)
-                Collect();
+                ForceFullGc();
             else
-                _gcThresholdBytes = Math.Clamp(usedBytes + _growthBetweenGcsBytes, _softLimitBytes, _gcThresholdBytes);
+                _gcThresholdBytes = Math.Clamp(usedBytes + _allowedGrowthBetweenGcsBytes, _softLimitBytes, _gcThresholdBytes);
             Volatile.Write(ref _allocatedAtLastPoll, GC.GetTotalAllocatedBytes());
-            if (!_isWatching && _gcThresholdBytes - usedBytes < SafeHeadroomBytes)
+            if (!_isWatching && _gcThresholdBytes - usedBytes < MinHeadroomBytesToSkipPolling)
             {
                 new Thread(PollUntilIdle) { IsBackground = true, Name = "heap monitor" }.UnsafeStart();
                 _isWatching = true;
@@ -75,8 +75,8 @@ public sealed class HeapMonitor
         try
         {
 #pragma warning disable RS0030 // No event tells that the heap has grown.
-            for (int idlePolls = 0; idlePolls < MaxIdlePolls; idlePolls = Poll() ? 0 : idlePolls + 1)
-                Thread.Sleep(WatchIntervalMs);
+            for (int idlePolls = 0; idlePolls < MaxIdlePolls; idlePolls = TryCheckHeap() ? 0 : idlePolls + 1)
+                Thread.Sleep(PollIntervalMs);
 #pragma warning restore RS0030
         }
         catch (OutOfMemoryException)
@@ -88,11 +88,11 @@ public sealed class HeapMonitor
             _isWatching = false;
     }
 
-    private void Collect()
+    private void ForceFullGc()
     {
         IdleHeapTrimmer.Compact();
         GCMemoryInfo heap = GC.GetGCMemoryInfo(GCKind.FullBlocking);
-        _gcThresholdBytes = Math.Max(_softLimitBytes, heap.TotalCommittedBytes + _growthBetweenGcsBytes);
+        _gcThresholdBytes = Math.Max(_softLimitBytes, heap.TotalCommittedBytes + _allowedGrowthBetweenGcsBytes);
         if (heap.HeapSizeBytes - heap.FragmentedBytes <= _maxLiveBytes)
             return;
         _gcThresholdBytes = Math.Min(_gcThresholdBytes, _maxGcThresholdBytes);

@@ -25,7 +25,7 @@ internal static partial class LibC
 
     internal static int WouldBlock => OperatingSystem.IsMacOS() ? 35 : 11;
 
-    internal static int OpenFilesResource => OperatingSystem.IsMacOS() ? 8 : 7;
+    internal static int RlimitNoFile => OperatingSystem.IsMacOS() ? 8 : 7;
 
     private static int ReadOnlyCloseOnExec => OperatingSystem.IsMacOS() ? 0x100_0000 : 0x8_0000;
 
@@ -48,7 +48,7 @@ internal static partial class LibC
     internal static partial int LinuxAdvise(SafeFileHandle file, long offset, long length, int advice);
 
     [LibraryImport("libc", EntryPoint = "fcntl", SetLastError = true)]
-    internal static partial int Control(SafeFileHandle file, int command);
+    internal static partial int Fcntl(SafeFileHandle file, int command);
 
     [LibraryImport("libc", EntryPoint = "flock", SetLastError = true)]
     internal static partial int Lock(SafeFileHandle file, int operation);

@@ -21,7 +21,7 @@ public static class ThisProcess
     {
         if (OperatingSystem.IsWindows())
             return WindowsMaxOpenFiles;
-        return LibC.GetLimit(LibC.OpenFilesResource, out LibC.ResourceLimit limit) == 0
+        return LibC.GetLimit(LibC.RlimitNoFile, out LibC.ResourceLimit limit) == 0
             ? (long)Math.Min(limit.Soft, long.MaxValue)
             : throw SystemError.CreateException("getrlimit", "open files");
     }

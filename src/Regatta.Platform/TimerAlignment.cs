@@ -20,14 +20,14 @@ public static class TimerAlignment
     private static readonly long StartedAt = Stopwatch.GetTimestamp();
 
     /// <summary>Milliseconds since the first tick, rounded down.</summary>
-    internal static long NowMs => Stopwatch.GetElapsedTime(StartedAt).Ticks / TimeSpan.TicksPerMillisecond;
+    internal static long MsSinceFirstTick => Stopwatch.GetElapsedTime(StartedAt).Ticks / TimeSpan.TicksPerMillisecond;
 
     /// <summary>
     /// Rounds a delay so that it ends on a shared tick. Usually rounds down, but rounds up if that adds at most 1/16 of the delay and at
     /// most 12 ms. Returns the delay unchanged if it is too short to reach the next tick, or if the clock is simulated.
     /// </summary>
     public static TimeSpan Align(this TimeProvider time, TimeSpan delay) =>
-        time is BootClock ? Align(delay, NowMs) : delay;
+        time is BootClock ? Align(delay, MsSinceFirstTick) : delay;
 
     /// <summary>
     /// Adjusts a delay so that it ends on a shared tick, given that it starts <paramref name="nowMs"/> milliseconds after a tick.

@@ -43,12 +43,12 @@ internal static class TimerWheel
         {
             while (true)
             {
-                long now = TimerAlignment.NowMs;
+                long now = TimerAlignment.MsSinceFirstTick;
                 (long first, _lastProcessedTick) = (_lastProcessedTick, now / TimerAlignment.PeriodMs);
                 _wakeAtMs = ((_lastProcessedTick + 1) * TimerAlignment.PeriodMs) + WakeAfterTickMs;
                 for (long tick = Math.Max(first, _lastProcessedTick - SlotCount + 1); tick <= _lastProcessedTick; tick++)
                     FireDue(Slots[tick % SlotCount], now);
-                Monitor.Wait(Gate, (int)Math.Max(0, _wakeAtMs - TimerAlignment.NowMs));
+                Monitor.Wait(Gate, (int)Math.Max(0, _wakeAtMs - TimerAlignment.MsSinceFirstTick));
             }
         }
     }
@@ -101,8 +101,8 @@ internal static class TimerWheel
                 if (_isDisposed)
                     return false;
                 _periodMs = periodMs;
-                // Add 1 ms so that the timer never fires early, because NowMs is rounded down.
-                Reschedule(delay == Timeout.Infinite ? null : TimerAlignment.NowMs + delay + 1);
+                // Add 1 ms so that the timer never fires early, because MsSinceFirstTick is rounded down.
+                Reschedule(delay == Timeout.Infinite ? null : TimerAlignment.MsSinceFirstTick + delay + 1);
                 return true;
             }
         }

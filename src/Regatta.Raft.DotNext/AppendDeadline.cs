@@ -9,7 +9,7 @@ namespace Regatta.Raft.DotNext;
 /// </summary>
 /// <remarks>
 /// The object is reusable, to avoid allocating a token source and a timer per request. Call <see cref="Begin"/> before each request and
-/// <see cref="TryEnd"/> after it, from one thread at a time.
+/// <see cref="TryStopForReuse"/> after it, from one thread at a time.
 /// </remarks>
 internal sealed class AppendDeadline : IDisposable
 {
@@ -48,7 +48,7 @@ internal sealed class AppendDeadline : IDisposable
     }
 
     /// <returns>True if this object can be reused; false if the request timed out or was cancelled.</returns>
-    public bool TryEnd()
+    public bool TryStopForReuse()
     {
         _callerRegistration.Dispose();
         lock (_gate)

@@ -20,7 +20,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
     private static readonly Timestamp DistantPast = Unsafe.BitCast<long, Timestamp>(long.MinValue / 16);
 
     private readonly GroupMemberProxy[] _members;
-    private readonly EntryLog _entries;
+    private readonly EntryLog _entryLog;
     private readonly TimeProvider _time;
     private readonly GroupOptions _options;
     private readonly ILogger _logger;
@@ -41,7 +41,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
             OnHigherTerm = (node, term) => _ = OnHigherTermAsync(node, term),
         };
         _members = [.. node.Members.Ids.Select(id => new GroupMemberProxy(replica.GroupId, id, node.Members.GetPeer(id), context))];
-        _entries = log.Entries;
+        _entryLog = log.Entries;
         _time = node.Time;
         _options = node.Options;
         _logger = logger;
@@ -72,7 +72,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
         if (_members is [var soleMember])
         {
             long term = await AuditTrail.IncrementTermAsync(soleMember.Id, token).ConfigureAwait(false);
-            _entries.Trace?.RecordElected(_entries.Group, term);
+            _entryLog.Trace?.RecordElected(_entryLog.Group, term);
         }
 
         await base.StartAsync(token).ConfigureAwait(false);
@@ -83,7 +83,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
     {
         ForgetLeader(vote.IsTransfer);
         if (IsTermTooFarAhead(vote.Term))
-            return RaftMessages.EncodeVoteReply(await AdvanceTermAsync(from, token).ConfigureAwait(false), 0);
+            return RaftMessages.EncodeVoteReply(await RaiseTermByMaxStepAsync(from, token).ConfigureAwait(false), 0);
         Result<bool> reply = await VoteAsync(GroupMemberProxy.ToMemberId(from), vote.Term, vote.LastIndex, vote.LastTerm, 0, token)
             .ConfigureAwait(false);
         return RaftMessages.EncodeVoteReply(reply.Term, reply.Value ? 1 : 0);
@@ -91,8 +91,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
 
     public async ValueTask<byte[]> OnPreVoteAsync(long from, VoteRequest vote, CancellationToken token)
     {
-        if (vote.IsTransfer && vote.Term > _entries.Term && _entries.IsUpToDate(vote.LastIndex, vote.LastTerm))
-            return RaftMessages.EncodeVoteReply(_entries.Term, (long)PreVoteResult.Accepted);
+        if (vote.IsTransfer && vote.Term > _entryLog.Term && _entryLog.IsUpToDate(vote.LastIndex, vote.LastTerm))
+            return RaftMessages.EncodeVoteReply(_entryLog.Term, (long)PreVoteResult.Accepted);
         ForgetLeader(force: false);
         Result<PreVoteResult> reply =
             await PreVoteAsync(GroupMemberProxy.ToMemberId(from), vote.Term, vote.LastIndex, vote.LastTerm, 0, token)
@@ -105,20 +105,21 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
         if (IsTermTooFarAhead(request.Term))
         {
             ForgetLeader(force: true);
-            return new AppendReply(await AdvanceTermAsync(from, token).ConfigureAwait(false), HeartbeatResult.Rejected, _entries.LastIndex);
+            return new AppendReply(
+                await RaiseTermByMaxStepAsync(from, token).ConfigureAwait(false), HeartbeatResult.Rejected, _entryLog.LastIndex);
         }
 
         request = SkipCompacted(request);
         Result<ReplicationStatus> reply = await AppendEntriesAsync(
             GroupMemberProxy.ToMemberId(from), request.Term, new ReceivedEntries(request.Entries), request.PreviousIndex,
-            request.PreviousTerm, request.Commit, 0, token).ConfigureAwait(false);
+            request.PreviousTerm, request.LeaderCommitIndex, 0, token).ConfigureAwait(false);
         // DotNext's reply carries this node's term from before the request, which may be out of date. If the request succeeded, this node
         // has adopted the leader's term, so reply with that term instead.
         if (reply.Value.Result is HeartbeatResult.Replicated or HeartbeatResult.ReplicatedWithLeaderTerm)
         {
             long matchIndex = request.PreviousIndex + request.Entries.Length;
-            _entries.Trace?.RecordAckSent(_entries.Group, request.Term, matchIndex);
-            await _entries.OnMatchedAsync(request.Term, matchIndex).ConfigureAwait(false);
+            _entryLog.Trace?.RecordAckSent(_entryLog.Group, request.Term, matchIndex);
+            await _entryLog.OnMatchedAsync(request.Term, matchIndex).ConfigureAwait(false);
             return new AppendReply(request.Term, reply.Value.Result, reply.Value.LastIndex);
         }
 
@@ -173,7 +174,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
     /// false, so that its followers time out and replace it.
     /// </returns>
     /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be restarted.</exception>
-    public bool Tick(long now)
+    public bool TickLeader(long now)
     {
         long? quorumContact = GetLastQuorumContact();
         if (!IsLeader && Leader is not { IsRemote: false })
@@ -182,7 +183,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
         long requestedAt = Volatile.Read(ref _broadcastRequestedAt);
         bool isStuck = requestedAt > broadcastAt && _time.GetElapsedTime(requestedAt, now) >= _options.ElectionTimeout;
         bool hasQuorum = quorumContact is { } contact && _time.GetElapsedTime(contact, now) < _options.ElectionTimeout;
-        bool isIdle = hasQuorum && _entries.CommitIndex == _entries.LastIndex;
+        bool isIdle = hasQuorum && _entryLog.CommitIndex == _entryLog.LastIndex;
         // If we asked DotNext for a broadcast and none has started since, ask again. DotNext can miss a request that arrives just as
         // another broadcast begins.
         if (!isIdle || requestedAt > broadcastAt || _time.GetElapsedTime(broadcastAt, now) >= _options.IdleAppendInterval)
@@ -235,7 +236,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
     public long? GetLastQuorumContact()
     {
         long now = _time.GetTimestamp();
-        long term = _entries.Term;
+        long term = _entryLog.Term;
         Span<long> contacts = stackalloc long[_members.Length];
         for (int i = 0; i < _members.Length; i++)
             contacts[i] = _members[i].IsRemote ? _members[i].Contact.GetContactTimeInTerm(term) ?? long.MinValue : now;
@@ -273,17 +274,17 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
             LastLeaderContact(this) = DistantPast;
     }
 
-    private bool IsTermTooFarAhead(long term) => TermBound.Clamp(term, _entries.Term) < term;
+    private bool IsTermTooFarAhead(long term) => TermBound.Clamp(term, _entryLog.Term) < term;
 
     /// <summary>
     /// Catches up with a sender whose term is too far ahead to adopt at once. Raises this node's term by <c>TermBound.MaxIncrease</c>, the
     /// maximum increase per message.
     /// </summary>
     /// <returns>This node's new term.</returns>
-    private async ValueTask<long> AdvanceTermAsync(long from, CancellationToken token)
+    private async ValueTask<long> RaiseTermByMaxStepAsync(long from, CancellationToken token)
     {
-        await AdoptTermAsync(from, _entries.Term + TermBound.MaxIncrease, token).ConfigureAwait(false);
-        return _entries.Term;
+        await AdoptTermAsync(from, _entryLog.Term + TermBound.MaxIncrease, token).ConfigureAwait(false);
+        return _entryLog.Term;
     }
 
     /// <summary>
@@ -313,8 +314,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
         VoteAsync(GroupMemberProxy.ToMemberId(from), term, lastLogIndex: -1, lastLogTerm: -1, 0, token);
 
     /// <summary>
-    /// Records the time at which we asked DotNext for an AppendEntries broadcast, so that <c>Tick</c> can detect one that never starts. If
-    /// an earlier request is still pending, its time is kept.
+    /// Records the time at which we asked DotNext for an AppendEntries broadcast, so that <c>TickLeader</c> can detect one that never
+    /// starts. If an earlier request is still pending, its time is kept.
     /// </summary>
     private void RecordBroadcastRequest()
     {
@@ -343,7 +344,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
     /// </summary>
     private AppendRequest SkipCompacted(in AppendRequest request)
     {
-        (long snapshotIndex, long snapshotTerm) = _entries.Snapshot;
+        (long snapshotIndex, long snapshotTerm) = _entryLog.Snapshot;
         if (request.PreviousIndex >= snapshotIndex)
             return request;
         int skipCount = (int)Math.Min(snapshotIndex - request.PreviousIndex, request.Entries.Length);

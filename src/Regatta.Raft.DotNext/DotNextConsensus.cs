@@ -96,10 +96,10 @@ internal sealed class DotNextConsensus : IConsensus
 
     public async Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters waiters)
     {
-        // The entry normally gets LeaderTerm, which is set when a new leader appends its initial empty entry. A single-node group never
-        // appends that entry, so it uses the log's current term instead.
+        // The entry normally gets LastElectedTerm, which is set when a new leader appends its initial empty entry. A single-node group
+        // never appends that entry, so it uses the log's current term instead.
         ProposedEntry proposal = new(waiters);
-        ProposalLogEntry entry = new(_context.Members.IsSingleNode ? _entryLog.Term : _log.LeaderTerm, payload, proposal);
+        ProposalLogEntry entry = new(_context.Members.IsSingleNode ? _entryLog.Term : _log.LastElectedTerm, payload, proposal);
         try
         {
             await _group.ReplicateAsync(entry, _stopToken).ConfigureAwait(false);
@@ -128,7 +128,7 @@ internal sealed class DotNextConsensus : IConsensus
         // Read the commit index before the term, in case the term changes in between. Pairing the index with a later term is safe, because
         // later leaders have all committed entries. Pairing it with an earlier term is not.
         long commit = _entryLog.CommitIndex;
-        _node.Notices.Broadcast(new CommitNotice(_groupId, _entryLog.Term, commit));
+        _node.CommitNotices.Broadcast(new CommitNotice(_groupId, _entryLog.Term, commit));
     }
 
     public async ValueTask<bool> ConfirmLeadershipAsync(CancellationToken cancellationToken)
@@ -183,7 +183,7 @@ internal sealed class DotNextConsensus : IConsensus
 
     /// <returns>The heartbeat, or null if this node is not the leader or no heartbeat is due.</returns>
     public Heartbeat? CreateHeartbeat(long node, long now) =>
-        _group.IsHeartbeatDue(node, now) && _log.LeaderTerm is var term && _entryLog.GetIndexesInTerm(term) is { } end
+        _group.IsHeartbeatDue(node, now) && _log.LastElectedTerm is var term && _entryLog.GetIndexesInTerm(term) is { } end
             ? new Heartbeat(_groupId, term, end.LastIndex, end.CommitIndex)
             : null;
 
@@ -192,7 +192,7 @@ internal sealed class DotNextConsensus : IConsensus
     {
         try
         {
-            return _group.Tick(now);
+            return _group.TickLeader(now);
         }
         catch (UnreachableException)
         {

@@ -34,10 +34,10 @@ internal sealed class DotNextNode : INodeConsensus
     {
         _context = context;
         _heartbeats = new HeartbeatBatcher(context.Members, () => _groups.Values, context.Options.MaxElectionTimeout, context.Time);
-        Notices = new CommitNoticeBatcher(context.Members, context.Options.AppendTimeout, context.Time);
+        CommitNotices = new CommitNoticeBatcher(context.Members, context.Options.AppendTimeout, context.Time);
     }
 
-    public CommitNoticeBatcher Notices { get; }
+    public CommitNoticeBatcher CommitNotices { get; }
 
     public IConsensus Create(GroupReplica group) => new DotNextConsensus(_context, this, group);
 

@@ -45,7 +45,7 @@ internal sealed class DotNextLogAdapter(string baseLogDirectory, EntryLog entrie
     /// DotNext stores a new leader's term before it steps down. An entry proposed in between would look as if the new leader had written
     /// it.
     /// </summary>
-    public long LeaderTerm => Volatile.Read(ref _leaderTerm);
+    public long LastElectedTerm => Volatile.Read(ref _leaderTerm);
 
     bool IAuditTrail.IsLogEntryLengthAlwaysPresented => true;
 
@@ -174,9 +174,9 @@ internal sealed class DotNextLogAdapter(string baseLogDirectory, EntryLog entrie
         where TEntry : IRaftLogEntry =>
         entry.TryGetMemory(out ReadOnlyMemory<byte> payload)
             ? new ValueTask<byte[]>(LogRecord.Create(entry.Term, entry.IsConfiguration, payload.Span))
-            : CopyAsync(entry, token);
+            : ToLogRecordAsync(entry, token);
 
-    private static async ValueTask<byte[]> CopyAsync<TEntry>(TEntry entry, CancellationToken token)
+    private static async ValueTask<byte[]> ToLogRecordAsync<TEntry>(TEntry entry, CancellationToken token)
         where TEntry : IRaftLogEntry
     {
         using MemoryOwner<byte> copy = await entry.ToMemoryAsync(token: token).ConfigureAwait(false);

@@ -14,7 +14,7 @@ internal sealed partial class GroupMemberProxy
     /// </summary>
     private const int MaxBacktrackSteps = 16;
 
-    private AppendDeadline? _deadline;
+    private AppendDeadline? _reusableDeadline;
     private bool _wasUnresponsive;
     private CachedAppendAck? _cachedAck;
     private long _lastAppendAt;
@@ -61,7 +61,7 @@ internal sealed partial class GroupMemberProxy
         // If the member still lacks entries, start another broadcast at once. Otherwise each step of its catch-up would have to wait for
         // the next heartbeat.
         if (reply.Term <= term && (isPartial || reply.Result == HeartbeatResult.Rejected))
-            context.OnFollowerBehind();
+            context.RequestAppendBroadcast();
         ReplicationStatus status =
             new() { Result = AdjustResult(reply.Result, isPartial, outcome.LastTerm == term), LastIndex = reply.LastIndex };
         Result<ReplicationStatus> result = new() { Term = reply.Term, Value = status };
@@ -135,7 +135,8 @@ internal sealed partial class GroupMemberProxy
         Volatile.Write(ref _lastSentAt, context.Time.GetTimestamp());
         // Take exclusive ownership of the reusable deadline object, because a request from the previous term can still be running
         // concurrently.
-        AppendDeadline deadline = Interlocked.Exchange(ref _deadline, null) ?? new AppendDeadline(target, context.Options, context.Time);
+        AppendDeadline deadline = Interlocked.Exchange(ref _reusableDeadline, null)
+            ?? new AppendDeadline(target, context.Options, context.Time);
         Interlocked.Increment(ref _inFlightCount);
         try
         {
@@ -145,7 +146,7 @@ internal sealed partial class GroupMemberProxy
         {
             Interlocked.Decrement(ref _inFlightCount);
             Volatile.Write(ref _wasUnresponsive, IsUnresponsive(target));
-            AppendDeadline? toDispose = deadline.TryEnd() ? Interlocked.Exchange(ref _deadline, deadline) : deadline;
+            AppendDeadline? toDispose = deadline.TryStopForReuse() ? Interlocked.Exchange(ref _reusableDeadline, deadline) : deadline;
             toDispose?.Dispose();
         }
     }

@@ -110,7 +110,7 @@ internal sealed partial class GroupMemberProxy(long groupId, long nodeId, IPeer?
 
     public ValueTask CancelPendingRequestsAsync() => default;
 
-    public void Dispose() => Interlocked.Exchange(ref _deadline, null)?.Dispose();
+    public void Dispose() => Interlocked.Exchange(ref _reusableDeadline, null)?.Dispose();
 
     private async Task<(long Term, long Vote)> RequestVoteAsync(
         CurrentVoteTally tallies, PeerMethod method, VoteRequest request, (long Term, long Vote) localVote, Func<long, bool> isGranted,
@@ -170,11 +170,11 @@ internal sealed partial class GroupMemberProxy(long groupId, long nodeId, IPeer?
 
 /// <param name="MemberCount">Members of the group, this node included.</param>
 /// <param name="IsTransfer">Returns true while this node runs an election that the leader requested (leadership transfer).</param>
-/// <param name="OnFollowerBehind">
+/// <param name="RequestAppendBroadcast">
 /// Called when a follower's reply shows that it still lacks entries; starts another AppendEntries broadcast.
 /// </param>
 internal sealed record MemberContext(
-    DotNextLogAdapter Log, int MemberCount, Func<GroupMemberProxy?> GetLeader, Func<bool> IsTransfer, Action OnFollowerBehind,
+    DotNextLogAdapter Log, int MemberCount, Func<GroupMemberProxy?> GetLeader, Func<bool> IsTransfer, Action RequestAppendBroadcast,
     GroupOptions Options, TimeProvider Time)
 {
     /// <summary>The trace of Raft events, or null if tracing is off.</summary>

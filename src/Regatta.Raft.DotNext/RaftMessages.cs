@@ -12,7 +12,8 @@ namespace Regatta.Raft.DotNext;
 /// </param>
 internal readonly record struct VoteRequest(long Term, long LastIndex, long LastTerm, bool IsTransfer);
 
-internal readonly record struct AppendRequest(long Term, long PreviousIndex, long PreviousTerm, long Commit, ReceivedEntry[] Entries);
+internal readonly record struct AppendRequest(
+    long Term, long PreviousIndex, long PreviousTerm, long LeaderCommitIndex, ReceivedEntry[] Entries);
 
 /// <summary>
 /// Tells a follower to fetch a snapshot at <c>Index</c> or later, because the leader has compacted entries that the follower needs. This
@@ -83,7 +84,7 @@ internal static class RaftMessages
     {
         int length = 1 + (5 * sizeof(long));
         for (int i = 0; i < entries.Count; i++)
-            length += EntryOverhead + LogRecord.BytesWithoutChecksum(GetPayload(entries[i]).Length);
+            length += EntryOverhead + LogRecord.ContentBytes(GetPayload(entries[i]).Length);
         byte[] message = GC.AllocateUninitializedArray<byte>(length);
         message[0] = Format;
         Span<byte> rest = message.AsSpan(1);
@@ -97,9 +98,9 @@ internal static class RaftMessages
         {
             TEntry entry = entries[i];
             ReadOnlySpan<byte> payload = GetPayload(entry).Span;
-            int bytes = LogRecord.BytesWithoutChecksum(payload.Length);
+            int bytes = LogRecord.ContentBytes(payload.Length);
             BinaryPrimitives.WriteUInt32LittleEndian(rest, (uint)bytes);
-            LogRecord.WriteWithoutChecksum(rest.Slice(EntryOverhead, bytes), entry.Term, entry.IsConfiguration, payload);
+            LogRecord.WriteContent(rest.Slice(EntryOverhead, bytes), entry.Term, entry.IsConfiguration, payload);
             rest = rest[(EntryOverhead + bytes)..];
         }
 
@@ -112,7 +113,7 @@ internal static class RaftMessages
         ReadOnlySpan<byte> header =
             message.Length >= HeaderBytes ? PeerMessageCodec.ReadBody(message.Span) : throw PeerMessageCodec.Malformed("it is too short");
         long count = PeerMessageCodec.ReadNumberAt(header, 4);
-        if (count < 0 || count > (message.Length - HeaderBytes) / (EntryOverhead + LogRecord.BytesWithoutChecksum(0)))
+        if (count < 0 || count > (message.Length - HeaderBytes) / (EntryOverhead + LogRecord.ContentBytes(0)))
             throw PeerMessageCodec.Malformed($"{count} entries are announced in {message.Length} bytes");
         long term = TermBound.Validate(PeerMessageCodec.ReadNumberAt(header, 0));
         ReceivedEntry[] entries = new ReceivedEntry[count];
@@ -142,7 +143,7 @@ internal static class RaftMessages
             throw PeerMessageCodec.Malformed("an entry is truncated");
         uint bytes = BinaryPrimitives.ReadUInt32LittleEndian(message.Span[offset..]);
         offset += EntryOverhead;
-        if (bytes > message.Length - offset || bytes < LogRecord.BytesWithoutChecksum(0))
+        if (bytes > message.Length - offset || bytes < LogRecord.ContentBytes(0))
             throw PeerMessageCodec.Malformed("an entry is truncated");
         ReadOnlyMemory<byte> record = message.Slice(offset, (int)bytes);
         offset += (int)bytes;

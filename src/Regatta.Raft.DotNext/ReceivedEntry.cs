@@ -8,11 +8,11 @@ namespace Regatta.Raft.DotNext;
 /// <param name="record">A <see cref="LogRecord"/> without its checksum; a slice of the received message, not a copy.</param>
 internal readonly struct ReceivedEntry(ReadOnlyMemory<byte> record) : IRaftLogEntry
 {
-    public long Term => LogRecord.TermWithoutChecksum(record.Span);
+    public long Term => LogRecord.ReadTermFromContent(record.Span);
 
-    public bool IsConfiguration => LogRecord.IsConfigurationWithoutChecksum(record.Span);
+    public bool IsConfiguration => LogRecord.IsConfigurationContent(record.Span);
 
-    public ReadOnlyMemory<byte> Payload => record[LogRecord.BytesWithoutChecksum(0)..];
+    public ReadOnlyMemory<byte> Payload => record[LogRecord.ContentBytes(0)..];
 
     /// <summary>The entry's record without its checksum, in the same form that <see cref="EntryLog.ReadContent"/> returns.</summary>
     public ReadOnlyMemory<byte> Content => record;

@@ -14,7 +14,7 @@ public sealed class Certificates
 {
     private const SslProtocols Protocols = SslProtocols.Tls12 | SslProtocols.Tls13;
 
-    private readonly SslStreamCertificateContext? _context;
+    private readonly SslStreamCertificateContext? _localCertificateContext;
 
     /// <summary>The trusted CAs, or null to trust those of the operating system.</summary>
     private readonly X509Certificate2Collection? _authorities;
@@ -28,7 +28,8 @@ public sealed class Certificates
         SslStreamCertificateContext? context, X509Certificate2Collection? authorities, X509Certificate2Collection joinAuthorities,
         TrustedConnections connections, CertificateFiles files)
     {
-        (_context, _authorities, _joinAuthorities, _connections, _files) = (context, authorities, joinAuthorities, connections, files);
+        (_localCertificateContext, _authorities, _joinAuthorities, _connections, _files) =
+            (context, authorities, joinAuthorities, connections, files);
         _authorityKeys = authorities?.Concat(joinAuthorities).Select(static authority => authority.GetPublicKey()).ToArray();
         if (authorities?.FirstOrDefault(IsJoinAuthority) is { } duplicate)
             throw new CertificateException(
@@ -43,10 +44,11 @@ public sealed class Certificates
     public string JoinAuthorities => ToPem(_joinAuthorities);
 
     /// <summary>This process's certificate, or null if it has none.</summary>
-    public X509Certificate2? Certificate => _context?.TargetCertificate;
+    public X509Certificate2? Certificate => _localCertificateContext?.TargetCertificate;
 
     /// <summary>When this process's certificate expires, or null if it has no certificate.</summary>
-    public DateTimeOffset? NotAfter => _context is null ? null : new DateTimeOffset(_context.TargetCertificate.NotAfter.ToUniversalTime());
+    public DateTimeOffset? NotAfter =>
+        _localCertificateContext is null ? null : new DateTimeOffset(_localCertificateContext.TargetCertificate.NotAfter.ToUniversalTime());
 
     /// <summary>Identifies each trusted CA by the first 8 bytes of its certificate's SHA-256 fingerprint.</summary>
     internal (ulong Fingerprint, bool IsForJoins)[] CaFingerprints => field ??=
@@ -67,7 +69,7 @@ public sealed class Certificates
     /// The same credentials for connections within a site, which a wrong clock must not prevent. See <see cref="CheckPeerExpiry"/>.
     /// </summary>
     internal Certificates WithinSite =>
-        field ??= new(_context, _authorities, _joinAuthorities, _connections, _files) { IsWithinSite = true };
+        field ??= new(_localCertificateContext, _authorities, _joinAuthorities, _connections, _files) { IsWithinSite = true };
 
     private bool IsWithinSite { get; init; }
 
@@ -99,7 +101,7 @@ public sealed class Certificates
     {
         SslServerAuthenticationOptions options = new()
         {
-            ServerCertificateContext = _context,
+            ServerCertificateContext = _localCertificateContext,
             EnabledSslProtocols = Protocols,
             // Ask for a client certificate only if a CA is configured. The operating system's CAs are no substitute, because anyone can get
             // a certificate from them.
@@ -136,7 +138,7 @@ public sealed class Certificates
     public SslClientAuthenticationOptions ForClient(string server, Action<SslStream> close) => new()
     {
         TargetHost = server,
-        ClientCertificateContext = _context,
+        ClientCertificateContext = _localCertificateContext,
         EnabledSslProtocols = Protocols,
         CertificateChainPolicy = CreateChainPolicy(),
         RemoteCertificateValidationCallback = (stream, certificate, chain, errors) =>
@@ -154,13 +156,13 @@ public sealed class Certificates
     /// </returns>
     public (string Signer, byte[] Signature) Sign(byte[] data)
     {
-        if (_context is null)
+        if (_localCertificateContext is null)
             return ("", []);
-        using ECDsa? ecdsa = _context.TargetCertificate.GetECDsaPrivateKey();
-        using RSA? rsa = _context.TargetCertificate.GetRSAPrivateKey();
+        using ECDsa? ecdsa = _localCertificateContext.TargetCertificate.GetECDsaPrivateKey();
+        using RSA? rsa = _localCertificateContext.TargetCertificate.GetRSAPrivateKey();
         byte[] signature = ecdsa?.SignData(data, HashAlgorithmName.SHA256)
             ?? rsa?.SignData(data, HashAlgorithmName.SHA256, RSASignaturePadding.Pss) ?? [];
-        return (ToPem(_context.IntermediateCertificates.Prepend(_context.TargetCertificate)), signature);
+        return (ToPem(_localCertificateContext.IntermediateCertificates.Prepend(_localCertificateContext.TargetCertificate)), signature);
     }
 
     /// <summary>Verifies a signature that another process created with <see cref="Sign"/>.</summary>
@@ -197,10 +199,10 @@ public sealed class Certificates
     public byte[] Root()
     {
         using X509Chain chain = new() { ChainPolicy = CreateChainPolicy() };
-        chain.ChainPolicy.ExtraStore.AddRange(_context?.IntermediateCertificates.ToArray() ?? []);
-        return _context is not null && chain.Build(_context.TargetCertificate)
+        chain.ChainPolicy.ExtraStore.AddRange(_localCertificateContext?.IntermediateCertificates.ToArray() ?? []);
+        return _localCertificateContext is not null && chain.Build(_localCertificateContext.TargetCertificate)
             ? chain.ChainElements[^1].Certificate.RawData
-            : throw new CertificateException(_context is null
+            : throw new CertificateException(_localCertificateContext is null
                 ? "this node has no certificate for replication; set tls.cert or replication.cert-filename"
                 : "this node's replication certificate failed verification "
                     + $"({string.Join(", ", chain.ChainStatus.Select(static status => status.Status))}); "
@@ -218,12 +220,14 @@ public sealed class Certificates
     /// <summary>This process's certificate and its issuers. The root is included only if it comes from the operating system.</summary>
     private X509Certificate2[] LocalChain()
     {
-        X509Certificate2[] certificates = _context is null ? [] : [_context.TargetCertificate, .. _context.IntermediateCertificates];
-        if (_context is null || _authorities is not null)
+        X509Certificate2[] certificates = _localCertificateContext is null
+            ? []
+            : [_localCertificateContext.TargetCertificate, .. _localCertificateContext.IntermediateCertificates];
+        if (_localCertificateContext is null || _authorities is not null)
             return certificates;
         using X509Chain chain = new() { ChainPolicy = CreateChainPolicy() };
         chain.ChainPolicy.ExtraStore.AddRange(certificates);
-        _ = chain.Build(_context.TargetCertificate);
+        _ = chain.Build(_localCertificateContext.TargetCertificate);
         return [.. certificates, .. chain.ChainElements.Select(static element => element.Certificate)];
     }
 

@@ -32,7 +32,7 @@ internal sealed class TrustedConnections
         foreach ((object stream, TrackedTlsConnection connection) in _connections)
         {
             bool wasUntrusted = connection.IsUntrusted;
-            connection.IsUntrusted = !current.Trusts(connection.AuthorityKey) || IsKeyRevoked(connection.KeyHash)
+            connection.IsUntrusted = !current.Trusts(connection.RootCaPublicKey) || IsKeyRevoked(connection.KeyHash)
                 || connection.HasExpired();
             if (!wasUntrusted || !connection.IsUntrusted)
                 continue;
@@ -53,10 +53,10 @@ internal sealed class TrustedConnections
         return () => time.GetElapsedTime(openedAt) > lifetime;
     }
 
-    /// <param name="AuthorityKey">
+    /// <param name="RootCaPublicKey">
     /// The root CA's public key. Comparing keys keeps connections open when a CA certificate is renewed with the same key.
     /// </param>
-    private sealed record TrackedTlsConnection(byte[] AuthorityKey, string KeyHash, Func<bool> HasExpired, Action Close)
+    private sealed record TrackedTlsConnection(byte[] RootCaPublicKey, string KeyHash, Func<bool> HasExpired, Action Close)
     {
         public bool IsUntrusted { get; set; }
     }

@@ -15,13 +15,13 @@ internal static class WireBytes
 
     public static ByteString EncodeHash(UInt128 value)
     {
-        byte[] bytes = new byte[ChainHash.Bytes];
+        byte[] bytes = new byte[ChainHash.SizeInBytes];
         BinaryPrimitives.WriteUInt128BigEndian(bytes, value);
         return UnsafeByteOperations.UnsafeWrap(bytes);
     }
 
     /// <exception cref="IOException">The field is not exactly 16 bytes long.</exception>
-    public static UInt128 DecodeHash(ByteString bytes) => bytes.Length == ChainHash.Bytes
+    public static UInt128 DecodeHash(ByteString bytes) => bytes.Length == ChainHash.SizeInBytes
         ? BinaryPrimitives.ReadUInt128BigEndian(bytes.Span)
         : throw new IOException("a node's answer holds a malformed hash");
 

@@ -36,5 +36,5 @@ public sealed record GroupSpec(long GroupId, string Name, Incarnation Incarnatio
     /// <summary>
     /// Given a command and the table's bytes on disk, returns the worst disk level at which the command is accepted.
     /// </summary>
-    public Func<TableCommand, long, DiskLevel> GetWorstAllowedDiskLevel { get; init; } = DiskReservePolicy.GetWorstAllowedLevel;
+    public Func<TableCommand, long, DiskLevel> GetWorstAllowedDiskLevel { get; init; } = LowDiskWritePolicy.GetWorstAllowedLevel;
 }

@@ -4,14 +4,14 @@ namespace Regatta.Tables;
 public sealed class StartupStatus
 {
     private volatile Func<string> _getStatus = static () => "opening its log";
-    private volatile ISitePeerRpc? _site;
+    private volatile ISitePeerRpc? _peerRpc;
 
     /// <summary>
     /// The status text to show after "the node is starting: ". It says what the node is waiting for, which nodes it cannot reach, and why.
     /// </summary>
-    public string Status => string.Join("; ", [_getStatus(), .. _site?.UnreachableNodeDescriptions ?? []]);
+    public string Status => string.Join("; ", [_getStatus(), .. _peerRpc?.UnreachableNodeDescriptions ?? []]);
 
-    public void IncludeUnreachablePeers(ISitePeerRpc site) => _site = site;
+    public void IncludeUnreachablePeers(ISitePeerRpc site) => _peerRpc = site;
 
     public void Report(string status) => _getStatus = () => status;
 

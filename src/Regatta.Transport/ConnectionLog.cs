@@ -45,9 +45,9 @@ internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
             (long, bool) key = (nodeId ?? UnknownClientId, isOutgoing);
             if (!_failures.TryGetValue(key, out FailureLogState? state))
                 _failures.Add(key, state = new FailureLogState());
-            if (state.Reason == reason)
+            if (state.LastFailureReason == reason)
                 return;
-            state.Reason = reason;
+            state.LastFailureReason = reason;
             if (!state.TryAcquireLogLine(time))
                 return;
             suppressedCount = state.TakeSuppressedCount();
@@ -68,7 +68,8 @@ internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
     public string? GetFailureReason(long nodeId)
     {
         lock (_gate)
-            return _failures.GetValueOrDefault((nodeId, true))?.Reason ?? _failures.GetValueOrDefault((nodeId, false))?.Reason;
+            return _failures.GetValueOrDefault((nodeId, true))?.LastFailureReason
+                ?? _failures.GetValueOrDefault((nodeId, false))?.LastFailureReason;
     }
 
     public void RecordHandlerFailure(long nodeId, long group, PeerMethod method, Exception cause) =>
@@ -77,7 +78,7 @@ internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
     private void ClearReason((long, bool) key)
     {
         if (_failures.TryGetValue(key, out FailureLogState? state))
-            state.Reason = null;
+            state.LastFailureReason = null;
     }
 
     [LoggerMessage(Level = LogLevel.Information, Message = "Connected to node {NodeId} ({Address})")]
@@ -105,7 +106,7 @@ internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
         private int _suppressedCount;
 
         /// <summary>The last failure reason. Null if the node has connected since that failure.</summary>
-        public string? Reason { get; set; }
+        public string? LastFailureReason { get; set; }
 
         public bool TryAcquireLogLine(TimeProvider time)
         {

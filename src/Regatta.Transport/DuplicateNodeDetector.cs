@@ -23,7 +23,7 @@ internal sealed class DuplicateNodeDetector(long nodeId, EndPoint? remote, Outbo
 
     /// <summary>Names both machines while the second one keeps dialling. Otherwise null.</summary>
     public string? Warning => RecentRefusals is { } recent && time.GetElapsedTime(recent.FirstAt, recent.LastAt) >= MinRefusalSpanToWarn
-        ? $"two machines run as node {nodeId}, at {FormatHost(remote)} (connected) and {FormatHost(recent.Dialler)} (waiting)"
+        ? $"two machines run as node {nodeId}, at {FormatHost(remote)} (connected) and {FormatHost(recent.DialerEndPoint)} (waiting)"
         : null;
 
     private RefusedDials? RecentRefusals =>
@@ -61,5 +61,5 @@ internal sealed class DuplicateNodeDetector(long nodeId, EndPoint? remote, Outbo
         ? (address.IsIPv4MappedToIPv6 ? address.MapToIPv4() : address).ToString()
         : "an unknown address";
 
-    private sealed record RefusedDials(long FirstAt, long LastAt, EndPoint? Dialler);
+    private sealed record RefusedDials(long FirstAt, long LastAt, EndPoint? DialerEndPoint);
 }

@@ -18,7 +18,7 @@ internal sealed class PeerNetwork : IAsyncDisposable
     private readonly Dictionary<long, (CancellationTokenSource Cancellation, Task Loop)> _dialers = [];
     private readonly ActiveCallTracker _incomingCalls = new();
     private readonly PeerNetworkOptions _options;
-    private readonly ConnectionLog _log;
+    private readonly ConnectionLog _connectionLog;
     private readonly PeerListener _listener;
     private readonly PeerSessionRunner _sessions;
     private readonly TimeProvider _time;
@@ -36,7 +36,7 @@ internal sealed class PeerNetwork : IAsyncDisposable
         ILogger logger = loggers.CreateLogger<PeerNetwork>();
         ConnectionLog log = new(logger, time);
         _memberAddresses = new ConcurrentDictionary<long, string>(options.Members);
-        (_options, _log, _time) = (options with { Members = _memberAddresses }, log, time);
+        (_options, _connectionLog, _time) = (options with { Members = _memberAddresses }, log, time);
         foreach (long id in _memberAddresses.Keys.Where(id => id != options.NodeId))
             _links[id] = NewLink(id);
         _sessions = new PeerSessionRunner(_options, _links, handler, _incomingCalls, log, time);
@@ -71,7 +71,7 @@ internal sealed class PeerNetwork : IAsyncDisposable
         .. _links.Values.Where(link => !link.IsConnected).OrderBy(link => link.NodeId).Select(
             link =>
                 $"node {link.NodeId} ({_memberAddresses.GetValueOrDefault(link.NodeId)}) "
-                + $"{_log.GetFailureReason(link.NodeId) ?? "is not connected"}"),
+                + $"{_connectionLog.GetFailureReason(link.NodeId) ?? "is not connected"}"),
     ];
 
     /// <summary>A description of each peer that dials this node from two machines.</summary>
@@ -163,7 +163,7 @@ internal sealed class PeerNetwork : IAsyncDisposable
         foreach (long id in _links.Keys.Where(id => id > _options.NodeId && !_dialers.ContainsKey(id)))
         {
             CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(_stopping.Token);
-            PeerDialer dialer = new(id, _options, _sessions, _log, _time);
+            PeerDialer dialer = new(id, _options, _sessions, _connectionLog, _time);
             _dialers.Add(id, (cancellation, Task.Run(() => dialer.RunAsync(cancellation.Token), CancellationToken.None)));
         }
     }

@@ -9,14 +9,14 @@ public sealed class TransferWindow(TimeProvider time)
 {
     private const int MinBytes = 8 << 10;
     private const int InitialBytes = 32 << 10;
-    private const int MaxBytes = 64 << 20;
+    private const int MaxWindowBytes = 64 << 20;
     private const int MinChunkBytes = 4 << 10;
     private const int MaxChunkBytes = 1 << 20;
 
     // A short burst proves little, because a traffic shaper lets it pass at full speed. The window grows to at most this multiple of it.
     private const double MaxGrowthFactor = 3;
 
-    private static readonly TimeSpan MaxRoundTrip = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan BaseRoundTripCap = TimeSpan.FromSeconds(2);
 
     // After this long without a delivery the window starts small again, because the link may have changed.
     private static readonly TimeSpan IdleResetTimeout = TimeSpan.FromSeconds(10);
@@ -25,10 +25,10 @@ public sealed class TransferWindow(TimeProvider time)
     private int _windowBytes = InitialBytes;
     private long _bytesInFlight;
     private long _lastDeliveryAt = time.GetTimestamp();
-    private TimeSpan _minRoundTrip = MaxRoundTrip;
+    private TimeSpan _minRoundTrip = BaseRoundTripCap;
 
     /// <summary>The current limit on the bytes in flight.</summary>
-    public int Bytes
+    public int LimitBytes
     {
         get
         {
@@ -38,10 +38,10 @@ public sealed class TransferWindow(TimeProvider time)
     }
 
     /// <summary>The size that the next chunk should have. Several fit in the window, so that the link stays busy.</summary>
-    public int ChunkBytes => Math.Clamp(Bytes / 4, MinChunkBytes, MaxChunkBytes);
+    public int ChunkBytes => Math.Clamp(LimitBytes / 4, MinChunkBytes, MaxChunkBytes);
 
     /// <summary>Always true if nothing is in flight.</summary>
-    public bool CanSend => Volatile.Read(ref _bytesInFlight) < Bytes;
+    public bool CanSend => Volatile.Read(ref _bytesInFlight) < LimitBytes;
 
     /// <summary>
     /// A round trip plus half a second. TCP needs further round trips to repair a loss, so five are allowed, up to one second.
@@ -57,13 +57,13 @@ public sealed class TransferWindow(TimeProvider time)
     {
         lock (_gate)
         {
-            int oldSize = Bytes;
+            int oldSize = LimitBytes;
             _lastDeliveryAt = time.GetTimestamp();
             Interlocked.Add(ref _bytesInFlight, -chunk.Bytes);
             TimeSpan delay = time.GetElapsedTime(chunk.SentAt, _lastDeliveryAt);
             // A delay that remains with the smallest window is not this transfer's doing: the path is longer now, or others fill it.
             if (delay < _minRoundTrip || (oldSize == MinBytes && chunk.InFlight < 2 * MinBytes))
-                _minRoundTrip = delay < MaxRoundTrip ? delay : MaxRoundTrip;
+                _minRoundTrip = delay < BaseRoundTripCap ? delay : BaseRoundTripCap;
 
             // rate = chunk.InFlight / delay, and the ideal window = rate * TargetDelay.
             double gain = Math.Min(TargetDelay / delay, MaxGrowthFactor);
@@ -71,7 +71,7 @@ public sealed class TransferWindow(TimeProvider time)
             double newSize = gain < 1
                 ? oldSize - (chunk.Bytes * (1 - gain))
                 : Math.Clamp(chunk.InFlight * gain, oldSize, oldSize + chunk.Bytes);
-            _windowBytes = Math.Clamp((int)newSize, MinBytes, MaxBytes);
+            _windowBytes = Math.Clamp((int)newSize, MinBytes, MaxWindowBytes);
         }
     }
 }

@@ -10,12 +10,12 @@ namespace Regatta.Transport;
 internal static class Welcome
 {
     private const int NonceBytes = 16;
-    private const int Bytes = NonceBytes + 1 + SiteKey.ProofBytes;
+    private const int EncodedSize = NonceBytes + 1 + SiteKey.ProofBytes;
 
     /// <param name="key">The site's shared secret, or null if this node has an empty disk and so does not know it.</param>
     public static byte[] Encode(ReadOnlySpan<byte> hello, SiteKey? key)
     {
-        byte[] bytes = new byte[Bytes];
+        byte[] bytes = new byte[EncodedSize];
         RandomNumberGenerator.Fill(bytes.AsSpan(..NonceBytes));
         if (key is null)
             return bytes;
@@ -30,7 +30,7 @@ internal static class Welcome
     /// </returns>
     public static string? Validate(ReadOnlySpan<byte> bytes, ReadOnlySpan<byte> hello, SiteKey? key)
     {
-        if (bytes.Length != Bytes || bytes[NonceBytes] > 1)
+        if (bytes.Length != EncodedSize || bytes[NonceBytes] > 1)
             return "does not speak the protocol between nodes; check that this is its raft.address";
         // Accept a peer that sends no HMAC, because a node with an empty disk does not know the site's shared secret. The address that we
         // dialled already tells us who the peer is.

@@ -25,8 +25,8 @@ let private reads =
                 EtcdSortTarget.CreateRevision, "c1 a3 b2 d2", "d b a"
                 EtcdSortTarget.ModRevision, "b2 c1 a3 d2", "d a c"
                 EtcdSortTarget.Value, "c1 b2 d2 a3", "a d b" ] do
-              Expect.equal (selected (EtcdRangeQuery(allKeys, 4L, Target = target))) (ascending, false, 4L) $"by {target}"
-              let lastKeys = EtcdRangeQuery(allKeys, 3L, 0L, true, Target = target, Order = EtcdSortOrder.Descending)
+              Expect.equal (selected (EtcdRangeQuery(allKeys, 4L, SortTarget = target))) (ascending, false, 4L) $"by {target}"
+              let lastKeys = EtcdRangeQuery(allKeys, 3L, 0L, true, SortTarget = target, Order = EtcdSortOrder.Descending)
               Expect.equal (selected lastKeys) (descending, true, 4L) $"by {target}, descending")
 
       testCase "revision filters include both ends, and do not change the count" (fun () ->
@@ -63,10 +63,10 @@ let private reads =
           let writes = etcd [] [ TxnOp.Select(EtcdRangeQuery allKeys); putOp "a" "" ]
           throws<ArgumentException> "that writes" (fun () -> TableQueries.EvaluateEtcd(view, writes, 0L) |> ignore)) ]
 
-let private leased key lease : TableCommand = etcd [] [ TxnOp.Put(bytes key, bytes "v", false, Lease = lease) ]
+let private leased key lease : TableCommand = etcd [] [ TxnOp.Put(bytes key, bytes "v", false, LeaseId = lease) ]
 
 let private leasesOf (table: TableUnderTest) =
-    [ for lease in table.Store.ReadLeases true -> lease.Id, lease.Ttl, [ for key in lease.Keys -> text key ] ]
+    [ for lease in table.Store.ReadLeases true -> lease.Id, lease.TtlSeconds, [ for key in lease.Keys -> text key ] ]
 
 let private leases =
     [ testCase "an expiry ends a lease only in its own term and for its own grant, also after a restart" (fun () ->

@@ -137,7 +137,7 @@ let tests =
                   use together = new Scratch()
 
                   using
-                      (Regatta.Storage.DataDirectory.NodeDirectory.OpenInSite(
+                      (Regatta.Storage.DataDirectory.NodeDirectory.OpenOrCreate(
                           together.Path,
                           Regatta.Storage.DataDirectory.NodeRole.Leader,
                           1L

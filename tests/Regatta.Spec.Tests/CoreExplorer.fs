@@ -55,7 +55,7 @@ type State =
         Alarm: bool
     }
 
-let private logOf (core: RaftCore) : Log = List.ofSeq (core.Log.GetHeaders(1L, core.Log.LastIndex))
+let private logOf (core: RaftCore) : Log = List.ofSeq (core.LogTerms.GetHeaders(1L, core.LogTerms.LastIndex))
 
 let private newCore (bounds: Bounds) id (hardState: HardState) (log: Log) =
     let members = if bounds.Voters.Contains id then Membership bounds.Voters else Membership()
@@ -108,8 +108,8 @@ let private messageKey (message: Message) =
           message.Term
           message.Index
           message.LogTerm
-          message.Commit
-          (if message.IsGranted then 1L else 0L)
+          message.CommitIndex
+          (if message.IsGrantedOrAccepted then 1L else 0L)
           (if message.IsMember then 1L else 0L) ] do
         number text value
 
@@ -127,7 +127,8 @@ let private isRelevant (nodes: Node array) (message: Message) =
     && match message.Kind with
        | MessageKind.NewTerm -> false
        | MessageKind.Vote -> message.Term > receiver.Term || receiver.HardState.Vote = 0
-       | MessageKind.VoteReply -> message.IsGranted && receiver.Role = Role.Candidate && not (receiver.GrantedVotes.Contains message.From)
+       | MessageKind.VoteReply ->
+           message.IsGrantedOrAccepted && receiver.Role = Role.Candidate && not (receiver.GrantedVotes.Contains message.From)
        | MessageKind.AppendReply -> receiver.Role = Role.Leader
        | _ -> true
 
@@ -203,7 +204,7 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
                 let other = if id = 1 then 2 else 1
                 step id (fun core -> core.Receive(Message(MessageKind.Campaign, other, id, core.Term)) |> ignore)
 
-            if core.Role = Role.Leader && core.Log.LastIndex < bounds.MaxLog then
+            if core.Role = Role.Leader && core.LogTerms.LastIndex < bounds.MaxLog then
                 step id (fun core -> core.Propose() |> ignore)
 
                 if (logOf core |> List.filter (fun entry -> not entry.Membership.IsEmpty)).Length < bounds.MaxChanges then
@@ -215,7 +216,7 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
 
             match writing with
             | ValueNone ->
-                if core.DurableIndex < core.Log.LastIndex then
+                if core.DurableIndex < core.LogTerms.LastIndex then
                     { state with
                         Nodes = Array.updateAt (id - 1) { node id with Writing = ValueSome(core.LogEnd, logOf core) } state.Nodes }
             | ValueSome(extent, entries) ->
@@ -274,7 +275,7 @@ let key (state: State) =
         number core.Term
         number core.HardState.Vote
         number (int64 core.Role)
-        number core.Leader
+        number core.LeaderId
         number (int64 core.GrantedVotes.Bits)
         log (logOf core)
         number core.DurableIndex
@@ -290,9 +291,9 @@ let key (state: State) =
 
         for member' in core.Progress do
             number member'.Node
-            number member'.Match
+            number member'.MatchIndex
             // Whether one that holds nothing is a member makes no difference.
-            number (if member'.IsMember && member'.Match > 0L then 1L else 0L)
+            number (if member'.HasConfirmedMembership && member'.MatchIndex > 0L then 1L else 0L)
             number member'.Next
             number (int64 member'.State)
             number member'.SentCommit

@@ -69,7 +69,7 @@ public sealed class ClientProcess : IDisposable
             Output = output,
             OutputIsTerminal = false,
             StandardError = errors,
-            ErrorIsTerminal = false,
+            IsStderrTerminal = false,
             Environment = new Dictionary<string, string>(environment) { ["XDG_CONFIG_HOME"] = ProcessFiles.Root },
             Clock = _sockets.Machine,
             OpenChannel = _sockets.OpenChannel,

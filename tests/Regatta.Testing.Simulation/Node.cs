@@ -54,7 +54,7 @@ public sealed class Node
     public IEnumerable<(string Name, ITableStore Store)> Tables => IsServing ? _process!.Tables : [];
 
     /// <summary>The name of the relay that it pulls from; empty: none.</summary>
-    public string Relay => (IsServing ? _process!.State.Upstream.Relay?.Name : null) ?? "";
+    public string Relay => (IsServing ? _process!.State.UpstreamChoice.Relay?.Name : null) ?? "";
 
     /// <summary>The latest epoch that it knows; null: it does not serve.</summary>
     public SiteEpoch? Epoch => IsServing ? _process!.State.LatestEpoch : null;

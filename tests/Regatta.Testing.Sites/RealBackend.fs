@@ -24,7 +24,7 @@ let private run (clock: TimeProvider) (arguments: string list) (output: Stream) 
             Output = output,
             OutputIsTerminal = false,
             StandardError = errors,
-            ErrorIsTerminal = false,
+            IsStderrTerminal = false,
             Clock = clock,
             Environment = readOnlyDict [ "REGATTA_TIMEOUT", "60s"; "XDG_CONFIG_HOME", "/nowhere" ]
         )
@@ -50,13 +50,15 @@ let private recover (data: string) =
 
 let private openGroups (directory: NodeDirectory) (options: GroupHostOptions) =
     task {
-        if isNull options.Site && directory.Identity.State = NodeState.New then directory.Bootstrap(Guid.NewGuid())
+        if isNull options.Site && directory.Identity.State = NodeState.New then
+            directory.BootstrapSingleNodeSite(Guid.NewGuid())
+
         let! host = GroupHost.OpenAsync(directory, options, NullLoggerFactory.Instance, TimeProvider.System)
         return host :> IGroupHost
     }
 
 let private machine (command: string) (id: int) (data: string) =
-    let directory = lazy (NodeDirectory.OpenInSite(data, NodeRole.Leader, int64 id))
+    let directory = lazy (NodeDirectory.OpenOrCreate(data, NodeRole.Leader, int64 id))
 
     { new IMachine with
         member _.Data = data

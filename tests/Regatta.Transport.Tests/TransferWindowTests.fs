@@ -57,7 +57,7 @@ let tests =
 
           testCase "starts small again after a pause" (fun () ->
               let transfer = Transfer()
-              let initial = transfer.Window.Bytes
+              let initial = transfer.Window.LimitBytes
               transfer.Run(10_000., 0.05) |> ignore
               transfer.Pause 11.
-              Expect.equal transfer.Window.Bytes initial "the window") ]
+              Expect.equal transfer.Window.LimitBytes initial "the window") ]

@@ -20,7 +20,7 @@ internal sealed class EtcdForwardedService(EtcdServiceFactory services, SiteRequ
     {
         IncomingGrpcCall call = IncomingGrpcCall.Of(context);
         call.HasEtcdSemantics = true;
-        await requests.AdmitAsync(call, request.Table);
+        await requests.AdmitForwardedCallAsync(call, request.Table);
         EtcdReply reply;
         try
         {

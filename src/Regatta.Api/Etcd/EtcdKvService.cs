@@ -17,7 +17,7 @@ internal sealed class EtcdKvService(EtcdTableIdentity table, WritePipeline write
     public override async Task<RangeResponse> Range(RangeRequest request, ServerCallContext context)
     {
         ThrowIfError(EtcdRequestValidator.Check(request));
-        ReadResult read = await ReadAsync(new Query.Sorted(EtcdRequestMapper.ToSelection(request)), request.Serializable, context);
+        ReadResult read = await ReadAsync(new Query.Sorted(EtcdRequestMapper.ToRangeQuery(request)), request.Serializable, context);
         return EtcdResponseMapper.ToRangeResponse(read.Page!, table.CreateResponseHeader(read.Header));
     }
 
@@ -26,7 +26,7 @@ internal sealed class EtcdKvService(EtcdTableIdentity table, WritePipeline write
     {
         ThrowIfError(EtcdRequestValidator.Check(request));
         IncomingGrpcCall call = IncomingGrpcCall.Of(context);
-        Query.Sorted query = new(EtcdRequestMapper.ToSelection(request));
+        Query.Sorted query = new(EtcdRequestMapper.ToRangeQuery(request));
         await reads.IterateAsync(call, table.Name, query, GetReadConsistency(call, request.Serializable), (read, cancellationToken) =>
         {
             RangeResponse chunk = read.HasMorePages
@@ -40,7 +40,7 @@ internal sealed class EtcdKvService(EtcdTableIdentity table, WritePipeline write
     {
         ThrowIfError(EtcdRequestValidator.Check(request));
         WriteResult result = await WriteAsync(EtcdRequestMapper.ToPutCommand(request), context);
-        return EtcdResponseMapper.ToPutResponse(Commands.GetPreviousRecord(result.Result), table.CreateResponseHeader(result.Header));
+        return EtcdResponseMapper.ToPutResponse(CommandHelpers.GetPreviousRecord(result.Result), table.CreateResponseHeader(result.Header));
     }
 
     public override async Task<DeleteRangeResponse> DeleteRange(DeleteRangeRequest request, ServerCallContext context)
@@ -105,5 +105,5 @@ internal sealed class EtcdKvService(EtcdTableIdentity table, WritePipeline write
 
     // A read that another site has forwarded is always a global read, regardless of the etcd.reads option.
     private FreshnessRequirement GetReadConsistency(IncomingGrpcCall call, bool isSerializable) =>
-        new(call.IsFromSite ? ReadConsistency.Global : isSerializable ? ReadConsistency.Local : options.Linearizable);
+        new(call.IsFromSite ? ReadConsistency.Global : isSerializable ? ReadConsistency.Local : options.LinearizableReadConsistency);
 }

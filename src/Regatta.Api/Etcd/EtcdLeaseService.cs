@@ -46,8 +46,8 @@ internal sealed class EtcdLeaseService(EtcdTableIdentity table, LeaseOperations 
         {
             Header = table.CreateResponseHeader(lease.Header),
             ID = request.ID,
-            TTL = lease.Ttl > 0 ? lease.RemainingTtl : -1,
-            GrantedTTL = lease.Ttl,
+            TTL = lease.GrantedTtl > 0 ? lease.RemainingTtl : -1,
+            GrantedTTL = lease.GrantedTtl,
             Keys = { lease.Keys.Select(WireBytes.Wrap) },
         };
     }

@@ -126,9 +126,13 @@ internal sealed class EtcdAuthService(EtcdTableIdentity table, TableMaintenance 
     public override async Task<AuthStatusResponse> AuthStatus(AuthStatusRequest request, ServerCallContext context)
     {
         IncomingGrpcCall call = IncomingGrpcCall.Of(context);
-        return access.HasRules && !access.GetCaller(call).IsAuthenticated
+        return access.IsAccessControlEnabled && !access.GetCaller(call).IsAuthenticated
             ? new() { Header = new(), Enabled = true }
-            : new() { Header = table.CreateResponseHeader(await maintenance.GetHeaderAsync(call, table.Name)), Enabled = access.HasRules };
+            : new()
+            {
+                Header = table.CreateResponseHeader(await maintenance.GetHeaderAsync(call, table.Name)),
+                Enabled = access.IsAccessControlEnabled,
+            };
     }
 
     /// <summary>
@@ -137,8 +141,8 @@ internal sealed class EtcdAuthService(EtcdTableIdentity table, TableMaintenance 
     /// </summary>
     public override async Task<AuthenticateResponse> Authenticate(AuthenticateRequest request, ServerCallContext context)
     {
-        if (!access.HasRules)
-            throw ServerError.Precondition("etcdserver: authentication is not enabled").ToException();
+        if (!access.IsAccessControlEnabled)
+            throw ServerError.FailedPrecondition("etcdserver: authentication is not enabled").ToException();
         IncomingGrpcCall call = IncomingGrpcCall.Of(context);
         access.Authenticate(call, request.Name, request.Password);
         return new() { Header = table.CreateResponseHeader(await maintenance.GetHeaderAsync(call, table.Name)), Token = request.Password };

@@ -72,9 +72,11 @@ internal static class EtcdRequestValidator
         private readonly List<KeyRange> _deletedRanges = [];
 
         public static ServerError? Check(TxnRequest request) =>
-            new TxnDuplicateKeyDetector().Add(request.Success) && new TxnDuplicateKeyDetector().Add(request.Failure) ? null : DuplicateKey;
+            new TxnDuplicateKeyDetector().TryAddWrites(request.Success) && new TxnDuplicateKeyDetector().TryAddWrites(request.Failure)
+                ? null
+                : DuplicateKey;
 
-        private bool Add(RepeatedField<RequestOp> operations)
+        private bool TryAddWrites(RepeatedField<RequestOp> operations)
         {
             foreach (RequestOp operation in operations)
             {
@@ -95,7 +97,7 @@ internal static class EtcdRequestValidator
         private bool Add(TxnRequest inner)
         {
             TxnDuplicateKeyDetector success = new(), failure = new();
-            if (!success.Add(inner.Success) || !failure.Add(inner.Failure))
+            if (!success.TryAddWrites(inner.Success) || !failure.TryAddWrites(inner.Failure))
                 return false;
             if (!success._putKeys.Union(failure._putKeys).All(Add))
                 return false;

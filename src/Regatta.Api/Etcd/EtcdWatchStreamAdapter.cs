@@ -46,11 +46,11 @@ internal sealed class EtcdWatchStreamAdapter(
     /// The size limit of a watch's event buffer, which collects the events of a revision until all have arrived. Only a large range delete
     /// produces enough events in one write to exceed the limit.
     /// </summary>
-    private long MaxBufferBytes => watches.MaxRevisionBytes;
+    private long MaxBufferBytesPerWatch => watches.MaxRevisionBytes;
 
     private ServerError BufferOverflowError =>
         new(ErrorKind.ResourceExhausted,
-            $"the watch cannot continue, because one revision has more than {MaxBufferBytes >> 20} MiB of events; "
+            $"the watch cannot continue, because one revision has more than {MaxBufferBytesPerWatch >> 20} MiB of events; "
                 + "watch again and either set fragment, turn off prev_kv, or skip those events by starting after that revision");
 
     private static readonly ByteString ZeroByte = ByteString.CopyFrom(0);
@@ -61,7 +61,7 @@ internal sealed class EtcdWatchStreamAdapter(
     private readonly Dictionary<long, WatchState> _watchesByHubId = [];
 
     private readonly Dictionary<long, long> _hubIdsByWatchId = [];
-    private long _lastHubId;
+    private long _lastHubWatchId;
     private long _nextWatchId;
 
     // The total of the watches' ReservedBytes.
@@ -99,7 +99,7 @@ internal sealed class EtcdWatchStreamAdapter(
 
         WatchState? watch;
         lock (_gate)
-            watch = _watchesByHubId.GetValueOrDefault(message.Id);
+            watch = _watchesByHubId.GetValueOrDefault(message.WatchId);
         if (watch is null)
             return;
         // Fail the whole stream: on UNAVAILABLE, etcd's clients reconnect and resume their watches.
@@ -151,7 +151,7 @@ internal sealed class EtcdWatchStreamAdapter(
                 _nextWatchId++;
             if (id == 0)
                 id = _nextWatchId++;
-            long compactRevision = request.StartRevision > 0 ? watches.GetPosition(table.Name).Compacted : 0;
+            long compactRevision = request.StartRevision > 0 ? watches.GetRevisionBounds(table.Name).Compacted : 0;
             if (request.StartRevision > 0 && request.StartRevision < compactRevision)
             {
                 refusal =
@@ -162,11 +162,11 @@ internal sealed class EtcdWatchStreamAdapter(
                 return null;
             }
 
-            _watchesByHubId.Add(++_lastHubId, new WatchState(id, request, compactRevision));
-            _hubIdsByWatchId.Add(id, _lastHubId);
-            WatchedKeys keys = new(KeyRange.FromWire(key.Memory, request.RangeEnd.Memory), request.PrevKv);
+            _watchesByHubId.Add(++_lastHubWatchId, new WatchState(id, request, compactRevision));
+            _hubIdsByWatchId.Add(id, _lastHubWatchId);
+            WatchSubscription keys = new(KeyRange.FromWire(key.Memory, request.RangeEnd.Memory), request.PrevKv);
             WatchStart start = new(request.StartRevision, EventsToSkip: 0, Chain: null);
-            return new WatchCommand.Create(_lastHubId, table.Name, keys, start, request.ProgressNotify)
+            return new WatchCommand.Create(_lastHubWatchId, table.Name, keys, start, request.ProgressNotify)
             {
                 WantsValues = !request.Filters.Contains(WatchCreateRequest.Types.FilterType.Noput),
             };
@@ -189,11 +189,11 @@ internal sealed class EtcdWatchStreamAdapter(
             return
             [
                 .. _watchesByHubId.Values.SelectMany(watch => DrainToResponses(watch, header, more: false)),
-                CreateProgressResponses(header, InvalidWatchId),
+                CreateProgressResponse(header, InvalidWatchId),
             ];
     }
 
-    private WatchResponse CreateProgressResponses(ReplyHeader header, long id) =>
+    private WatchResponse CreateProgressResponse(ReplyHeader header, long id) =>
         new() { Header = table.CreateResponseHeader(header), WatchId = id };
 
     private IEnumerable<WatchResponse> DrainToResponses(WatchState watch, ReplyHeader header, bool more)
@@ -231,7 +231,7 @@ internal sealed class EtcdWatchStreamAdapter(
             case WatchMessage.Ended end:
                 lock (_gate)
                 {
-                    _watchesByHubId.Remove(message.Id);
+                    _watchesByHubId.Remove(message.WatchId);
                     _hubIdsByWatchId.Remove(watch.Id);
                 }
 
@@ -248,7 +248,7 @@ internal sealed class EtcdWatchStreamAdapter(
                 };
                 break;
             case WatchMessage.Changes changes:
-                if (!watch.TryBufferEvents(changes.Events, MaxBufferBytes))
+                if (!watch.TryBufferEvents(changes.Events, MaxBufferBytesPerWatch))
                     throw BufferOverflowError.ToException();
                 // Keep buffering: all events of a revision go in one response, unless the client has enabled fragmentation.
                 if (changes.HasMore && !watch.WantsFragments)
@@ -258,12 +258,12 @@ internal sealed class EtcdWatchStreamAdapter(
                 // Skip progress notifications while the watch's start revision is still in the future. They would report the start revision
                 // minus one, which etcd clients would mistake for the table's current revision.
                 if (changes.Events.IsEmpty && watch.WantsProgress && changes.Header.Revision <= CurrentHeader().Revision)
-                    yield return CreateProgressResponses(changes.Header, watch.Id);
+                    yield return CreateProgressResponse(changes.Header, watch.Id);
                 break;
         }
     }
 
-    private ResponseHeader CurrentHeader() => table.CreateResponseHeader(watches.GetPosition(table.Name).Newest);
+    private ResponseHeader CurrentHeader() => table.CreateResponseHeader(watches.GetRevisionBounds(table.Name).Newest);
 
     private async Task SendAsync(WatchResponse[] batch, CancellationToken cancellationToken)
     {

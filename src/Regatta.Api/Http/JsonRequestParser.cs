@@ -24,12 +24,12 @@ internal sealed class JsonRequestParser(JsonParser parser, IParseMemoryBudget bu
     {
         if (json.IsEmpty)
             json = "{}"u8.ToArray();
-        int maxTokenBytes = ScanAndEstimateMemory(json.Span, out int longIntegerCount);
+        int maxTokenBytes = ChargeAndMeasureLongestToken(json.Span, out int longIntegerCount);
         // The parser holds one token at a time, in UTF-16.
-        budget.ChargeTotal(_estimatedMemoryBytes + (2L * maxTokenBytes));
+        budget.SetChargedBytes(_estimatedMemoryBytes + (2L * maxTokenBytes));
         using StreamReader text = new(QuoteLongIntegers(json, longIntegerCount), Encoding.UTF8, false, bufferSize: 256);
         IMessage request = parser.Parse(text, type);
-        budget.ChargeTotal(_estimatedMemoryBytes);
+        budget.SetChargedBytes(_estimatedMemoryBytes);
         return request;
     }
 
@@ -65,7 +65,7 @@ internal sealed class JsonRequestParser(JsonParser parser, IParseMemoryBudget bu
     }
 
     /// <summary>Adds a request's cost to the total, and returns the length of its longest token.</summary>
-    private int ScanAndEstimateMemory(ReadOnlySpan<byte> json, out int longIntegerCount)
+    private int ChargeAndMeasureLongestToken(ReadOnlySpan<byte> json, out int longIntegerCount)
     {
         int maxTokenBytes = longIntegerCount = 0;
         _estimatedMemoryBytes += json.Length;

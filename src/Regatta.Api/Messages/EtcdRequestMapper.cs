@@ -18,9 +18,9 @@ namespace Regatta.Api.Messages;
 /// </summary>
 internal static class EtcdRequestMapper
 {
-    public static TableCommand ToPutCommand(PutRequest request) => Commands.Put(ToPutOperation(request));
+    public static TableCommand ToPutCommand(PutRequest request) => CommandHelpers.Put(ToPutOperation(request));
 
-    public static TxnCommand ToDeleteCommand(DeleteRangeRequest request) => Commands.SingleOpTxn(ToDeleteOperation(request));
+    public static TxnCommand ToDeleteCommand(DeleteRangeRequest request) => CommandHelpers.SingleOpTxn(ToDeleteOperation(request));
 
     public static TxnCommand ToTxn(TxnRequest request) =>
         new([.. request.Compare.Select(ToTxnCompare)], ToTxnOperations(request.Success), ToTxnOperations(request.Failure))
@@ -29,7 +29,7 @@ internal static class EtcdRequestMapper
             true
         };
 
-    public static EtcdRangeQuery ToSelection(RangeRequest request) =>
+    public static EtcdRangeQuery ToRangeQuery(RangeRequest request) =>
         new(ToKeyRange(request.Key, request.RangeEnd), request.Limit, request.Revision, request.KeysOnly, request.CountOnly)
         {
             MinModRevision = request.MinModRevision,
@@ -37,7 +37,7 @@ internal static class EtcdRequestMapper
             MinCreateRevision = request.MinCreateRevision,
             MaxCreateRevision = request.MaxCreateRevision,
             Order = (EtcdSortOrder)request.SortOrder,
-            Target = (EtcdSortTarget)request.SortTarget,
+            SortTarget = (EtcdSortTarget)request.SortTarget,
         };
 
     public static EtcdCall ToRequest(TableCommand command) => command switch
@@ -52,7 +52,7 @@ internal static class EtcdRequestMapper
 
     public static EtcdCall ToRequest(Query query) =>
         query is Query.Sorted sorted
-            ? new() { Range = ToRequest(sorted.Selection) }
+            ? new() { Range = ToRequest(sorted.EtcdRange) }
             : new() { Txn = ToRequest(((Query.Transaction)query).Command) };
 
     private static TxnRequest ToRequest(TxnCommand txn) =>
@@ -66,7 +66,7 @@ internal static class EtcdRequestMapper
     private static RangeRequest ToRequest(EtcdRangeQuery selection) => new()
     {
         Key = WireBytes.Wrap(selection.Keys.Start),
-        RangeEnd = CommandMessages.RangeEnd(selection.Keys),
+        RangeEnd = CommandProtoMapper.RangeEnd(selection.Keys),
         Limit = selection.Limit,
         Revision = selection.Revision,
         KeysOnly = selection.KeysOnly,
@@ -76,7 +76,7 @@ internal static class EtcdRequestMapper
         MinCreateRevision = selection.MinCreateRevision,
         MaxCreateRevision = selection.MaxCreateRevision,
         SortOrder = (RangeRequest.Types.SortOrder)selection.Order,
-        SortTarget = (RangeRequest.Types.SortTarget)selection.Target,
+        SortTarget = (RangeRequest.Types.SortTarget)selection.SortTarget,
     };
 
     private static RequestOp ToRequest(TxnOp operation) => operation switch
@@ -89,7 +89,7 @@ internal static class EtcdRequestMapper
                 Key = WireBytes.Wrap(put.Key),
                 Value = WireBytes.Wrap(put.Value),
                 PrevKv = put.WantPrevious,
-                Lease = put.Lease,
+                Lease = put.LeaseId,
                 IgnoreValue = put.IgnoreValue,
                 IgnoreLease = put.IgnoreLease,
             },
@@ -97,7 +97,7 @@ internal static class EtcdRequestMapper
         TxnOp.DeleteRange { Keys: var keys } delete => new()
         {
             RequestDeleteRange =
-                new() { Key = WireBytes.Wrap(keys.Start), RangeEnd = CommandMessages.RangeEnd(keys), PrevKv = delete.WantPrevious },
+                new() { Key = WireBytes.Wrap(keys.Start), RangeEnd = CommandProtoMapper.RangeEnd(keys), PrevKv = delete.WantPrevious },
         },
         _ => new() { RequestTxn = ToRequest(((TxnOp.Txn)operation).Command) },
     };
@@ -112,7 +112,7 @@ internal static class EtcdRequestMapper
             CompareTarget.Lease => new() { Target = WireTarget.Lease, Lease = compare.Number },
             _ => new() { Target = WireTarget.Value, Value = WireBytes.Wrap(compare.Value) },
         };
-        (request.Key, request.RangeEnd) = (WireBytes.Wrap(compare.Keys.Start), CommandMessages.RangeEnd(compare.Keys));
+        (request.Key, request.RangeEnd) = (WireBytes.Wrap(compare.Keys.Start), CommandProtoMapper.RangeEnd(compare.Keys));
         request.Result = (WireCompare.Types.CompareResult)compare.Operator;
         return request;
     }
@@ -121,7 +121,7 @@ internal static class EtcdRequestMapper
 
     private static TxnOp ToTxnOperation(RequestOp operation) => operation.RequestCase switch
     {
-        RequestOp.RequestOneofCase.RequestRange => new TxnOp.Select(ToSelection(operation.RequestRange)),
+        RequestOp.RequestOneofCase.RequestRange => new TxnOp.Select(ToRangeQuery(operation.RequestRange)),
         RequestOp.RequestOneofCase.RequestPut => ToPutOperation(operation.RequestPut),
         RequestOp.RequestOneofCase.RequestDeleteRange => ToDeleteOperation(operation.RequestDeleteRange),
         RequestOp.RequestOneofCase.RequestTxn => new TxnOp.Txn(ToTxn(operation.RequestTxn)),
@@ -133,7 +133,7 @@ internal static class EtcdRequestMapper
         {
             IgnoreValue = put.IgnoreValue,
             IgnoreLease = put.IgnoreLease,
-            Lease = put.Lease,
+            LeaseId = put.Lease,
         };
 
     private static TxnOp.DeleteRange ToDeleteOperation(DeleteRangeRequest delete) =>

@@ -54,7 +54,7 @@ internal static class EtcdResponseMapper
         CreateRevision = record.Header.CreateRevision,
         ModRevision = record.Header.ModRevision,
         Version = record.Header.Version,
-        Lease = record.Header.Lease,
+        Lease = record.Header.LeaseId,
     };
 
     public static RangePage FromProto(RangeResponse reply) => new(FromProto(reply.Kvs), reply.More, reply.Count);
@@ -64,7 +64,7 @@ internal static class EtcdResponseMapper
 
     public static KeyRecord? FromProto(KeyValue? pair) => pair is null
         ? null
-        : new(pair.Key.Memory, new RecordHeader(pair.CreateRevision, pair.ModRevision, pair.Version) { Lease = pair.Lease },
+        : new(pair.Key.Memory, new RecordHeader(pair.CreateRevision, pair.ModRevision, pair.Version) { LeaseId = pair.Lease },
             pair.Value.Memory);
 
     private static ImmutableArray<KeyRecord> FromProto(RepeatedField<KeyValue> pairs) => [.. pairs.Select(static pair => FromProto(pair)!)];

@@ -61,7 +61,7 @@ internal static class V1RequestMapper
     {
         Table = table,
         Key = WireBytes.Wrap(query.Range.Keys.Start),
-        RangeEnd = CommandMessages.RangeEnd(query.Range.Keys),
+        RangeEnd = CommandProtoMapper.RangeEnd(query.Range.Keys),
         Limit = query.Range.Limit,
         KeysOnly = query.Range.KeysOnly,
         CountOnly = query.Range.CountOnly,
@@ -82,7 +82,7 @@ internal static class V1RequestMapper
     {
         Table = table,
         Key = WireBytes.Wrap(delete.Range.Start),
-        RangeEnd = CommandMessages.RangeEnd(delete.Range),
+        RangeEnd = CommandProtoMapper.RangeEnd(delete.Range),
         PrevKv = delete.WantPrevious,
         Count = delete.WantCount,
     };
@@ -147,14 +147,14 @@ internal static class V1RequestMapper
             CompareTarget.Count => new() { Target = WireTarget.Count, Count = compare.Number },
             _ => new() { Target = WireTarget.Value },
         };
-        (request.Key, request.RangeEnd) = (WireBytes.Wrap(compare.Keys.Start), CommandMessages.RangeEnd(compare.Keys));
+        (request.Key, request.RangeEnd) = (WireBytes.Wrap(compare.Keys.Start), CommandProtoMapper.RangeEnd(compare.Keys));
         request.Result = (WireResult)compare.Operator;
         return request;
     }
 
     private static RequestOp ToRequest(TxnOp operation)
     {
-        (ByteString key, ByteString end) = (WireBytes.Wrap(operation.Keys().Start), CommandMessages.RangeEnd(operation.Keys()));
+        (ByteString key, ByteString end) = (WireBytes.Wrap(operation.Keys().Start), CommandProtoMapper.RangeEnd(operation.Keys()));
         return operation switch
         {
             TxnOp.Put put => new() { RequestPut = new() { Key = key, Value = WireBytes.Wrap(put.Value), PrevKv = put.WantPrevious } },

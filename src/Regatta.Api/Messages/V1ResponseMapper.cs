@@ -30,7 +30,7 @@ internal static class V1ResponseMapper
         CreateRevision = record.Header.CreateRevision,
         ModRevision = record.Header.ModRevision,
         Version = record.Header.Version,
-        Lease = record.Header.Lease,
+        Lease = record.Header.LeaseId,
     };
 
     public static RangeResponse ToRangeResponse(RangePage page, in ReplyHeader header)
@@ -84,7 +84,7 @@ internal static class V1ResponseMapper
 
     private static KeyRecord? FromProto(KeyValue? pair) => pair is null
         ? null
-        : new(pair.Key.Memory, new RecordHeader(pair.CreateRevision, pair.ModRevision, pair.Version) { Lease = pair.Lease },
+        : new(pair.Key.Memory, new RecordHeader(pair.CreateRevision, pair.ModRevision, pair.Version) { LeaseId = pair.Lease },
             pair.Value.Memory);
 
     private static ResponseOp ToResponseOp(TxnOpResult operation)

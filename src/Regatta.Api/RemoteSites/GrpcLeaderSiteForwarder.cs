@@ -68,7 +68,7 @@ internal sealed class GrpcLeaderSiteForwarder(
 
     public async Task<ReadResult> ReadAsync(ForwardedCall call, Query query, long minRevision, CallDeadline deadline)
     {
-        if (query is Query.Paged { Range.Keys.IsSingle: true } or Query.Sorted { Selection: { Keys.IsSingle: true } or { Limit: 1 } })
+        if (query is Query.Paged { Range.Keys.IsSingle: true } or Query.Sorted { EtcdRange: { Keys.IsSingle: true } or { Limit: 1 } })
             return await ReadSingleKeyAsync(call, query, minRevision, deadline);
         try
         {

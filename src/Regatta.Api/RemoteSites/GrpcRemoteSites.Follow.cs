@@ -10,7 +10,7 @@ namespace Regatta.Api.RemoteSites;
 // promotion of this site, each table is pulled with a separate call.
 internal sealed partial class GrpcRemoteSites
 {
-    private readonly ReplicationStreamClient _followClient = new(endpoints, time, options.ReplicationBudgetBytes);
+    private readonly ReplicationStreamClient _followClient = new(endpoints, time, options.MaxReplicationBytesInFlight);
 
     public IAsyncEnumerable<PulledItem> PullAsync(string table, FeedPosition position, CancellationToken cancellationToken)
     {

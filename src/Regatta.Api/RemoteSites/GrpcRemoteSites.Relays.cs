@@ -27,7 +27,7 @@ internal sealed partial class GrpcRemoteSites
         _followClient.CloseStreamsToRemovedNodes();
     }
 
-    public async Task PrepareUpstreamAsync(Uri node, CancellationToken cancellationToken)
+    public async Task PreconnectUpstreamAsync(Uri node, CancellationToken cancellationToken)
     {
         // Channels connect only for a call. Its answer does not matter.
         CallOptions options = new(deadline: (time.GetUtcNow() + ResponseTimeout).UtcDateTime, cancellationToken: cancellationToken);

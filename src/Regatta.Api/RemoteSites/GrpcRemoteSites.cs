@@ -47,7 +47,7 @@ internal sealed partial class GrpcRemoteSites(
 
     private CallInvoker CurrentInvoker => endpoints.Current.Invoker;
 
-    public ImmutableArray<Uri> LeaderAddresses => leaderSite.Addresses;
+    public ImmutableArray<Uri> LeaderSiteAddresses => leaderSite.Addresses;
 
     public ImmutableArray<Uri> UpstreamAddresses => endpoints.Addresses;
 
@@ -78,7 +78,7 @@ internal sealed partial class GrpcRemoteSites(
         if (IsForPromotion)
             return false;
         BreakRequest request =
-            new() { Table = ByteString.CopyFromUtf8(table), HistoryId = CommandMessages.Id(history), Above = (ulong)aboveRevision };
+            new() { Table = ByteString.CopyFromUtf8(table), HistoryId = CommandProtoMapper.Id(history), Above = (ulong)aboveRevision };
         CallOptions call = new(deadline: (time.GetUtcNow() + ResponseTimeout).UtcDateTime, cancellationToken: cancellationToken);
         try
         {

@@ -53,7 +53,7 @@ internal sealed class LeaderSiteCallRouter(
         if (CurrentChannels == relay || time.GetElapsedTime(_startedAt) < EndpointSelector.MinLagGainToSwitch)
             return;
         SkipNode(route);
-        leadership?.ReachabilityCheckRequested.Raise();
+        leadership?.DirectRouteCheckRequested.Raise();
     }
 
     /// <returns>True if there is another route to try.</returns>
@@ -72,7 +72,7 @@ internal sealed class LeaderSiteCallRouter(
         _directChannels.Leave(route);
         _hasResponse |= isResponse;
         if (!isResponse)
-            leadership?.ReachabilityCheckRequested.Raise();
+            leadership?.DirectRouteCheckRequested.Raise();
         if (++_failureCount < _directChannels.Count)
             return true;
         _failureCount = 0;
@@ -80,5 +80,7 @@ internal sealed class LeaderSiteCallRouter(
     }
 
     private ChannelRoute WithRelayHeader(ChannelRoute route) =>
-        _isRelayed ? route with { Invoker = route.Invoker.Intercept(headers => [.. headers, CallHeaders.ToHeader(relayOptions)]) } : route;
+        _isRelayed
+            ? route with { Invoker = route.Invoker.Intercept(headers => [.. headers, ForwardedCallHeaders.ToHeader(relayOptions)]) }
+            : route;
 }

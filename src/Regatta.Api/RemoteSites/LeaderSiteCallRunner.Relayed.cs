@@ -21,8 +21,8 @@ internal sealed partial class LeaderSiteCallRunner
             new(MethodType.ServerStreaming, method.ServiceName, method.Name, method.RequestMarshaller, method.ResponseMarshaller);
         Metadata headers =
         [
-            .. context.RequestHeaders.Where(CallHeaders.IsForwardedByRelay),
-            CallHeaders.ToHeader(IncomingGrpcCall.Of(context).ForwardingPath),
+            .. context.RequestHeaders.Where(ForwardedCallHeaders.IsForwardedByRelay),
+            ForwardedCallHeaders.ToRelayPathHeader(IncomingGrpcCall.Of(context).ForwardingPath),
         ];
         CallOptions options = new(headers, context.Deadline, context.CancellationToken);
         LeaderSiteCallRouter attempts = CreateRouter(relay with { HopCount = relay.HopCount + 1 });
@@ -54,7 +54,7 @@ internal sealed partial class LeaderSiteCallRunner
 
     private static void CopyTrailers(Metadata trailers, ServerCallContext context)
     {
-        foreach (Metadata.Entry trailer in trailers.Where(CallHeaders.IsForwardedByRelay))
+        foreach (Metadata.Entry trailer in trailers.Where(ForwardedCallHeaders.IsForwardedByRelay))
             context.ResponseTrailers.Add(trailer);
     }
 

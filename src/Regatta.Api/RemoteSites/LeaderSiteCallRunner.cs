@@ -35,7 +35,7 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
             {
                 CallOptions options = CreateOptions(call, deadline.ExpiresAt, deadline.Token);
                 if (call.ClientCall.CommitMessage is { Length: > 0 } message)
-                    options.Headers!.Add(CallHeaders.WriteMessageHeader, Uri.EscapeDataString(message));
+                    options.Headers!.Add(ForwardedCallHeaders.WriteMessageHeader, Uri.EscapeDataString(message));
                 using AsyncUnaryCall<TReply> rpc = method(route.Invoker, options);
                 TReply reply = await rpc;
                 return call.IsToGoRegatta || IsRegattaResponse(rpc.GetTrailers()) ? reply : throw WrongSiteError(route);
@@ -121,9 +121,9 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
     {
         Metadata headers = [SessionToken.Empty.With(call.Table.Span, GetSeenTable(call)).Entry];
         if (call.FollowerPosition is { } state)
-            headers.Add(CallHeaders.ToHeader(state));
+            headers.Add(ForwardedCallHeaders.ToHeader(state));
         if (call.Caller.IsAuthenticated)
-            headers.Add(CallHeaders.ToHeader(call.Caller));
+            headers.Add(ForwardedCallHeaders.ToHeader(call.Caller));
         if (call.TablesToken is { } token)
             headers.Add("authorization", $"Bearer {token}");
         return new CallOptions(headers, deadline, cancellationToken);
@@ -192,7 +192,7 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
         {
             if (remoteToken.OtherHistory(call.HistoryId, call.Table.Span) is { } otherHistory)
             {
-                return ServerError.Precondition(
+                return ServerError.FailedPrecondition(
                     $"the leader site at {route.Address.Authority} belongs to deployment {otherHistory:N}, "
                         + $"but this site follows deployment {call.HistoryId:N}; nothing was written there. "
                         + "Either this site's replication.leader-address is wrong, or the leader site was recreated").ToException();

@@ -13,20 +13,20 @@ internal sealed class PartialBatchCache(TimeProvider time)
     // No next subscription comes if the table was deleted, or if another node pulls it now.
     private static readonly TimeSpan Ttl = TimeSpan.FromMinutes(5);
 
-    private readonly Dictionary<string, (PartialBatch Batch, ITimer Expiry)> _byTable = [];
+    private readonly Dictionary<string, (BatchReassembler Batch, ITimer Expiry)> _byTable = [];
 
-    public PartialBatch Take(string table)
+    public BatchReassembler Take(string table)
     {
         lock (_byTable)
         {
             if (!_byTable.Remove(table, out var entry))
-                return new PartialBatch();
+                return new BatchReassembler();
             entry.Expiry.Dispose();
             return entry.Batch;
         }
     }
 
-    public void Store(string table, PartialBatch batch)
+    public void Store(string table, BatchReassembler batch)
     {
         lock (_byTable)
         {
@@ -37,14 +37,15 @@ internal sealed class PartialBatchCache(TimeProvider time)
 }
 
 /// <summary>Joins the parts in which a subscription receives its large batches. Not thread-safe.</summary>
-internal sealed class PartialBatch
+internal sealed class BatchReassembler
 {
     private byte[] _assemblyBuffer = [];
     private int _receivedBytes;
 
     public bool IsEmpty => _receivedBytes == 0;
 
-    public BatchPrefix? DescribeReceivedPrefix() => IsEmpty ? null : SplitBatch.PrefixOf(_assemblyBuffer.AsSpan(0, _receivedBytes));
+    public BatchPrefix? DescribeReceivedPrefix() =>
+        IsEmpty ? null : SplitBatch.FingerprintPrefix(_assemblyBuffer.AsSpan(0, _receivedBytes));
 
     /// <summary>Takes the part out of an update, if it has one. The last such update gets the whole batch as its commands.</summary>
     /// <returns>False if more parts are to come.</returns>

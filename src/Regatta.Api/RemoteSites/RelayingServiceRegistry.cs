@@ -24,7 +24,7 @@ internal sealed class RelayingServiceRegistry(
         port.Add(binder => bind(new TypeErasingServiceBinder(new RelayingBinder(binder, relayed, leaderSite, reservations))));
 
     /// <returns>A command that returns the same records as the request, or null if it returns none.</returns>
-    private static (ByteString Table, TableCommand Command)? CommandOf(object request)
+    private static (ByteString Table, TableCommand Command)? ToCommandForReplyEstimate(object request)
     {
         try
         {
@@ -35,7 +35,7 @@ internal sealed class RelayingServiceRegistry(
                     KeyRange.FromWire(delete.Key.Memory, delete.RangeEnd.Memory), WantPrevious: true, WantCount: false)),
                 TxnRequest txn => (txn.Table, V1RequestMapper.ToCommand(txn)),
                 EtcdCall { Range: { } range } etcd =>
-                    (etcd.Table, Commands.SingleOpTxn(new TxnOp.Select(EtcdRequestMapper.ToSelection(range)))),
+                    (etcd.Table, CommandHelpers.SingleOpTxn(new TxnOp.Select(EtcdRequestMapper.ToRangeQuery(range)))),
                 EtcdCall { Put: { PrevKv: true } put } etcd => (etcd.Table, EtcdRequestMapper.ToPutCommand(put)),
                 EtcdCall { DeleteRange: { } delete } etcd => (etcd.Table, EtcdRequestMapper.ToDeleteCommand(delete)),
                 EtcdCall { Txn: { } txn } etcd => (etcd.Table, EtcdRequestMapper.ToTxn(txn)),
@@ -91,7 +91,7 @@ internal sealed class RelayingServiceRegistry(
         {
             if (request is RangeRequest range)
                 await reservations.ReserveForwardedAsync(IncomingGrpcCall.Of(context), range.Table, V1RequestMapper.ToQuery(range));
-            else if (CommandOf(request) is var (table, command))
+            else if (ToCommandForReplyEstimate(request) is var (table, command))
                 await reservations.ReserveForwardedAsync(IncomingGrpcCall.Of(context), table, command);
             await leaderSite.RelayAsync(method, request, relay, context, send);
         }
@@ -99,7 +99,7 @@ internal sealed class RelayingServiceRegistry(
         /// <returns>The call's parsed relay headers if it must be forwarded, or null if this node should answer it.</returns>
         private CallRelayOptions? GetRelayOptions(IMethod method, ServerCallContext context)
         {
-            if (CallHeaders.ReadRelayOptions(HttpCallContext.GetHttpContextOf(context).Request.Headers) is not { } relay)
+            if (ForwardedCallHeaders.ReadRelayOptions(HttpCallContext.GetHttpContextOf(context).Request.Headers) is not { } relay)
                 return null;
             bool isClientCall =
                 method.ServiceName is "regatta.v1.KV" or "regatta.v1.Tables" or "regatta.v1ext.Etcd" or "regatta.v1ext.Releases";

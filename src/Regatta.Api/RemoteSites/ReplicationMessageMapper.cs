@@ -18,13 +18,13 @@ internal static class ReplicationMessageMapper
             new() { Table = ByteString.CopyFromUtf8(table), LeaderIndex = (ulong)position.NextRevision, Follow = true };
         if (position.Incarnation is { } incarnation)
         {
-            request.HistoryId = CommandMessages.Id(incarnation.History);
+            request.HistoryId = CommandProtoMapper.Id(incarnation.History);
             request.Incarnation = (ulong)incarnation.Number;
         }
 
         request.ChainHash = WireBytes.EncodeHash(position.Chain);
-        request.FollowedEpoch = position.FollowedEpoch.Number > 0 ? CommandMessages.ToProto(position.FollowedEpoch) : null;
-        request.TableEpoch = position.TableEpoch is { } epoch ? CommandMessages.ToProto(epoch) : null;
+        request.FollowedEpoch = position.FollowedEpoch.Number > 0 ? CommandProtoMapper.ToProto(position.FollowedEpoch) : null;
+        request.TableEpoch = position.TableEpoch is { } epoch ? CommandProtoMapper.ToProto(epoch) : null;
         return request;
     }
 
@@ -68,7 +68,7 @@ internal static class ReplicationMessageMapper
                     "the leader site reports that the table has diverged, but its reply is incomplete")),
             { ErrorResponse: { } error } =>
                 throw new InvalidDataException($"the leader site sent the unknown error {(int)error.Error}"),
-            _ => new FeedItem.End(),
+            _ => new FeedItem.CaughtUp(),
         };
         return new PulledItem(item with { BytesBehind = (long)Math.Min(message.BehindBytes, long.MaxValue) },
             ToRevision(message.LeaderIndex), incarnation)
@@ -77,7 +77,7 @@ internal static class ReplicationMessageMapper
 
     private static RevisionedCommand ToCommand(ReplicateCommand message)
     {
-        TableCommand command = CommandMessages.FromProto(
+        TableCommand command = CommandProtoMapper.FromProto(
             message.Command ?? throw new InvalidDataException($"the leader site sent revision {message.LeaderIndex} without a command"));
         if (message.Origin is { TimeMs: >= 0 } origin)
             command = command with { Origin = new CommandOrigin(origin.Author, origin.TimeMs) { Message = origin.Message } };

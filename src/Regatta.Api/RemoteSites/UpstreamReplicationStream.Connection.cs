@@ -47,7 +47,7 @@ internal sealed partial class UpstreamReplicationStream
             {
                 Interlocked.Increment(ref _receivedMessageCount);
                 DispatchResponse(call.ResponseStream.Current);
-                if (!await _backlog.WaitForCapacityAsync(cancellationToken))
+                if (!await _unappliedLimiter.WaitForCapacityAsync(cancellationToken))
                     throw StreamError("this node has received more changes than it can apply or keep in memory");
             }
 
@@ -74,7 +74,7 @@ internal sealed partial class UpstreamReplicationStream
 
     private async Task RunWatchdogAsync(CancellationToken cancellationToken)
     {
-        SocketReadCounter activity = _upstreamChannels.GetReadActivity(Address);
+        SocketReadCounter activity = _upstreamChannels.GetReadCounter(Address);
         long lastReadCount = activity.ReadCount;
         for (int idleTicks = 0; idleTicks < (Volatile.Read(ref _receivedMessageCount) > 0 ? StallTimeoutTicks : ConnectTimeoutTicks);)
         {

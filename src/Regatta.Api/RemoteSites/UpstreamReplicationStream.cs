@@ -17,7 +17,7 @@ internal sealed partial class UpstreamReplicationStream : IDisposable
 {
     private readonly ChannelSet _upstreamChannels;
     private readonly ChannelRoute _route;
-    private readonly UnappliedUpdateLimiter _backlog;
+    private readonly UnappliedUpdateLimiter _unappliedLimiter;
     private readonly TimeProvider _time;
     private readonly Channel<FollowRequest> _outgoingRequests = Channel.CreateUnbounded<FollowRequest>(new() { SingleReader = true });
     private readonly ConcurrentDictionary<ulong, UnappliedUpdateLimiter.SubscriptionInbox> _inboxesBySubscriptionId = new();
@@ -34,7 +34,7 @@ internal sealed partial class UpstreamReplicationStream : IDisposable
     public UpstreamReplicationStream(
         ChannelSet upstream, ChannelRoute route, TimeSpan delay, UnappliedUpdateLimiter backlog, TimeProvider time)
     {
-        (_upstreamChannels, _route, _backlog, _time) = (upstream, route, backlog, time);
+        (_upstreamChannels, _route, _unappliedLimiter, _time) = (upstream, route, backlog, time);
         Send(new FollowRequest { MaxMessageBytes = (uint)(upstream.MaxReceiveBytes ?? 0), Acknowledged = 0, AcceptsZstd = true });
         Completion = Task.Run(() => RunAsync(delay));
     }
@@ -56,10 +56,10 @@ internal sealed partial class UpstreamReplicationStream : IDisposable
         [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         ulong id = Interlocked.Increment(ref _lastSubscriptionId);
-        using UnappliedUpdateLimiter.SubscriptionInbox updates = new(_backlog);
+        using UnappliedUpdateLimiter.SubscriptionInbox updates = new(_unappliedLimiter);
         _inboxesBySubscriptionId[id] = updates;
         using ReplicationFlowControl.TableFlowCredit credit = budget.OpenTableCredit();
-        PartialBatch partial = partials.Take(request.Table.ToStringUtf8());
+        BatchReassembler partial = partials.Take(request.Table.ToStringUtf8());
         int size = 0;
         try
         {

@@ -18,7 +18,7 @@ internal sealed class SnapshotService(ReplicationSource feeds, SnapshotCompressi
 {
     public override Task Stream(SnapshotRequest request, IServerStreamWriter<SnapshotChunk> responseStream, ServerCallContext context)
     {
-        RequestValidation.ThrowIfEmpty(request.Table);
+        RequestValidation.ThrowIfTableNameEmpty(request.Table);
         return streams.RunAsync(context, token => feeds.SendSnapshotAsync(IncomingGrpcCall.Of(context), request.Table, SendAsync, token));
 
         Task SendAsync(ReadOnlyMemory<byte> chunk, CancellationToken token) =>
@@ -27,7 +27,7 @@ internal sealed class SnapshotService(ReplicationSource feeds, SnapshotCompressi
 
     public override async Task<FilesResponse> Files(FilesRequest request, ServerCallContext context)
     {
-        RequestValidation.ThrowIfEmpty(request.Table);
+        RequestValidation.ThrowIfTableNameEmpty(request.Table);
         string? problem = request switch
         {
             { Fetch.Length: not 16 } => "invalid fetch: must be 16 bytes",
@@ -38,11 +38,11 @@ internal sealed class SnapshotService(ReplicationSource feeds, SnapshotCompressi
         if (problem is not null)
             throw ServerError.Invalid(problem).ToException();
 
-        Incarnation incarnation = new(CommandMessages.Id(request.HistoryId), (long)request.Incarnation);
+        Incarnation incarnation = new(CommandProtoMapper.Id(request.HistoryId), (long)request.Incarnation);
         byte method = (byte)Math.Min(request.Call, byte.MaxValue);
         FilesResponse reply = new();
         await streams.RunAsync(context, async token => reply.Reply = WireBytes.Wrap(await feeds.ServeFilesAsync(
-            IncomingGrpcCall.Of(context), request.Table, incarnation, CommandMessages.Id(request.Fetch), method, request.Request.Memory,
+            IncomingGrpcCall.Of(context), request.Table, incarnation, CommandProtoMapper.Id(request.Fetch), method, request.Request.Memory,
             request.ForPromotion, ReplicationFeedMessages.ReadEpoch(request.FollowedEpoch), token)));
         await compression.CompressAsync(request, reply, context.CancellationToken);
         return reply;

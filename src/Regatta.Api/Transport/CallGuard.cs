@@ -13,7 +13,7 @@ namespace Regatta.Api.Transport;
 /// </summary>
 internal sealed partial class CallGuard(GrpcCallMetrics statistics, ILogger<CallGuard> logger)
 {
-    public GrpcCallMetrics Statistics => statistics;
+    public GrpcCallMetrics Metrics => statistics;
 
     public ServerException Translate(Exception exception, ServerCallContext context)
     {

@@ -82,11 +82,11 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         // Use the indexer rather than Features.Get and Set: with Native AOT, those generic virtual methods cost a lookup on every call.
         var connection = (ClientConnection)context.Features[typeof(ClientConnection)]!;
         connection.MarkUsed();
-        if (connection.IsAborted || (connection.Manager.IsMemoryExhausted && !connection.HasFewCalls))
-            return refuse(context, connection.Manager.MemoryExhaustedError());
+        if (connection.IsAborted || (connection.Owner.IsMemoryExhausted && !connection.HasFewCalls))
+            return refuse(context, connection.Owner.MemoryExhaustedError());
         CallMemoryTracker memory = new(connection, context, context.Request.BodyReader) { _unauthenticatedPort = port };
         context.Features[typeof(IRequestBodyPipeFeature)] = memory;
-        bool isUnauthenticated = connection.Manager.ReservedBytes > connection.Manager.Limits.MaxUnauthenticatedBytes
+        bool isUnauthenticated = connection.Owner.ReservedBytes > connection.Owner.Limits.MaxUnauthenticatedBytes
             && port?.AuthenticationCheck?.IsUnauthenticated(new IncomingGrpcCall(port, new RawGrpcCallContext(context))) == true;
         Task callTask = call(context, state);
         if (callTask.IsCompletedSuccessfully && memory._reservedBytes == 0)
@@ -96,7 +96,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         }
 
         return isUnauthenticated
-            ? connection.Manager.UnauthenticatedCalls.TrackAsync(context, memory.AwaitAndReleaseAsync(callTask))
+            ? connection.Owner.UnauthenticatedLimiter.TrackAsync(context, memory.AwaitAndReleaseAsync(callTask))
             : memory.AwaitAndReleaseAsync(callTask);
     }
 
@@ -108,7 +108,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
     public static long GetSizeIfLarge<T>(T message) => message switch
     {
         IMessage protobuf => protobuf.CalculateSize() + ((protobuf as IHasEncodedFields)?.EncodedFields.Length ?? 0),
-        INonProtobufReply plain => plain.Bytes,
+        INonProtobufReply plain => plain.EstimatedBodyBytes,
         _ => 0,
     } is > MinChargeBytes and var bytes ? bytes : 0;
 
@@ -117,7 +117,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
     /// </summary>
     public bool TryReserve(long bytes)
     {
-        connection.Manager.Heap?.Poll();
+        connection.Owner.Heap?.TryCheckHeap();
         long extraBytes = bytes - _reservedReplyBytes;
         if (extraBytes > 0 && !connection.TryReserve(connection.ReplyMemory, extraBytes))
             return false;
@@ -145,7 +145,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
     /// </summary>
     public bool HasReplyMemoryWaiters => connection.ReplyMemory.HasWaiters;
 
-    public long MaxReplyBytes => connection.Manager.Limits.MaxCallMemoryBytes / 4 * 3;
+    public long MaxReplyBytes => connection.Owner.Limits.MaxTotalCallMemoryBytes / 4 * 3;
 
     public ClientConnection Connection => connection;
 
@@ -160,7 +160,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
     {
         Task<T>? readTask = null;
         if (!HasReplyMemoryWaiters)
-            await connection.Manager.LargeReads.Scheduler.RunAsync(Start, isLarge: true, cancellationToken);
+            await connection.Owner.LargeReads.Scheduler.RunAsync(Start, isLarge: true, cancellationToken);
         if (readTask is null)
             await ReserveForReadAsync(cancellationToken);
         return await (readTask ?? read());
@@ -178,7 +178,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
     /// </summary>
     /// <exception cref="RpcException">RESOURCE_EXHAUSTED if other connections hold all of the port's memory.</exception>
     public ValueTask ReserveForReadAsync(CancellationToken cancellationToken) =>
-        ReserveAsync(connection.Manager.Limits.MaxCallMemoryBytes / ClientConnection.PortMemoryShareDivisor / 4, cancellationToken);
+        ReserveAsync(connection.Owner.Limits.MaxTotalCallMemoryBytes / ClientConnection.PortMemoryShareDivisor / 4, cancellationToken);
 
     public void TrimReservation(long neededBytes)
     {
@@ -186,7 +186,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         if (bytes <= 0)
             return;
         connection.ReplyMemory.Release(bytes);
-        connection.Manager.Release(bytes);
+        connection.Owner.Release(bytes);
         AddReservedBytes(-bytes);
         _reservedReplyBytes = neededBytes;
     }
@@ -199,11 +199,11 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
     public async ValueTask ReserveWriteReplyAsync(long bytes)
     {
         long extraBytes = Math.Max(0, bytes - _reservedReplyBytes);
-        long waitBytes = extraBytes > MinChargeBytes && connection.Manager.IsMemoryExhausted ? Math.Min(extraBytes, MaxReplyBytes) : 0;
+        long waitBytes = extraBytes > MinChargeBytes && connection.Owner.IsMemoryExhausted ? Math.Min(extraBytes, MaxReplyBytes) : 0;
         try
         {
             if (waitBytes > 0)
-                await connection.Manager.ReserveAsync(this, waitBytes, retainedBytes: extraBytes, context.RequestAborted);
+                await connection.Owner.ReserveAsync(this, waitBytes, retainedBytes: extraBytes, context.RequestAborted);
         }
         catch (RpcException)
         {
@@ -213,7 +213,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
                 WriteOutcome.Applied);
         }
 
-        connection.Manager.ForceReserve(extraBytes - waitBytes);
+        connection.Owner.ForceReserve(extraBytes - waitBytes);
         AddReservedBytes(extraBytes);
         _hasLargeReply = true;
     }
@@ -241,7 +241,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
     /// </exception>
     public async Task ReserveAndSendAsync(long bytes, ByteString sharedPart, Func<Task> send)
     {
-        connection.Manager.Heap?.Poll();
+        connection.Owner.Heap?.TryCheckHeap();
         if (bytes <= _reservedReplyBytes)
         {
             // The client has taken the previous message, so the call has not stalled.
@@ -251,7 +251,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         }
 
         long extraBytes = bytes - _reservedReplyBytes;
-        await connection.Manager.ReserveAsync(this, extraBytes, retainedBytes: bytes, sharedPart, context.RequestAborted);
+        await connection.Owner.ReserveAsync(this, extraBytes, retainedBytes: bytes, sharedPart, context.RequestAborted);
         AddReservedBytes(extraBytes);
         try
         {
@@ -260,7 +260,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         finally
         {
             AddReservedBytes(-extraBytes);
-            connection.Manager.Release(extraBytes);
+            connection.Owner.Release(extraBytes);
         }
     }
 
@@ -270,7 +270,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         if (!read.IsCompletedSuccessfully)
             return ReceiveAsync(read);
         ReadResult result = read.Result;
-        return IsReserved(result) ? new ValueTask<ReadResult>(result) : ReceiveAsync(new ValueTask<ReadResult>(result));
+        return FitsReservation(result) ? new ValueTask<ReadResult>(result) : ReceiveAsync(new ValueTask<ReadResult>(result));
     }
 
     public override bool TryRead(out ReadResult result) => body.TryRead(out result);
@@ -295,16 +295,16 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         Span<byte> header = stackalloc byte[FrameHeaderBytes];
         received.Slice(0, FrameHeaderBytes).CopyTo(header);
         long size = FrameHeaderBytes + (long)BinaryPrimitives.ReadUInt32BigEndian(header[1..]);
-        return size > connection.Manager.Limits.MaxRequestBytes ? received.Length : Math.Max(size, received.Length);
+        return size > connection.Owner.Limits.MaxRequestBytes ? received.Length : Math.Max(size, received.Length);
     }
 
-    private bool IsReserved(in ReadResult read) => read.Buffer.Length <= ReservedRequestBytes;
+    private bool FitsReservation(in ReadResult read) => read.Buffer.Length <= ReservedRequestBytes;
 
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     private async ValueTask<ReadResult> ReceiveAsync(ValueTask<ReadResult> read)
     {
         ReadResult result = await read;
-        if (IsReserved(result))
+        if (FitsReservation(result))
             return result;
         long bytes = GetRequestReservationBytes(result.Buffer) - _reservedRequestBytes;
         try
@@ -314,7 +314,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
             {
                 // A chunked body reserves memory as it grows. If several waited while they held a part, none could finish.
                 if (_reservedRequestBytes > 0 && !HttpProtocol.IsHttp2(context.Request.Protocol))
-                    throw connection.Manager.MemoryExhaustedError();
+                    throw connection.Owner.MemoryExhaustedError();
                 await connection.ReserveRequestAsync(this, bytes, context.RequestAborted);
             }
         }
@@ -335,7 +335,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
     /// </summary>
     private async Task AwaitAndReleaseAsync(Task call)
     {
-        connection.Manager.ForceReserve(MinChargeBytes);
+        connection.Owner.ForceReserve(MinChargeBytes);
         AddReservedBytes(MinChargeBytes);
         connection.Add(this);
         try
@@ -358,7 +358,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         {
             connection.Remove(this);
             _requestBudget?.Close();
-            connection.Manager.Release(_reservedBytes);
+            connection.Owner.Release(_reservedBytes);
             if (_reservedRequestBytes > 0)
                 connection.RequestMemory.Release(_reservedRequestBytes);
             if (_reservedReplyBytes > 0)
@@ -375,7 +375,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
 
     public void AddReservedBytes(long bytes)
     {
-        Volatile.Write(ref _reservationChangedAt, connection.Manager.NowTimestamp);
+        Volatile.Write(ref _reservationChangedAt, connection.Owner.NowTimestamp);
         Interlocked.Add(ref _reservedBytes, bytes);
     }
 }

@@ -32,7 +32,7 @@ internal sealed class ClientConnection(ClientConnections manager, ConnectionCont
     private bool _wasEverUsed;
     private Caller? _certificateCaller;
 
-    public ClientConnections Manager => manager;
+    public ClientConnections Owner => manager;
 
     /// <summary>Null if the transport has no pool of buffers.</summary>
     public ConnectionBufferPool? Buffers { get; init; }
@@ -66,10 +66,10 @@ internal sealed class ClientConnection(ClientConnections manager, ConnectionCont
     }
 
     /// <summary>Memory for requests that are being received and served.</summary>
-    public ByteBudget RequestMemory { get; } = new(manager.Limits.MaxCallMemoryBytes / RequestMemoryShareDivisor);
+    public ByteBudget RequestMemory { get; } = new(manager.Limits.MaxTotalCallMemoryBytes / RequestMemoryShareDivisor);
 
     /// <summary>Memory for replies that the client has not received yet.</summary>
-    public ByteBudget ReplyMemory { get; } = new(manager.Limits.MaxCallMemoryBytes / PortMemoryShareDivisor);
+    public ByteBudget ReplyMemory { get; } = new(manager.Limits.MaxTotalCallMemoryBytes / PortMemoryShareDivisor);
 
     public bool HasPendingCalls
     {
@@ -168,7 +168,7 @@ internal sealed class ClientConnection(ClientConnections manager, ConnectionCont
             throw new ServerError(
                 ErrorKind.ResourceExhausted,
                 $"the request needs {bytes} bytes, but requests in progress already use {RequestMemory.ReservedBytes} of this connection's "
-                    + $"{manager.Limits.MaxCallMemoryBytes / RequestMemoryShareDivisor} bytes; nothing was written; "
+                    + $"{manager.Limits.MaxTotalCallMemoryBytes / RequestMemoryShareDivisor} bytes; nothing was written; "
                     + "send fewer large requests at a time").ToRpcException();
         }
 

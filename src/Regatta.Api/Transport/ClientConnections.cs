@@ -37,7 +37,7 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
 
     private readonly Lock _gate = new();
     private readonly List<ClientConnection> _connections = [];
-    private readonly MemoryWaiterLimiter _waitingMessages = new(limits.MaxWaitingBytes);
+    private readonly MemoryWaiterLimiter _memoryWaiterLimiter = new(limits.MaxWaitingBytes);
     private int _closingCount;
     private int _evictionScanIndex;
     private long _reservedBytes;
@@ -46,7 +46,7 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
     private int _isShedding;
     private long _lastEvictionScanAt;
     private long _lastEvictionLogAt;
-    private int _evictedCount;
+    private int _evictionsSinceLastLog;
 
     public ListenerLimits Limits => limits;
 
@@ -54,12 +54,12 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
 
     public LargeReadLimiter LargeReads { get; } = new(time);
 
-    public UnauthenticatedCallLimiter UnauthenticatedCalls { get; } =
+    public UnauthenticatedCallLimiter UnauthenticatedLimiter { get; } =
         new(limits.MaxUnauthenticatedBytes / CallMemoryTracker.MinChargeBytes);
 
     public HeapMonitor? Heap { get; init; }
 
-    public TlsHandshakeLimiter Handshakes { get; } = new(limits.MaxPendingTlsHandshakes, time);
+    public TlsHandshakeLimiter HandshakeLimiter { get; } = new(limits.MaxPendingTlsHandshakes, time);
 
     public IReadOnlyList<ClientConnection> OpenConnections
     {
@@ -91,7 +91,7 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
     {
         get
         {
-            if (ReservedBytes <= limits.MaxCallMemoryBytes + (limits.MaxCallMemoryBytes / 2))
+            if (ReservedBytes <= limits.MaxTotalCallMemoryBytes + (limits.MaxTotalCallMemoryBytes / 2))
                 return false;
             EvictForMemory();
             return true;
@@ -125,7 +125,7 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
     public bool TryReserve(long bytes)
     {
         long heldBytes = Interlocked.Add(ref _reservedBytes, bytes);
-        if (heldBytes <= limits.MaxCallMemoryBytes || heldBytes == bytes)
+        if (heldBytes <= limits.MaxTotalCallMemoryBytes || heldBytes == bytes)
             return true;
         Release(bytes);
         EvictForMemory();
@@ -148,7 +148,7 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
         call.IsWaitingForMemory = true;
         try
         {
-            await _waitingMessages.TrackAsync(retainedBytes, shared, async displaced =>
+            await _memoryWaiterLimiter.TrackAsync(retainedBytes, shared, async displaced =>
             {
                 while (!TryReserve(bytes))
                 {
@@ -186,7 +186,7 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
     public RpcException MemoryExhaustedError() => new ServerError(
         ErrorKind.ResourceExhausted,
         $"the node is too busy to accept the request: calls in progress use {ReservedBytes} bytes of memory, "
-            + $"and limits.max-call-bytes is {limits.MaxCallMemoryBytes}; nothing was written; try again later")
+            + $"and limits.max-call-bytes is {limits.MaxTotalCallMemoryBytes}; nothing was written; try again later")
         .ToRpcException();
 
     public void ForceReserve(long bytes) => Interlocked.Add(ref _reservedBytes, bytes);
@@ -201,7 +201,7 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
             EvictForBufferMemory();
     }
 
-    public bool IsOverSoftBufferLimit => Volatile.Read(ref _transportBufferBytes) > limits.MaxCallMemoryBytes / 8;
+    public bool IsOverSoftBufferLimit => Volatile.Read(ref _transportBufferBytes) > limits.MaxTotalCallMemoryBytes / 8;
 
     private bool IsOverHardBufferLimit => Volatile.Read(ref _transportBufferBytes) > ReservedBytes + (2 * limits.MaxWaitingBytes);
 
@@ -225,11 +225,11 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
     private void Evict(ClientConnection connection, long heldBytes)
     {
         BeginClosing(connection);
-        _evictedCount++;
+        _evictionsSinceLastLog++;
         if (_lastEvictionLogAt != 0 && time.GetElapsedTime(_lastEvictionLogAt) <= LogInterval)
             return;
-        LogClosed(_evictedCount, connection.RemoteAddress, heldBytes, limits.MaxCallMemoryBytes);
-        (_lastEvictionLogAt, _evictedCount) = (NowTimestamp, 0);
+        LogClosed(_evictionsSinceLastLog, connection.RemoteAddress, heldBytes, limits.MaxTotalCallMemoryBytes);
+        (_lastEvictionLogAt, _evictionsSinceLastLog) = (NowTimestamp, 0);
     }
 
     private bool TryAdd(ClientConnection connection)
@@ -324,7 +324,7 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
 
             // Spare `victim` if it is not the main cause: another connection holds over twice as much memory, though not yet for a full
             // second. Also spare it if the connections that are already closing will bring memory use down to half the limit.
-            if (victim is null || victimBytes < largestBytes / 2 || remainingBytes <= limits.MaxCallMemoryBytes / 2)
+            if (victim is null || victimBytes < largestBytes / 2 || remainingBytes <= limits.MaxTotalCallMemoryBytes / 2)
                 return;
             Evict(victim, victimBytes);
         }

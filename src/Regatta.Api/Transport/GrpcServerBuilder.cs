@@ -28,7 +28,7 @@ internal static class GrpcServerBuilder
 
     // HTTP/2 keep-alive pings detect clients that disappeared without closing the connection. We can then end their calls and release the
     // table snapshots that those calls were reading.
-    private static readonly TimeSpan PingDelay = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan KeepAlivePingDelay = TimeSpan.FromMinutes(1);
     private static readonly TimeSpan PingTimeout = TimeSpan.FromSeconds(20);
 
     /// <summary>Builds the server for one port, without starting it.</summary>
@@ -52,7 +52,7 @@ internal static class GrpcServerBuilder
             limits.MaxRequestBodySize = connections.Limits.MaxRequestBytes + BodyOverheadBytes;
             limits.MaxRequestBufferSize = SocketBufferBytes;
             limits.Http2.MaxStreamsPerConnection = connections.Limits.MaxStreamsPerConnection;
-            limits.Http2.KeepAlivePingDelay = PingDelay;
+            limits.Http2.KeepAlivePingDelay = KeepAlivePingDelay;
             limits.Http2.KeepAlivePingTimeout = PingTimeout;
             limits.Http2.InitialConnectionWindowSize = ConnectionWindowBytes;
             limits.Http2.InitialStreamWindowSize = ListenerLimits.StreamWindowBytes;

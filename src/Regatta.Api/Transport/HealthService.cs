@@ -12,7 +12,7 @@ namespace Regatta.Api.Transport;
 /// Implements the standard gRPC health check (grpc.health.v1). Reports the node's readiness if the request's <c>service</c> field is empty
 /// or names a gRPC service. Reports a table's readiness and lag if the field names a table.
 /// </summary>
-internal sealed class HealthService(NodeReadiness readiness, HealthCheck check, TimeProvider time) : Health.HealthBase
+internal sealed class HealthService(NodeReadiness readiness, HealthRequestHandler check, TimeProvider time) : Health.HealthBase
 {
     // How often Watch polls. Raft groups do not signal changes in their health, and a check costs only a few memory reads.
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
@@ -23,7 +23,7 @@ internal sealed class HealthService(NodeReadiness readiness, HealthCheck check, 
     public override Task<HealthCheckResponse> Check(HealthCheckRequest request, ServerCallContext context)
     {
         HealthCheckResponse.Types.ServingStatus status = GetStatus(request.Service);
-        if (check.GetLag(IncomingGrpcCall.Of(context), request.Service) is { } lag)
+        if (check.GetLagScore(IncomingGrpcCall.Of(context), request.Service) is { } lag)
             context.ResponseTrailers.Add(
                 EndpointSelector.LagTrailerName, ReadFreshnessGate.CeilingMs(lag).ToString(CultureInfo.InvariantCulture));
         return status == HealthCheckResponse.Types.ServingStatus.ServiceUnknown

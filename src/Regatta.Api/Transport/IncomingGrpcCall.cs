@@ -17,7 +17,7 @@ internal sealed class IncomingGrpcCall : Call
     private const string BearerScheme = "bearer ";
     private static readonly SessionTokenCache ParsedSessionTokens = new();
 
-    private readonly PortCallPolicy _port;
+    private readonly PortCallPolicy _portPolicy;
     private readonly ServerCallContext _context;
     private readonly HttpContext _http;
     private SessionToken? _sessionToken;
@@ -28,7 +28,7 @@ internal sealed class IncomingGrpcCall : Call
     /// </summary>
     public IncomingGrpcCall(PortCallPolicy port, ServerCallContext context)
     {
-        (_port, _context, _http) = (port, context, HttpCallContext.GetHttpContextOf(context));
+        (_portPolicy, _context, _http) = (port, context, HttpCallContext.GetHttpContextOf(context));
         HasEtcdSemantics = port.UsesEtcdSemantics;
         ReplyMemory = CallMemoryTracker.Of(_http);
         ReplyMemory.Call = this;
@@ -46,16 +46,16 @@ internal sealed class IncomingGrpcCall : Call
 
     public override CallMemoryTracker ReplyMemory { get; }
 
-    public override bool IsFromSite => _port.IsReplicationPort;
+    public override bool IsFromSite => _portPolicy.IsReplicationPort;
 
     public override Caller? CallingSite => IsFromSite && _http.Features.Get<ITlsConnectionFeature>() is { } tls
         ? _http.Features.Get<ClientConnection>()!.GetCertificateSite(tls.ClientCertificate)
         : null;
 
     public override IReadOnlyList<Caller> ForwardingPath =>
-        field ??= CallingSite is { } last ? [.. CallHeaders.ReadRelayPath(Headers), last] : [];
+        field ??= CallingSite is { } last ? [.. ForwardedCallHeaders.ReadRelayPath(Headers), last] : [];
 
-    public override string? BearerToken => BearerTokenOf(Headers, _port);
+    public override string? BearerToken => BearerTokenOf(Headers, _portPolicy);
 
     /// <summary>
     /// Whether the client set etcd's require-leader flag. Clients of etcd's JSON gateway add the prefix "grpc-metadata-" to the header
@@ -63,26 +63,26 @@ internal sealed class IncomingGrpcCall : Call
     /// </summary>
     public override bool RequiresLeader => Headers["hasleader"] == "true" || Headers["grpc-metadata-hasleader"] == "true";
 
-    public override bool IsMonitoringTool => Headers[CallHeaders.ObserverOnlyHeader] == "true";
+    public override bool IsMonitoringTool => Headers[ForwardedCallHeaders.ObserverOnlyHeader] == "true";
 
-    public override string ApplicationName => Uri.UnescapeDataString(Headers[CallHeaders.ApplicationNameHeader].ToString());
+    public override string ApplicationName => Uri.UnescapeDataString(Headers[ForwardedCallHeaders.ApplicationNameHeader].ToString());
 
     public override CancellationToken Disconnected => ReplyMemory.Connection.Closed;
 
     public override ReadRateCounter StagedReadRate => ReplyMemory.Connection.StagedTableReadRate;
 
     public override Caller Identity => IsFromSite
-        ? CallHeaders.ReadCaller(Headers)
+        ? ForwardedCallHeaders.ReadCaller(Headers)
         : _http.Features.Get<ClientConnection>()!.GetCertificateCaller(_http.Connection.ClientCertificate);
 
-    public override FollowerPosition? FollowerPosition => CallHeaders.ReadReplicatedPosition(Headers);
+    public override FollowerPosition? FollowerPosition => ForwardedCallHeaders.ReadReplicatedPosition(Headers);
 
-    public override bool AllowsForwarding => Headers.TryGetValue(CallHeaders.AllowForwardHeader, out StringValues value)
-        && (value is ["true"] ? true : throw ServerError.Invalid($"the header {CallHeaders.AllowForwardHeader} must be true, "
+    public override bool AllowsForwarding => Headers.TryGetValue(ForwardedCallHeaders.AllowForwardHeader, out StringValues value)
+        && (value is ["true"] ? true : throw ServerError.Invalid($"the header {ForwardedCallHeaders.AllowForwardHeader} must be true, "
             + "or left out").ToException());
 
     public override string CommitMessage =>
-        RequestValidation.ValidateCommitMessage(Uri.UnescapeDataString(Headers[CallHeaders.WriteMessageHeader].ToString()));
+        RequestValidation.ValidateCommitMessage(Uri.UnescapeDataString(Headers[ForwardedCallHeaders.WriteMessageHeader].ToString()));
 
     public override SessionToken? Session
     {
@@ -96,7 +96,7 @@ internal sealed class IncomingGrpcCall : Call
         set => (_sessionToken, _isSessionParsed) = (value, true);
     }
 
-    public string? ExpectedSite => Headers[CallHeaders.ExpectedSiteHeader];
+    public string? ExpectedSite => Headers[ForwardedCallHeaders.ExpectedSiteHeader];
 
     private IHeaderDictionary Headers => _http.Request.Headers;
 

@@ -1,9 +1,9 @@
 namespace Regatta.Api.Transport;
 
-/// <param name="MaxCallMemoryBytes">
+/// <param name="MaxTotalCallMemoryBytes">
 /// Approximate limit on the total memory of all pending calls, as <see cref="CallMemoryTracker"/> counts it.
 /// </param>
-internal sealed record ListenerLimits(int MaxConnections, long MaxCallMemoryBytes, int MaxStreamsPerConnection, long MaxRequestBytes)
+internal sealed record ListenerLimits(int MaxConnections, long MaxTotalCallMemoryBytes, int MaxStreamsPerConnection, long MaxRequestBytes)
 {
     /// <summary>The bytes of a request that can arrive before its call reads them.</summary>
     public const int StreamWindowBytes = 1 << 20;
@@ -19,19 +19,19 @@ internal sealed record ListenerLimits(int MaxConnections, long MaxCallMemoryByte
     /// </summary>
     public int MaxSockets => MaxConnections + (MaxConnections / 8) + 8;
 
-    public int MaxPendingTlsHandshakes => (int)Math.Max(16, MaxCallMemoryBytes / BytesPerHandshake);
+    public int MaxPendingTlsHandshakes => (int)Math.Max(16, MaxTotalCallMemoryBytes / BytesPerHandshake);
 
     /// <summary>The most that one request may grow when it is decompressed and parsed. The largest transaction fits.</summary>
-    public long MaxRequestExpansionBytes => Math.Max(Math.Max(16L << 20, 4 * MaxRequestBytes), MaxCallMemoryBytes / 4);
+    public long MaxRequestExpansionBytes => Math.Max(Math.Max(16L << 20, 4 * MaxRequestBytes), MaxTotalCallMemoryBytes / 4);
 
     /// <summary>The most that all requests may grow together.</summary>
-    public long MaxTotalExpansionBytes => Math.Max(MaxRequestExpansionBytes, MaxCallMemoryBytes);
+    public long MaxTotalExpansionBytes => Math.Max(MaxRequestExpansionBytes, MaxTotalCallMemoryBytes);
 
     /// <summary>The memory for the pending calls of strangers. They are not counted while the whole port uses less than this.</summary>
-    public long MaxUnauthenticatedBytes => Math.Max(MaxCallMemoryBytes / 16, 16 * CallMemoryTracker.MinChargeBytes);
+    public long MaxUnauthenticatedBytes => Math.Max(MaxTotalCallMemoryBytes / 16, 16 * CallMemoryTracker.MinChargeBytes);
 
     /// <summary>The most that calls may keep in memory while they wait for a reservation.</summary>
-    public long MaxWaitingBytes => Math.Max(MaxCallMemoryBytes, 8L << 20);
+    public long MaxWaitingBytes => Math.Max(MaxTotalCallMemoryBytes, 8L << 20);
 
     /// <summary>Computes a port's limits from the memory and file descriptors available to it.</summary>
     /// <param name="connections">

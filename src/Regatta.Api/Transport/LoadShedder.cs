@@ -11,7 +11,7 @@ namespace Regatta.Api.Transport;
 internal sealed partial class LoadShedder
 {
     // Calls that have reserved less than this together are not what fills the heap.
-    private const long MinReservedBytesToShed = 8 * CallMemoryTracker.MinChargeBytes;
+    private const long MinTotalReservedBytesToShed = 8 * CallMemoryTracker.MinChargeBytes;
 
     private readonly ConcurrentQueue<ClientConnections> _portLimiters = new();
     private readonly ILogger _logger;
@@ -35,7 +35,7 @@ internal sealed partial class LoadShedder
                 .Select(static entry => (entry, entry.ReservedBytes)).OrderByDescending(static entry => entry.ReservedBytes),
         ];
         long total = busiest.Sum(static entry => entry.Bytes);
-        if (total < MinReservedBytesToShed)
+        if (total < MinTotalReservedBytesToShed)
             return;
         int closedCount = 0;
         for (long freedBytes = 0; freedBytes < total / 2; freedBytes += busiest[closedCount++].Bytes)

@@ -25,7 +25,7 @@ internal sealed class MemoryLimitedCompression(ICompressionProvider inner) : ICo
             int read = decoded.Read(buffer);
             _decompressedBytes += read;
             // The bytes are in the library's buffer, and in the decoder's window.
-            budget.ChargeTotal(2 * _decompressedBytes);
+            budget.SetChargedBytes(2 * _decompressedBytes);
             return read;
         }
 

@@ -14,5 +14,5 @@ internal interface INonProtobufRequest
 internal interface INonProtobufReply
 {
     /// <summary>The approximate memory, in bytes, that the reply occupies until the client has received it.</summary>
-    long Bytes { get; }
+    long EstimatedBodyBytes { get; }
 }

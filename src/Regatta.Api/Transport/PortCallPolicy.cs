@@ -40,5 +40,5 @@ internal sealed record PortCallPolicy(CallGuard ExceptionTranslator, Func<Server
             ? OidcIssuers.RefreshKeysIfNeededAsync(token)
             : Task.CompletedTask;
 
-    public RpcMethodMiddleware CreateMiddleware(IMethod method) => new(this, ExceptionTranslator.Statistics.ForMethod(method));
+    public RpcMethodMiddleware CreateMiddleware(IMethod method) => new(this, ExceptionTranslator.Metrics.ForMethod(method));
 }

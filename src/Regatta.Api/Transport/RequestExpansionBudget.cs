@@ -47,15 +47,15 @@ internal sealed class RequestExpansionBudget(CallMemoryTracker call) : IParseMem
 
     /// <summary>Sets the memory that the request takes now. It cannot wait, because that memory is already in use.</summary>
     /// <exception cref="RpcException">The request takes too much memory, or too much for a stranger.</exception>
-    public void ChargeTotal(long bytes)
+    public void SetChargedBytes(long bytes)
     {
-        call.Connection.Manager.Heap?.Poll();
+        call.Connection.Owner.Heap?.TryCheckHeap();
         long growth = Math.Max(0, bytes - call.ReservedRequestBytes - FreeAllowanceBytes);
         if (growth == Volatile.Read(ref _chargedBytes))
             return;
         if (bytes > MaxUnauthenticatedBytes)
             call.RequireAuthentication();
-        ClientConnections port = call.Connection.Manager;
+        ClientConnections port = call.Connection.Owner;
         if (growth > port.Limits.MaxRequestExpansionBytes)
         {
             throw new ServerError(
@@ -74,7 +74,7 @@ internal sealed class RequestExpansionBudget(CallMemoryTracker call) : IParseMem
         lock (call)
         {
             if (_chargedBytes > 0)
-                TrySetChargedBytes(0, call.Connection.Manager);
+                TrySetChargedBytes(0, call.Connection.Owner);
             _isClosed = true;
         }
     }

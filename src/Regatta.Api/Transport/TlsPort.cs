@@ -21,7 +21,7 @@ internal sealed partial class TlsPort(string option, PortTlsSettings security, T
     private long _lastRefusalLogAt;
     private int _refusedCount;
 
-    public PortTlsSettings Security => security;
+    public PortTlsSettings TlsSettings => security;
 
     public void EnableTls(ListenOptions listen)
     {
@@ -33,11 +33,11 @@ internal sealed partial class TlsPort(string option, PortTlsSettings security, T
                 ClientConnection connection = context.Connection.Features.Get<ClientConnection>()!;
                 using CancellationTokenSource cancellation =
                     CancellationTokenSource.CreateLinkedTokenSource(context.CancellationToken, connection.Closed);
-                await connection.Manager.Handshakes.EnterAsync(
+                await connection.Owner.HandshakeLimiter.EnterAsync(
                     connection.HandshakeEnded.Task, () => connection.Abort("its TLS handshake was slow while others waited"),
                     cancellation.Token);
-                return Security.Certificates.Current.ForServer(
-                    Security.NeedsClientCertificate, OnClientRefused, () => connection.Close("its certificate is no longer valid", time),
+                return TlsSettings.Certificates.Current.ForServer(
+                    TlsSettings.NeedsClientCertificate, OnClientRefused, () => connection.Close("its certificate is no longer valid", time),
                     time);
             },
         });

@@ -128,7 +128,7 @@ internal sealed class UnaryGrpcFastPath(PortCallPolicy port, ClientConnections c
         return request;
     }
 
-    void IParseMemoryBudget.ChargeTotal(long bytes)
+    void IParseMemoryBudget.SetChargedBytes(long bytes)
     {
         if (bytes > CallMemoryTracker.MinChargeBytes + RequestExpansionBudget.FreeAllowanceBytes)
             throw new InvalidDataException("the request needs a memory reservation");

@@ -20,7 +20,7 @@ internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInvi
 
     public override async Task<ListAccessResponse> List(ListAccessRequest request, ServerCallContext context)
     {
-        AccessPolicy policy = await admin.ListAsync(IncomingGrpcCall.Of(context));
+        AccessPolicy policy = await admin.GetPolicyAsync(IncomingGrpcCall.Of(context));
         IEnumerable<AccessRule> rules = policy.Rules.OrderBy(static rule => rule.Principal, StringComparer.Ordinal)
             .ThenBy(static rule => rule.TablePattern, StringComparer.Ordinal);
         TokenInfo[] tokens = [.. policy.TokensByHash.Values

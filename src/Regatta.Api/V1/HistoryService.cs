@@ -15,7 +15,7 @@ internal sealed class HistoryService(TableHistory history, KeyReverts keys, Hist
         IncomingGrpcCall call = IncomingGrpcCall.Of(context);
         IAsyncEnumerable<(ReplyHeader, TableDifference)> pages = request.HasKey
             ? AsyncEnumerable.Repeat(
-                await keys.CompareAsync(call, request.Table, request.Key.Memory, ParsePastState(request), previewRevision: null), 1)
+                await keys.PreviewRevertAsync(call, request.Table, request.Key.Memory, ParsePastState(request), previewRevision: null), 1)
             : history.CompareAsync(call, request.Table, ParsePastState(request));
         await foreach ((ReplyHeader header, TableDifference difference) in pages)
         {
@@ -24,7 +24,7 @@ internal sealed class HistoryService(TableHistory history, KeyReverts keys, Hist
                 {
                     Header = V1ResponseMapper.ToResponseHeader(header),
                     Revision = (ulong)difference.EarlierRevision,
-                    Skipped = (ulong)difference.SkippedCount,
+                    Skipped = (ulong)difference.SkippedLeasedKeyCount,
                 };
             page.Differences.AddRange(difference.Keys.Select(ToMessage));
             await responseStream.WriteAsync(page, context.CancellationToken);
@@ -42,7 +42,7 @@ internal sealed class HistoryService(TableHistory history, KeyReverts keys, Hist
             Header = V1ResponseMapper.ToResponseHeader(header),
             Revision = (ulong)reverted.EarlierRevision,
             Changed = (ulong)reverted.Keys.Count,
-            Skipped = (ulong)reverted.SkippedCount,
+            Skipped = (ulong)reverted.SkippedLeasedKeyCount,
             Difference = request.HasKey && reverted.Keys is [var difference] ? ToMessage(difference) : null,
         };
     }
@@ -56,7 +56,7 @@ internal sealed class HistoryService(TableHistory history, KeyReverts keys, Hist
             reply.Changes.AddRange(page.Select(static entry => new Protocol.V1Ext.KeyChange
             {
                 Revision = (ulong)entry.Change.Revision,
-                TimeMs = entry.Change.Origin?.Time ?? entry.Time?.ToUnixTimeMilliseconds() ?? 0,
+                TimeMs = entry.Change.Origin?.UnixTimeMs ?? entry.Time?.ToUnixTimeMilliseconds() ?? 0,
                 Author = entry.Change.Origin?.Author ?? "",
                 Message = entry.Change.Origin?.Message ?? "",
                 Kv = V1ResponseMapper.ToKeyValue(entry.Change.Record),

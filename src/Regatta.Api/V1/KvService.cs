@@ -50,10 +50,10 @@ internal sealed class KvService(
 
     public override async Task<PutResponse> Put(PutRequest request, ServerCallContext context)
     {
-        TxnOp.Put put = new(request.Key.Memory, request.Value.Memory, request.PrevKv) { Lease = request.Lease };
+        TxnOp.Put put = new(request.Key.Memory, request.Value.Memory, request.PrevKv) { LeaseId = request.Lease };
         WriteResult result = await (request switch
         {
-            { TtlSeconds: 0 } => writes.ExecuteAsync(IncomingGrpcCall.Of(context), request.Table, Commands.Put(put)),
+            { TtlSeconds: 0 } => writes.ExecuteAsync(IncomingGrpcCall.Of(context), request.Table, CommandHelpers.Put(put)),
             { Lease: 0 } =>
                 leases.PutWithTtlAsync(IncomingGrpcCall.Of(context), request.Table, put, LeaseService.ValidateTtl(request.TtlSeconds)),
             _ => throw ServerError.Invalid("set either lease or ttl_seconds, not both: a lease has its own TTL").ToException(),
@@ -61,7 +61,7 @@ internal sealed class KvService(
         return new PutResponse
         {
             Header = V1ResponseMapper.ToResponseHeader(result.Header),
-            PrevKv = V1ResponseMapper.ToKeyValue(Commands.GetPreviousRecord(result.Result)),
+            PrevKv = V1ResponseMapper.ToKeyValue(CommandHelpers.GetPreviousRecord(result.Result)),
         };
     }
 
@@ -74,7 +74,7 @@ internal sealed class KvService(
 
     public override async Task<TxnResponse> Txn(TxnRequest request, ServerCallContext context)
     {
-        RequestValidation.ThrowIfEmpty(request.Table);
+        RequestValidation.ThrowIfTableNameEmpty(request.Table);
         FreshnessRequirement recency = V1RequestMapper.GetReadConsistency(request);
         TxnCommand txn = V1RequestMapper.ToCommand(request);
         if (!txn.IsReadOnly)

@@ -55,7 +55,13 @@ internal sealed class LeaseService(LeaseOperations leases, LockAndElectionQueue 
         };
     }
 
-    private static LeaseInfo ToLeaseInfo(long id, LeaseTtlResult lease) => lease.Ttl > 0
-        ? new LeaseInfo { Id = id, TtlSeconds = lease.Ttl, LeftSeconds = lease.RemainingTtl, Keys = { lease.Keys.Select(WireBytes.Wrap) } }
+    private static LeaseInfo ToLeaseInfo(long id, LeaseTtlResult lease) => lease.GrantedTtl > 0
+        ? new LeaseInfo
+        {
+            Id = id,
+            TtlSeconds = lease.GrantedTtl,
+            LeftSeconds = lease.RemainingTtl,
+            Keys = { lease.Keys.Select(WireBytes.Wrap) },
+        }
         : throw ServerError.LeaseNotFound.ToException();
 }

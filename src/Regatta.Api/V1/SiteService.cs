@@ -18,7 +18,7 @@ using Regatta.Server.Sites.Witnesses;
 namespace Regatta.Api.V1;
 
 internal sealed class SiteService(
-    TableMaintenance maintenance, SitePromoter promotion, MembershipAdmin changes, SiteHealthQueries reports, HealthCheck health,
+    TableMaintenance maintenance, SitePromoter promotion, MembershipAdmin changes, SiteHealthQueries reports, HealthRequestHandler health,
     NodeStatusHandler status, RevisionPropagationCheck revisions, RecentMetrics metrics, ClusterEventTimeline timeline,
     WitnessAdmin witnesses, Authorizer access, SiteLeadership leadership)
     : Site.SiteBase
@@ -48,7 +48,7 @@ internal sealed class SiteService(
         new()
         {
             Header = V1ResponseMapper.ToResponseHeader(
-            await maintenance.AdoptLeaderCopyAsync(CheckExpectedSite(context), request.Table, request.Wait))
+            await maintenance.AdoptLeaderSiteCopyAsync(CheckExpectedSite(context), request.Table, request.Wait))
         };
 
     public override Task<PromoteResponse> Promote(PromoteRequest request, ServerCallContext context) =>
@@ -58,11 +58,11 @@ internal sealed class SiteService(
         promotion.PlanAsync(CheckExpectedSite(context), request);
 
     public override Task<WitnessesResponse> Witnesses(WitnessesRequest request, ServerCallContext context) =>
-        witnesses.RunAsync(IncomingGrpcCall.Of(context), request);
+        witnesses.ListOrChangeAsync(IncomingGrpcCall.Of(context), request);
 
     public override async Task<ChangeNodeResponse> ChangeNode(ChangeNodeRequest request, ServerCallContext context)
     {
-        await changes.ChangeAsync(CheckExpectedSite(context), request);
+        await changes.ChangeNodeAsync(CheckExpectedSite(context), request);
         return new ChangeNodeResponse { Nodes = { changes.List() } };
     }
 
@@ -113,9 +113,9 @@ internal sealed class SiteService(
     private IncomingGrpcCall CheckExpectedSite(ServerCallContext context)
     {
         IncomingGrpcCall call = IncomingGrpcCall.Of(context);
-        return call.ExpectedSite is not { } expected || expected == CommandMessages.Id(leadership.SiteId).ToBase64()
+        return call.ExpectedSite is not { } expected || expected == CommandProtoMapper.Id(leadership.SiteId).ToBase64()
             ? call
-            : throw ServerError.Precondition("the call is meant for another site; use an address that leads to only one site")
+            : throw ServerError.FailedPrecondition("the call is meant for another site; use an address that leads to only one site")
                 .ToException();
     }
 

@@ -46,19 +46,19 @@ internal sealed class V1WatchStreamAdapter(IAsyncStreamReader<WatchRequest> requ
     private static WatchCommand.Create ToCommand(CreateWatch request) => new(
         request.WatchId,
         request.Table,
-        new WatchedKeys(KeyRange.FromWire(request.Key.Memory, request.RangeEnd.Memory), request.PrevKv),
+        new WatchSubscription(KeyRange.FromWire(request.Key.Memory, request.RangeEnd.Memory), request.PrevKv),
         new WatchStart((long)request.StartRevision, (long)request.SkipEvents, WireBytes.DecodeChainHash(request.ChainHash)),
         request.Progress,
-        request.HistoryId.IsEmpty ? null : new Incarnation(CommandMessages.Id(request.HistoryId), (long)request.Incarnation));
+        request.HistoryId.IsEmpty ? null : new Incarnation(CommandProtoMapper.Id(request.HistoryId), (long)request.Incarnation));
 
     private static WatchResponse ToResponse(WatchMessage message) => message switch
     {
         WatchMessage.Created created => new()
         {
-            WatchId = message.Id,
+            WatchId = message.WatchId,
             Header = V1ResponseMapper.ToResponseHeader(created.Header),
             Created = true,
-            HistoryId = CommandMessages.Id(created.Incarnation.History),
+            HistoryId = CommandProtoMapper.Id(created.Incarnation.History),
             Incarnation = (ulong)created.Incarnation.Number,
             ChainHash = WireBytes.EncodeHash(created.Chain),
         },
@@ -66,7 +66,7 @@ internal sealed class V1WatchStreamAdapter(IAsyncStreamReader<WatchRequest> requ
             new(ToResponse(progress with { StalenessMs = null })) { StalenessMs = (ulong)staleness },
         WatchMessage.Changes changes => new()
         {
-            WatchId = message.Id,
+            WatchId = message.WatchId,
             Header = V1ResponseMapper.ToResponseHeader(changes.Header),
             More = changes.HasMore,
             ChainHash = WireBytes.EncodeHash(changes.Chain),
@@ -75,7 +75,7 @@ internal sealed class V1WatchStreamAdapter(IAsyncStreamReader<WatchRequest> requ
         },
         WatchMessage.Ended { Error: var error } ended => new()
         {
-            WatchId = message.Id,
+            WatchId = message.WatchId,
             End = new()
             {
                 Code = (int)error.GeneralKind,

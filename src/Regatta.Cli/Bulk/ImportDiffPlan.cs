@@ -50,7 +50,7 @@ internal sealed class ImportDiffPlan : IDisposable
         else if (_sortedInput.Current.Value.Span.SequenceEqual(stored.Value.Span))
             UnchangedCount++;
         else
-            AddPut(_sortedInput.Current with { ModRevision = stored.ModRevision });
+            AddPut(_sortedInput.Current with { ExistingModRevision = stored.ModRevision });
         if (isInInput)
             _hasCurrentInputRecord = _sortedInput.MoveNext();
         LastComparedKey = stored.Key;

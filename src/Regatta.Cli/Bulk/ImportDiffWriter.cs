@@ -144,7 +144,7 @@ internal sealed class ImportDiffWriter(RegattaClient client, ByteString table, B
         public int EstimatedTxnBytes => BulkWritePolicy.SizeOf(2 * Key.Length, Value?.Length ?? 0);
 
         public static GuardedKeyWrite From(ImportRecord record, ByteString? value) =>
-            new(ByteString.CopyFrom(record.Key.Span), value, record.ModRevision, record.InputLine);
+            new(ByteString.CopyFrom(record.Key.Span), value, record.ExistingModRevision, record.InputLine);
 
         public Compare ToModRevisionCompare() => new() { Key = Key, Target = Compare.Types.CompareTarget.Mod, ModRevision = ModRevision };
 

@@ -1,8 +1,11 @@
 namespace Regatta.Cli.Bulk;
 
 /// <summary>A record in a sort buffer or a <see cref="TempRecordFile"/>. It is encoded as four varints, the key and the value.</summary>
-/// <param name="ModRevision">For <c>import --prune</c>: the key's revision in the table, or 0 if the table does not have it.</param>
-internal readonly record struct ImportRecord(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long InputLine, long ModRevision = 0)
+/// <param name="ExistingModRevision">
+/// For <c>import --prune</c>: the key's revision in the table, or 0 if the table does not have it.
+/// </param>
+internal readonly record struct ImportRecord(
+    ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long InputLine, long ExistingModRevision = 0)
 {
     public const int MaxHeaderBytes = 30;
 
@@ -25,7 +28,7 @@ internal readonly record struct ImportRecord(ReadOnlyMemory<byte> Key, ReadOnlyM
     /// <summary>Encodes the record, and advances the offset. The target must have room for <see cref="MaxEncodedBytes"/>.</summary>
     public void Write(byte[] target, ref int offset)
     {
-        foreach (long field in (ReadOnlySpan<long>)[Key.Length, Value.Length, InputLine, ModRevision])
+        foreach (long field in (ReadOnlySpan<long>)[Key.Length, Value.Length, InputLine, ExistingModRevision])
         {
             ulong rest = (ulong)field;
             for (; rest >= 0x80; rest >>= 7)

@@ -22,7 +22,7 @@ internal static class ProgressDisplay
     {
         // The display starts first, because the work may run for long before it yields.
         using CancellationTokenSource finished = new();
-        Task displayTask = command.ErrorIsTerminal
+        Task displayTask = command.IsStderrTerminal
             ? DrawBarAsync(command, total, getCompleted, describe, finished.Token)
             : PrintProgressLinesAsync(command, total, getCompleted, describe, finished.Token);
         try

@@ -28,7 +28,7 @@ internal static class AccessCommands
             common),
         BuildGrantOrRevoke("revoke", "Remove a rule and cancel any watches that depend on it.", isGrant: false, common),
         BuildList(common),
-        BuildToken(common),
+        BuildTokenCommand(common),
     });
 
     private static Command BuildGrantOrRevoke(string name, string description, bool isGrant, CommonCliOptions common)
@@ -136,7 +136,7 @@ internal static class AccessCommands
         static string FormatTime(long milliseconds) => ResultPrinter.FormatTime(DateTimeOffset.FromUnixTimeMilliseconds(milliseconds));
     }
 
-    private static Command BuildToken(CommonCliOptions common)
+    private static Command BuildTokenCommand(CommonCliOptions common)
     {
         Positional<string> identity = new("WHO", "The identity that owns the token.");
         ValueOption<string?> ttl = new("--ttl", "DURATION",

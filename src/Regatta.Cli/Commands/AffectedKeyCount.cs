@@ -24,7 +24,7 @@ internal sealed record AffectedKeyCount(string DisplayText, bool IsPermissionDen
     /// <exception cref="RegattaException">The table does not exist.</exception>
     public static Task<AffectedKeyCount> ReadAsync(
         CommandInvocation run, string table, KeySelection keys, Consistency consistency, CancellationToken token) =>
-        ReadAsync(run, run.Connection, table, keys, consistency, token);
+        ReadAsync(run, run.ConnectionOptions, table, keys, consistency, token);
 
     public static async Task<AffectedKeyCount> ReadAsync(
         CommandInvocation run, ClientOptions options, string table, KeySelection keys, Consistency consistency, CancellationToken token)

@@ -8,7 +8,7 @@ namespace Regatta.Cli.Commands;
 
 internal static class BackupCommands
 {
-    private static readonly TimeSpan MaxStaleness = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan StalenessWarningThreshold = TimeSpan.FromMinutes(1);
 
     private static readonly string[] OutputColumns = ["backup", "table", "revision", "bytes", "staleness_ms", "complete", "data_time"];
 
@@ -49,7 +49,7 @@ internal static class BackupCommands
                 ("complete", FormatIsComplete(result.Backup)), ("data_time", BackupLocationOptions.FormatDataTime(result.Backup)));
             foreach (string file in result.RepairedFiles)
                 run.Warn($"{file} was damaged or unreadable, and was copied again", "check the storage, and verify older backups");
-            if (node is null && result.Backup.Manifest.Created - result.Backup.Manifest.AsOf > MaxStaleness)
+            if (node is null && result.Backup.Manifest.Created - result.Backup.Manifest.AsOf > StalenessWarningThreshold)
                 run.Warn(
                     "the site is lagging or disconnected, so this backup may be missing recent "
                         + "writes", "see data_time, and `regatta status`");
@@ -135,8 +135,8 @@ internal static class BackupCommands
             using IBackupStorage storage = location.OpenStorage(run);
             BackupPruneResult result =
                 await new BackupRepository(storage, run.Context.Clock).PruneAsync(run.Get(keep), scheduledOnly: false, token);
-            await run.PrintFieldsAsync(("deleted", result.DeletedCount), ("bytes", result.FreedBytes));
-            foreach (string problem in result.Problems)
+            await run.PrintFieldsAsync(("deleted", result.DeletedBackupCount), ("bytes", result.FreedBytes));
+            foreach (string problem in result.KeptBackupWarnings)
                 run.Warn(problem, "make a new backup");
         });
     }

@@ -15,7 +15,7 @@ internal sealed class CommandInvocation(ParseResult parsed, CommonCliOptions com
     public CommandContext Context => context;
 
     /// <exception cref="CommandException">The value of a connection option is wrong.</exception>
-    public ClientOptions Connection =>
+    public ClientOptions ConnectionOptions =>
         _sitePinnedOptions ?? (IdTokenProvider is null
             ? common.GetClientOptions(parsed)
             : common.GetClientOptions(parsed) with { TokenSource = IdTokenProvider });
@@ -23,9 +23,9 @@ internal sealed class CommandInvocation(ParseResult parsed, CommonCliOptions com
     /// <summary>Supplies the current OpenID Connect ID token. Null unless the command uses a sign-in from <c>regatta login</c>.</summary>
     public Func<string>? IdTokenProvider { get; init; }
 
-    public RegattaClient Client => _client ??= new RegattaClient(Connection);
+    public RegattaClient Client => _client ??= new RegattaClient(ConnectionOptions);
 
-    public SuggestedConnectionFlags Hints => new(parsed, common, context.Environment);
+    public SuggestedConnectionFlags SuggestedFlags => new(parsed, common, context.Environment);
 
     public string Table => Get(common.Table);
 
@@ -45,9 +45,9 @@ internal sealed class CommandInvocation(ParseResult parsed, CommonCliOptions com
     /// <summary>Restricts all further calls to one site, and returns its name; see <see cref="SingleSiteEndpoints"/>.</summary>
     public async Task<string> PinSiteAsync(CancellationToken token)
     {
-        SingleSiteEndpoints pin = await SingleSiteEndpoints.FindAsync(Connection, token);
+        SingleSiteEndpoints pin = await SingleSiteEndpoints.FindAsync(ConnectionOptions, token);
         _client?.Dispose();
-        (_sitePinnedOptions, _client) = (pin.RestrictToSite(Connection), null);
+        (_sitePinnedOptions, _client) = (pin.RestrictToSite(ConnectionOptions), null);
         return pin.Site.Name;
     }
 

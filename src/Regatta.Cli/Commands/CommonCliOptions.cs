@@ -68,7 +68,7 @@ internal sealed class CommonCliOptions(CommandContext context)
     public Option<string> TlsKeyFile { get; } = CreateFileOption(context, "--key", "REGATTA_KEY", static saved => saved.Key,
         "Private key for --cert (PEM).");
 
-    public Option<string> CaCertificate { get; } =
+    public Option<string> CaCertificateFile { get; } =
         CreateFileOption(context, "--cacert", "REGATTA_CACERT", static saved => saved.Cacert,
             "CA certificate used to verify the nodes (PEM). Defaults to the operating system's trusted CAs.");
 
@@ -91,7 +91,7 @@ internal sealed class CommonCliOptions(CommandContext context)
     { Aliases = { "-m" } };
 
     public IReadOnlyList<Option> ConnectionOptions =>
-        [ContextName, Endpoints, Timeout, BearerToken, TlsCertificateFile, TlsKeyFile, CaCertificate, TokenFile];
+        [ContextName, Endpoints, Timeout, BearerToken, TlsCertificateFile, TlsKeyFile, CaCertificateFile, TokenFile];
 
     public void AddConnectionOptions(Command command)
     {
@@ -123,9 +123,10 @@ internal sealed class CommonCliOptions(CommandContext context)
             // WrongPortDiagnosis probes the endpoint over the real network, so skip that diagnosis if a custom channel factory is in use.
             catch (RegattaException e) when (WrongPortDiagnosis.AppliesTo(e) && context.OpenChannel is null)
             {
-                throw await WrongPortDiagnosis.DiagnoseAsync(e, run.Connection, token);
+                throw await WrongPortDiagnosis.DiagnoseAsync(e, run.ConnectionOptions, token);
             }
-            catch (RegattaException e) when (CliErrorPrinter.IsConnectionError(e) && run.Hints.GetOtherContexts() is [_, ..] otherContexts)
+            catch (RegattaException e)
+                when (CliErrorPrinter.IsConnectionError(e) && run.SuggestedFlags.GetOtherContexts() is [_, ..] otherContexts)
             {
                 throw new CommandException(
                     ExitCode.Unreachable, e.Message, $"start the site, or try another one with{string.Join(" or", otherContexts.Take(3))}");
@@ -165,7 +166,7 @@ internal sealed class CommonCliOptions(CommandContext context)
         {
             Certificate = parsed.GetValue(TlsCertificateFile) ?? "",
             Key = parsed.GetValue(TlsKeyFile) ?? "",
-            Authorities = parsed.GetValue(CaCertificate) ?? "",
+            Authorities = parsed.GetValue(CaCertificateFile) ?? "",
         };
         return options with
         {
@@ -212,7 +213,7 @@ internal sealed class CommonCliOptions(CommandContext context)
     };
 
     private bool CanSkipSystemRootCas(ParseResult parsed) =>
-        parsed.GetResult(CaCertificate) is not null && parsed.GetValue(CaCertificate) is { Length: > 0 }
+        parsed.GetResult(CaCertificateFile) is not null && parsed.GetValue(CaCertificateFile) is { Length: > 0 }
         && !parsed.RootCommandResult.Children.OfType<CommandResult>()
             .Any(static group => CommandsUsingExternalServers.Contains(group.Command.Name));
 

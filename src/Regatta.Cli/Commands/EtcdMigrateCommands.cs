@@ -98,7 +98,7 @@ internal sealed class EtcdMigrateCommands(CommonCliOptions common)
         {
             using EtcdConnection etcd = new(GetEtcdOptions(run), GetEtcdCredentials(run));
             // Disable sessions. The migration's reads are linearizable anyway, and `migrate start --restart` would invalidate the session.
-            ClientOptions options = run.Connection;
+            ClientOptions options = run.ConnectionOptions;
             using RegattaClient client = new(options with { Timeout = GetTimeout(options), Session = Session.None });
             try
             {
@@ -131,7 +131,7 @@ internal sealed class EtcdMigrateCommands(CommonCliOptions common)
         {
             return ClientOptions.Of(run.Get(_etcdEndpointsOption)) with
             {
-                Timeout = GetTimeout(run.Connection),
+                Timeout = GetTimeout(run.ConnectionOptions),
                 Certificates = files == new CertificateFiles() ? null : files,
                 Clock = run.Context.Clock,
             };

@@ -29,7 +29,7 @@ internal sealed class KeyDiffReport(CommandInvocation run, KeyFolder folder, IRe
         }
         else
         {
-            await run.Context.StandardError.WriteAsync(FormatDiff(run.Context.ErrorIsTerminal));
+            await run.Context.StandardError.WriteAsync(FormatDiff(run.Context.IsStderrTerminal));
             if (prompt)
                 return await confirmation.ConfirmAsync(run, plan, "yes", token);
         }

@@ -24,7 +24,7 @@ internal static class KeyRevert
             throw new CommandException(ExitCode.NotFound, e.Message, "check the key and the table");
         }
 
-        if (reply.Difference is { } difference && run.Context.ErrorIsTerminal && !run.HasOutputFormat)
+        if (reply.Difference is { } difference && run.Context.IsStderrTerminal && !run.HasOutputFormat)
         {
             await run.Context.StandardError.WriteAsync(DiffText.Format(
                 new KeyFolder(past.Table, ByteString.Empty), [new KeyDiff(past.Key, difference.Now?.Value, difference.Then?.Value)],

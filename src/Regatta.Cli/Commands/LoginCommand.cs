@@ -26,7 +26,7 @@ internal static class LoginCommand
 
     private static async Task SignInAsync(CommandInvocation run, CancellationToken cancellationToken)
     {
-        ClientOptions connection = run.Connection;
+        ClientOptions connection = run.ConnectionOptions;
         if (connection.Token.Length > 0 || connection.Certificates is { Certificate.Length: > 0 })
         {
             throw CommandException.UsageError(

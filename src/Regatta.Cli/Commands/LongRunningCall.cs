@@ -20,7 +20,7 @@ internal static class LongRunningCall
     {
         using RegattaClient client = run.HasExplicitTimeout
             ? LongTimeoutClientFactory.Create(run, minTimeout)
-            : new(WithoutTimeout(run.Connection));
+            : new(WithoutTimeout(run.ConnectionOptions));
         return await ProgressDisplay.RunAsync(run.Context, () => activity, () => call(client));
     }
 
@@ -28,7 +28,7 @@ internal static class LongRunningCall
 
     /// <summary>Options for work that has thousands of pages or parts, so that one slow step does not end it.</summary>
     public static ClientOptions WithStepTimeout(CommandInvocation run) =>
-        run.HasExplicitTimeout ? run.Connection : WithTimeout(run.Connection, StepTimeout);
+        run.HasExplicitTimeout ? run.ConnectionOptions : WithTimeout(run.ConnectionOptions, StepTimeout);
 
     private static ClientOptions WithTimeout(ClientOptions options, TimeSpan timeout) =>
         options with { Timeout = timeout, ConnectTimeout = options.Timeout / (options.Endpoints.Count + 1) };

@@ -8,5 +8,5 @@ internal static class LongTimeoutClientFactory
     public static TimeSpan TableFetchTimeout { get; } = TimeSpan.FromMinutes(10);
 
     public static RegattaClient Create(CommandInvocation run, TimeSpan minTimeout) =>
-        new(run.Connection.Timeout < minTimeout ? run.Connection with { Timeout = minTimeout } : run.Connection);
+        new(run.ConnectionOptions.Timeout < minTimeout ? run.ConnectionOptions with { Timeout = minTimeout } : run.ConnectionOptions);
 }

@@ -28,7 +28,7 @@ internal static class SavedContextCommands
                 Table = GetExplicitValue(parsed, common.Table),
                 Cert = GetExplicitPath(parsed, common.TlsCertificateFile),
                 Key = GetExplicitPath(parsed, common.TlsKeyFile),
-                Cacert = GetExplicitPath(parsed, common.CaCertificate),
+                Cacert = GetExplicitPath(parsed, common.CaCertificateFile),
                 TokenFile = GetExplicitPath(parsed, common.TokenFile),
             };
             // If no endpoints were given, merge the new settings into the existing context. Replacing it would drop its endpoints, and

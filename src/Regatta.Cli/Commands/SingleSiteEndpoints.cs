@@ -38,7 +38,7 @@ internal sealed record SingleSiteEndpoints(SiteReport Site, Endpoint[] Endpoints
     }
 
     /// <summary>Restricts a connection to the site. Nodes check the id too, because one address can lead to several sites.</summary>
-    public ClientOptions RestrictToSite(ClientOptions connection) => connection with { Endpoints = Endpoints, SiteId = Site.Id };
+    public ClientOptions RestrictToSite(ClientOptions connection) => connection with { Endpoints = Endpoints, ExpectedSiteId = Site.Id };
 
     private static async Task<EndpointSiteLookup> QuerySiteAsync(ClientOptions connection, Endpoint endpoint, CancellationToken token)
     {

@@ -181,7 +181,7 @@ internal static class SiteNodeCommands
         run.PrintRowsAsync(OutputColumns, nodes.Select(ToRow));
 
     private static object[] ToRow(SiteNode node) =>
-        [node.NodeId, node.Address, StateNames.Of(node.State), node.Votes, node.Tables, node.IsConnected ? "yes" : "no"];
+        [node.NodeId, node.Address, StateNames.ToSnakeCase(node.State), node.Votes, node.Tables, node.IsConnected ? "yes" : "no"];
 
     private static void PrintJoinInstructions(NodeAddress node, IEnumerable<SiteNode> nodes, CommandContext context)
     {

@@ -43,7 +43,7 @@ internal static class SiteRecoverCommand
     {
         try
         {
-            await node.RecoverAsync(token);
+            await node.RecoverAsSingleNodeSiteAsync(token);
         }
         catch (Exception e)
         {
@@ -66,7 +66,7 @@ internal static class SiteRecoverCommand
             };
         }
 
-        if (!disk.Leads)
+        if (!disk.WasLeaderSite)
         {
             yield return "according to this disk, this is a follower site: it will fetch any missing data from the leader site";
             yield return "if the site was promoted after this node stopped, run `regatta site promote --force` once the node is running";
@@ -75,10 +75,10 @@ internal static class SiteRecoverCommand
 
         yield return "this is the leader site: the node will force-promote it at startup, discarding any later writes on the lost nodes";
         yield return "with TLS between sites, the node's certificate must keep the right `promote`";
-        yield return disk.OtherSites.IsEmpty
+        yield return disk.OtherSiteUrls.IsEmpty
             ? "no other site is known; another node's disk may have newer data: compare them with --dry-run"
-            : $"it will first catch up from any sites it can reach at {string.Join(", ", disk.OtherSites)}";
-        if (!disk.OtherSites.IsEmpty)
+            : $"it will first catch up from any sites it can reach at {string.Join(", ", disk.OtherSiteUrls)}";
+        if (!disk.OtherSiteUrls.IsEmpty)
             yield return "with TLS and access rules, writes that exist only at sites without the right `promote` will be discarded";
         if (disk.Tables.Any(static table => table.Problem is not null))
             yield return "if no other site has a missing table, the site accepts no writes until you give that table up: /readyz says how";

@@ -17,7 +17,7 @@ internal sealed class SuggestedConnectionFlags(ParseResult parsed, CommonCliOpti
     /// <summary>The connection options that the user typed for the current command.</summary>
     public string CurrentFlagsText => FormatIfSet(common.Endpoints) + FormatIfSet(common.ContextName) + CredentialFlagsText;
 
-    private string CredentialFlagsText => FormatIfSet(common.CaCertificate) + FormatIfSet(common.TlsCertificateFile)
+    private string CredentialFlagsText => FormatIfSet(common.CaCertificateFile) + FormatIfSet(common.TlsCertificateFile)
         + FormatIfSet(common.TlsKeyFile) + FormatIfSet(common.TokenFile);
 
     private bool HasCredential => ((Option<string>[])[common.BearerToken, common.TokenFile, common.TlsCertificateFile])

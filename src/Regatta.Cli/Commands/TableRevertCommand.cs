@@ -95,7 +95,8 @@ internal static class TableRevertCommand
             return;
         string leader = response.Sites.FirstOrDefault(static site => site.Leads) is { } leaderSite ? $" ({leaderSite.Name})" : "";
         string message = $"{response.Sites[0].Name} is a follower site, and a table can be reverted only at the leader site{leader}";
-        string hint = "run the command with" + (run.Hints.ForLeaderSite(response) ?? " the --context or --endpoints of the leader site");
+        string hint =
+            "run the command with" + (run.SuggestedFlags.ForLeaderSite(response) ?? " the --context or --endpoints of the leader site");
         if (!isDryRun)
             throw new CommandException(ExitCode.Failed, message, hint);
         run.Warn(message, hint);

@@ -7,7 +7,7 @@ internal static class DevBanner
 {
     public static IEnumerable<string> GetLines(DevSiteController sites, string root, IReadOnlyDictionary<string, string> environment)
     {
-        string[] names = [.. sites.Names];
+        string[] names = [.. sites.SiteNames];
         yield return sites.RenderStatusTable();
         yield return "";
         yield return "data: " + root;

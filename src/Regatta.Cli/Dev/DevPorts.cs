@@ -32,13 +32,13 @@ internal sealed class DevPorts
     private const int FreePortSearchEnd = 32_000;
 
     private readonly int _basePort;
-    private readonly int _firstFreePort;
+    private readonly int _extraPortsStart;
     private readonly int _etcdBasePort;
     private readonly DevTopology _topology;
 
     private DevPorts(int basePort, int firstFreePort, DevTopology topology)
     {
-        (_basePort, _firstFreePort, _topology) = (basePort, firstFreePort, topology);
+        (_basePort, _extraPortsStart, _topology) = (basePort, firstFreePort, topology);
         _etcdBasePort = basePort + EtcdOffset;
         // Use etcd's default ports only if they are free, because a real etcd may be running on this machine.
         if (basePort == DefaultBasePort && topology.AllNodes.All(id => IsFree(DefaultEtcdPort + GetNodeOffset(id.Site, id.Node))))
@@ -77,8 +77,8 @@ internal sealed class DevPorts
         if (_basePort > 0)
             return _basePort + GetNodeOffset(site, node) + service;
         if (_topology.SiteCount > 1)
-            return _firstFreePort + (PortsPerNode * _topology.AllNodes.TakeWhile(id => id != (site, node)).Count()) + service;
-        return service == PeerOffset && _topology.IsFirstSiteMultiNode ? _firstFreePort + node - 1 : 0;
+            return _extraPortsStart + (PortsPerNode * _topology.AllNodes.TakeWhile(id => id != (site, node)).Count()) + service;
+        return service == PeerOffset && _topology.IsFirstSiteMultiNode ? _extraPortsStart + node - 1 : 0;
     }
 
     private static int GetNodeOffset(int site, int node) => (SiteStride * site) + (NodeStride * (node - 1));

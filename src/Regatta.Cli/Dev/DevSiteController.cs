@@ -9,7 +9,7 @@ namespace Regatta.Cli.Dev;
 /// <summary>Reports the state of the sites that <c>regatta dev</c> runs, and injects faults into them. Not thread-safe.</summary>
 internal sealed class DevSiteController(InProcessNodes nodes, SimulatedDevNetwork network)
 {
-    public IEnumerable<string> Names => Sites.Select(static site => site.Key);
+    public IEnumerable<string> SiteNames => Sites.Select(static site => site.Key);
 
     private IEnumerable<IGrouping<string, StartedNode>> Sites => nodes.All.GroupBy(static node => node.Options.ClusterName);
 
@@ -27,9 +27,9 @@ internal sealed class DevSiteController(InProcessNodes nodes, SimulatedDevNetwor
     /// <exception cref="CommandException">There is no such site, or it cannot be restarted.</exception>
     public async Task ApplyFaultAsync(DevRequest request, CancellationToken stop)
     {
-        if (request.Site is { } name && !Names.Contains(name))
-            throw CommandException.UsageError($"there is no site {name}", "the sites are " + string.Join(", ", Names));
-        string[] targetSites = request.Site is null ? [.. Names] : [request.Site];
+        if (request.Site is { } name && !SiteNames.Contains(name))
+            throw CommandException.UsageError($"there is no site {name}", "the sites are " + string.Join(", ", SiteNames));
+        string[] targetSites = request.Site is null ? [.. SiteNames] : [request.Site];
         foreach (SimulatedSiteLink uplink in targetSites.Select(network.GetUplink))
         {
             switch (request.Action)

@@ -30,7 +30,7 @@ internal sealed class KeyFileTree
     private readonly HashSet<string> _symlinkTargets = [];
 
     /// <summary>The directory being read and its ancestors. Used to detect symbolic link loops.</summary>
-    private readonly HashSet<string> _ancestorDirectories = [];
+    private readonly HashSet<string> _directoriesBeingRead = [];
     private long _totalBytes;
 
     private KeyFileTree(string root) => (_root, _resolvedRootPath, _rules) = (root, RealPath.Resolve(root) ?? root, new IgnoreRules(root));
@@ -101,7 +101,7 @@ internal sealed class KeyFileTree
     /// <param name="realFolder">The same folder with its links resolved.</param>
     private void AddDirectory(string folder, string realFolder, CancellationToken token)
     {
-        if (!_ancestorDirectories.Add(realFolder))
+        if (!_directoriesBeingRead.Add(realFolder))
             throw PathError(folder[..^1], "leads back to a directory that contains it", $"remove the link, {IgnoreHint}");
         foreach (FileSystemInfo entry in new DirectoryInfo(Path.Join(_resolvedRootPath, realFolder)).GetFileSystemInfos())
         {
@@ -124,7 +124,7 @@ internal sealed class KeyFileTree
                 AddFile(new FileInfo(Path.Join(_resolvedRootPath, realPath)), path);
         }
 
-        _ancestorDirectories.Remove(realFolder);
+        _directoriesBeingRead.Remove(realFolder);
     }
 
     /// <summary>

@@ -14,7 +14,7 @@ internal static partial class DiagnosticsZipWriter
     public static async Task WriteAsync(CommandInvocation run, string path, CancellationToken token)
     {
         using AtomicFileWriter file = AtomicFileWriter.Create(path);
-        ClientOptions connection = run.Connection;
+        ClientOptions connection = run.ConnectionOptions;
         List<string> missing = [];
         NodeDiagnosticsBundle[] seedNodes = await CollectAsync(connection.Endpoints);
         bool hasToken = connection is not { Token: "", TokenSource: null };

@@ -83,7 +83,7 @@ internal sealed class HealthStatusView
     public string StateOf(SiteNode node) => node switch
     {
         { IsConnected: false } => "unreachable",
-        { State: not SiteNode.Types.State.Member } => StateNames.Of(node.State),
+        { State: not SiteNode.Types.State.Member } => StateNames.ToSnakeCase(node.State),
         _ => Health.CheckedNodes.Contains(node.NodeId) ? "up" : "unknown",
     };
 

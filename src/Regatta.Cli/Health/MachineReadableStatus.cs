@@ -17,13 +17,13 @@ internal static class MachineReadableStatus
 
     public static void WriteLines(HealthStatusView view, BufferedOutput output)
     {
-        output.WriteLine(StateNames.Of(view.Health.Verdict));
+        output.WriteLine(StateNames.ToSnakeCase(view.Health.Verdict));
         ResultPrinter.Write(output, OutputFormat.Simple, FindingColumns, view.Findings.Select(ToRow));
     }
 
     public static (string, object?)[] ToJsonFields(HealthStatusView view) =>
     [
-        ("status", StateNames.Of(view.Health.Verdict)),
+        ("status", StateNames.ToSnakeCase(view.Health.Verdict)),
         ("problems", view.Findings.Where(static finding => finding.IsProblem).Select(static finding => FindingColumns.Zip(ToRow(finding)))),
         ("unchecked", view.Findings.Where(static finding => !finding.IsProblem)
             .Select(static finding => FindingColumns.Zip(ToRow(finding)))),
@@ -41,7 +41,8 @@ internal static class MachineReadableStatus
     ];
 
     private static object?[] ToRow(HealthFindingView finding) =>
-        [finding.Site.Name, StateNames.Of(finding.Finding.Kind), finding.Message, finding.NextStep.Advice, finding.NextStep.Command];
+        [finding.Site.Name, StateNames.ToSnakeCase(finding.Finding.Kind), finding.Message, finding.NextStep.Advice,
+            finding.NextStep.Command];
 
     private static (string, object?)[] ToFields(SiteNode node, HealthStatusView view) =>
         [("node", node.NodeId), ("address", node.Address), ("state", view.StateOf(node)), ("leads", view.CountTablesLedBy(node))];

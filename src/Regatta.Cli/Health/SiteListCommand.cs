@@ -25,7 +25,7 @@ internal static class SiteListCommand
         Command command = new("list", "List the sites, each below its relay. Sites with problems come first.") { names, problems, all };
         return common.SetAction(command, async (run, token) =>
         {
-            HealthStatusView view = new(await run.Client.Site.HealthAsync(token), new HealthAdvisor(run.Hints));
+            HealthStatusView view = new(await run.Client.Site.HealthAsync(token), new HealthAdvisor(run.SuggestedFlags));
             string[] patterns = CommaList.Split(run.Get(names) ?? "*");
             SiteStatusView[] matchingSites = [.. view.Sites.Where(site => patterns.Any(pattern => Matches(pattern, site.Report.Name)))];
             if (matchingSites.Length == 0)

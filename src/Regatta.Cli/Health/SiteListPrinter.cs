@@ -15,7 +15,7 @@ internal sealed class SiteListPrinter(SiteReplicationTree tree, DateTimeOffset n
     /// <param name="maxSites">The maximum number of sites to print, not counting the relay sites that they replicate from.</param>
     public void Write(BufferedOutput output, IReadOnlyList<SiteStatusView> sites, int maxSites)
     {
-        SiteTreeRow[] lines = tree.GetLines(sites, maxSites);
+        SiteTreeRow[] lines = tree.SelectRows(sites, maxSites);
         ResultPrinter.Write(
             output, OutputFormat.Table, OutputColumns, lines.Select(line => ToRow(line.Site, line.Depth, line.DownstreamCount)));
         SiteStatusView[] omittedSites = [.. sites.Except(lines.Select(static line => line.Site))];

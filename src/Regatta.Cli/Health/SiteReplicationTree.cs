@@ -38,7 +38,7 @@ internal sealed class SiteReplicationTree
     /// The local site ranks highest, followed by the leader site, the sites with the worst problems, and relays. Sites whose relay has
     /// stopped reporting rank lowest. Each subtree is sorted by its highest-ranking site.
     /// </remarks>
-    public SiteTreeRow[] GetLines(IEnumerable<SiteStatusView> sites, int maxSites)
+    public SiteTreeRow[] SelectRows(IEnumerable<SiteStatusView> sites, int maxSites)
     {
         ILookup<SiteStatusView?, SiteStatusView> children = sites
             .OrderBy(site =>

@@ -32,7 +32,7 @@ internal sealed class StatusCommand(CommandInvocation run, HealthAdvisor advisor
         };
         return common.SetAction(common.WithClientOptions(command), async (run, token) =>
         {
-            StatusCommand status = new(run, new HealthAdvisor(run.Hints), run.Get(all), CommaList.Split(run.Get(sites) ?? ""));
+            StatusCommand status = new(run, new HealthAdvisor(run.SuggestedFlags), run.Get(all), CommaList.Split(run.Get(sites) ?? ""));
             if (run.Get(watch) && run.Get(wait) is not null)
                 throw CommandException.UsageError("--wait and --watch cannot be combined", "use one of them");
             TimeSpan timeout = run.Get(wait) is { } limit ? DurationArgument.Parse(limit, "--wait") : TimeSpan.Zero;

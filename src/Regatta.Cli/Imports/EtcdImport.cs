@@ -29,7 +29,7 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
     private const int MaxCopyAttempts = 3;
 
     /// <summary>Counts consecutive failures. The limit does not apply while the command is following etcd's live changes.</summary>
-    private const int MaxRetries = 60;
+    private const int MaxConsecutiveFailures = 60;
 
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
@@ -162,7 +162,7 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
         await etcd.GetRevisionAsync(token);
         ImportStatus status = await client.Imports.StatusAsync(table, token);
         if (!_hasConnected)
-            (_hasConnected, _retriesLeft) = (true, MaxRetries);
+            (_hasConnected, _retriesLeft) = (true, MaxConsecutiveFailures);
         return status;
     }
 
@@ -192,7 +192,7 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
         IReadOnlyDictionary<long, long> ttls = await etcd.GetLeaseTtlsAsync(keys.Select(static kv => kv.Lease), token);
         return keys.Select(kv => new ImportedKey
         {
-            Kv = ImportVerifier.Convert(kv),
+            Kv = ImportVerifier.ToTableKey(kv),
             LeaseTtlSeconds = kv.Lease == 0 ? 0 : ttls.GetValueOrDefault(kv.Lease, ExpiredLeaseTtlSeconds),
         });
     }
@@ -233,7 +233,7 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
                         $"the data that etcd changed in revision {lastRevision} is too large to import: {e.Message}");
                 }
 
-                _retriesLeft = MaxRetries;
+                _retriesLeft = MaxConsecutiveFailures;
                 // If another process has advanced or finished the same import, stop this watch and continue from the table's current
                 // status.
                 if (status.Revision != lastRevision || status.FinishedRevision > 0)

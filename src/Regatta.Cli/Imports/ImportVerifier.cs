@@ -16,7 +16,7 @@ internal sealed class ImportVerifier(EtcdReader etcd, RegattaClient client, stri
     private const int MaxDisplayKeys = 5;
     private const int MaxDisplayLength = 80;
 
-    public static TableKey Convert(KeyValue kv) => new()
+    public static TableKey ToTableKey(KeyValue kv) => new()
     {
         Key = kv.Key,
         Value = kv.Value,
@@ -42,7 +42,7 @@ internal sealed class ImportVerifier(EtcdReader etcd, RegattaClient client, stri
         long keyCount = 0;
         await foreach (KeyValue etcdKv in etcd.ReadKeysAsync(revision, token).SelectMany(static page => page))
         {
-            if (DescribeDifference(await tableKeys.MoveNextAsync() ? tableKeys.Current : null, Convert(etcdKv)) is { } difference)
+            if (DescribeDifference(await tableKeys.MoveNextAsync() ? tableKeys.Current : null, ToTableKey(etcdKv)) is { } difference)
                 throw MismatchError($"at revision {revision}, {difference}");
             if (++keyCount == maxKeys)
                 return (revision, keyCount);

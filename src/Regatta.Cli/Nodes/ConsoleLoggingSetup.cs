@@ -49,6 +49,6 @@ internal static class ConsoleLoggingSetup
             format.UseUtcTimestamp = true;
             format.TimestampFormat = TimestampFormat + " ";
             format.ColorBehavior =
-                context.ErrorIsTerminal && !context.IsColorDisabled ? LoggerColorBehavior.Default : LoggerColorBehavior.Disabled;
+                context.IsStderrTerminal && !context.IsColorDisabled ? LoggerColorBehavior.Default : LoggerColorBehavior.Disabled;
         });
 }

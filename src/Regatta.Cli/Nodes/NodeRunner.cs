@@ -57,7 +57,7 @@ internal static class NodeRunner
             await context.PrintLineAsync(string.Join('\n', supervisor?.GetBanner(nodes) ?? nodes.All.SelectMany(FormatAddresses)));
             using CancellationTokenSource running = CancellationTokenSource.CreateLinkedTokenSource(stop);
             Task readyTask = NotifyWhenReadyAsync(nodes, context, running.Token);
-            Task supervisorTask = supervisor?.RunAsync(nodes, running.Token) ?? Task.CompletedTask;
+            Task supervisorTask = supervisor?.RunAlongsideNodesAsync(nodes, running.Token) ?? Task.CompletedTask;
             await nodes.AnyStopped.WaitAsync(stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             await running.CancelAsync();
             await Task.WhenAll(readyTask, supervisorTask);
@@ -129,6 +129,6 @@ internal static class NodeRunner
 
 /// <summary>Callbacks that let <c>regatta dev</c> print its own startup message and control the running nodes.</summary>
 /// <param name="GetBanner">Called once the nodes have started. Returns the lines to print instead of the usual list of addresses.</param>
-/// <param name="RunAsync">Runs alongside the nodes. It is cancelled before they are stopped.</param>
+/// <param name="RunAlongsideNodesAsync">Runs alongside the nodes. It is cancelled before they are stopped.</param>
 internal sealed record NodeRunnerHooks(
-    Func<InProcessNodes, IEnumerable<string>> GetBanner, Func<InProcessNodes, CancellationToken, Task> RunAsync);
+    Func<InProcessNodes, IEnumerable<string>> GetBanner, Func<InProcessNodes, CancellationToken, Task> RunAlongsideNodesAsync);

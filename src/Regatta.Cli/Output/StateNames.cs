@@ -13,7 +13,7 @@ internal static class StateNames
     public const string Ok = "ok";
 
     /// <summary>Returns the enum value in snake case, such as <c>catching_up</c>.</summary>
-    public static string Of(Enum state) => JsonNamingPolicy.SnakeCaseLower.ConvertName(state.ToString());
+    public static string ToSnakeCase(Enum state) => JsonNamingPolicy.SnakeCaseLower.ConvertName(state.ToString());
 
     public static string Of(TableHealth table) => table switch
     {
@@ -21,6 +21,6 @@ internal static class StateNames
         { Leader: 0 } => "no_leader",
         { Following: null } => Ok,
         { Following.State: Following.Types.State.Elsewhere } => "no_puller",
-        _ => Of(table.Following.State),
+        _ => ToSnakeCase(table.Following.State),
     };
 }

@@ -21,7 +21,7 @@ internal sealed record CommandContext
     /// <summary>Standard error, which carries the output meant for people: errors, prompts and progress.</summary>
     public required TextWriter StandardError { get; init; }
 
-    public required bool ErrorIsTerminal { get; init; }
+    public required bool IsStderrTerminal { get; init; }
 
     public required IReadOnlyDictionary<string, string> Environment { get; init; }
 
@@ -62,7 +62,7 @@ internal sealed record CommandContext
             Output = new StandardOutputStream(),
             OutputIsTerminal = !Console.IsOutputRedirected,
             StandardError = TextWriter.Synchronized(error),
-            ErrorIsTerminal = !Console.IsErrorRedirected,
+            IsStderrTerminal = !Console.IsErrorRedirected,
             Environment = ReadEnvironment(),
             SkipSystemRootCas = SystemRootCertificates.Disable,
         };

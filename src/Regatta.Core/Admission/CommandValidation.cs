@@ -12,7 +12,7 @@ namespace Regatta.Core.Admission;
 /// </remarks>
 public static class CommandValidation
 {
-    private static readonly RequestViolation KeyMissing = new(ViolationKind.KeyMissing, "key must be set");
+    private static readonly RequestViolation EmptyKeyViolation = new(ViolationKind.EmptyKey, "key must be set");
 
     /// <summary>Validation step 1 for reads: rejects a negative limit and conflicting options.</summary>
     public static RequestViolation? CheckOptions(in RangeQuery query) => CheckOptions(query.Limit, query.KeysOnly, query.CountOnly);
@@ -107,7 +107,7 @@ public static class CommandValidation
         return null;
     }
 
-    private static RequestViolation? CheckKeyNotEmpty(ReadOnlyMemory<byte> key) => key.IsEmpty ? KeyMissing : null;
+    private static RequestViolation? CheckKeyNotEmpty(ReadOnlyMemory<byte> key) => key.IsEmpty ? EmptyKeyViolation : null;
 
     private static RequestViolation? CheckRangeLength(KeyRange range, Limits limits) => CheckKeyLength(range.Start, limits)
         ?? (range.End.Length > limits.MaxKeyBytes

@@ -14,7 +14,7 @@ public enum ViolationKind
 {
     NegativeLimit,
     KeysOnlyAndCountOnly,
-    KeyMissing,
+    EmptyKey,
     KeyTooLong,
     RangeEndTooLong,
     ValueTooLong,

@@ -19,9 +19,9 @@ public sealed class TxnCostEstimator : IDisposable
     private readonly ITableView _view;
     private readonly ImmutableArray<PlannedRead> _reads;
     private readonly PageBudget _etcdRangeBudget = new(int.MaxValue);
-    private int _nextRead;
+    private int _nextReadIndex;
     private RangeScan? _scan;
-    private long _remainingBytes = MaxScanBytes;
+    private long _remainingScanBytes = MaxScanBytes;
 
     /// <param name="pageBytes">
     /// The maximum size of the records in the transaction's response, in bytes. Pass the same limit that will be used to apply the
@@ -41,7 +41,7 @@ public sealed class TxnCostEstimator : IDisposable
     }
 
     /// <summary>Valid after <see cref="Advance"/> has returned true.</summary>
-    public bool IsTooLarge => _remainingBytes <= 0;
+    public bool IsTooLarge => _remainingScanBytes <= 0;
 
     /// <summary>The size of the records that the range reads of etcd's API have found so far.</summary>
     public long EtcdRangeResultBytes => int.MaxValue - _etcdRangeBudget.RemainingBytes;
@@ -74,12 +74,12 @@ public sealed class TxnCostEstimator : IDisposable
     /// <returns>True if the estimate is complete.</returns>
     public bool Advance(long units)
     {
-        ScanBudget work = new(Math.Min(units, _remainingBytes));
+        ScanBudget work = new(Math.Min(units, _remainingScanBytes));
         long remainingBefore = work.Remaining;
-        while (_nextRead < _reads.Length && AdvanceScan(_reads[_nextRead], ref work))
-            _nextRead++;
-        _remainingBytes -= remainingBefore - work.Remaining;
-        return IsTooLarge || _nextRead == _reads.Length;
+        while (_nextReadIndex < _reads.Length && AdvanceScan(_reads[_nextReadIndex], ref work))
+            _nextReadIndex++;
+        _remainingScanBytes -= remainingBefore - work.Remaining;
+        return IsTooLarge || _nextReadIndex == _reads.Length;
     }
 
     public void Dispose() => _scan?.Dispose();

@@ -47,7 +47,7 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
     /// Whether the write batch has copied so many old keys and values to the changelog that it should be written to the store before
     /// another entry is applied.
     /// </summary>
-    public bool IsBatchFull => _changes.PreviousValueBytes + _changes.RemovedKeyBytes > ChangeWriter.MaxPreviousValueBytes / 4;
+    public bool IsBatchFull => _changes.PreviousValueBytes + _changes.RemovedKeyBytes > ChangeWriter.MaxPreviousValueBytesPerBatch / 4;
 
     public ChainHash Chain { get; private set; }
 
@@ -57,13 +57,13 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
 
     public HistoryBreak Break { get; private set; }
 
-    public bool IsRetiring { get; private set; }
+    public bool IsPendingDeleteOrReplace { get; private set; }
 
     public (long Index, long Term) CurrentEntry { private get; set; }
 
     private bool IsLeaderSite => Epoch.Number == 0 || Epoch.Site == siteId;
 
-    private bool AcceptsWrites => IsLeaderSite && !Staging.IsStaged;
+    private bool AcceptsWrites => IsLeaderSite && !RevisionScheme.IsStaged;
 
     private ITableBatch Batch => _batch ?? throw new InvalidOperationException("No step is being applied.");
 
@@ -77,8 +77,8 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
         _keepsHistory = keepsHistory;
         CompactRevision = applied.Compacted;
         Break = applied.Break;
-        Staging = applied.Staging;
-        IsRetiring = applied.IsRetiring;
+        RevisionScheme = applied.Staging;
+        IsPendingDeleteOrReplace = applied.IsPendingDeleteOrReplace;
         _changes.BeginBatch();
         _batch = batch;
         view.Begin(stored);
@@ -89,17 +89,18 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
     }
 
     /// <summary>Call this after the batch has been written to the store.</summary>
-    public void OnWritten() => view.OnWritten();
+    public void OnWritten() => view.CacheWrittenHeaders();
 
     /// <summary>Releases the batch and the pending writes, whether or not they were written to the store.</summary>
-    public void End()
+    public void ReleaseBatch()
     {
-        view.End();
+        view.DiscardPendingWrites();
         _changes.TrimBuffer();
         _batch = null;
     }
 
-    public CommandResult? Execute(in PutFields put, bool wantResult) => AcceptsWrites ? Apply(put, wantResult) : RejectWrite(wantResult);
+    public CommandResult? Execute(in PutFields put, bool wantResult) =>
+        AcceptsWrites ? Apply(put, wantResult) : CreateNotLeaderSiteResult(wantResult);
 
     public CommandResult? Execute(TableCommand command, bool wantResult) => command switch
     {
@@ -108,18 +109,18 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
         BreakCommand historyBreak => ApplyIfValid(historyBreak, wantResult),
         ReleaseCommand release => ApplyIfValid(release, wantResult),
         CompactCommand compact => ToResult(Compact(compact), wantResult),
-        RetireCommand => MarkRetiring(wantResult),
-        GrantLeaseCommand grant => AcceptsWrites ? ToResult(Grant(grant), wantResult) : RejectWrite(wantResult),
-        _ => AcceptsWrites ? Apply(command, wantResult) : RejectWrite(wantResult),
+        MarkRetiringCommand => MarkRetiring(wantResult),
+        GrantLeaseCommand grant => AcceptsWrites ? ToResult(Grant(grant), wantResult) : CreateNotLeaderSiteResult(wantResult),
+        _ => AcceptsWrites ? Apply(command, wantResult) : CreateNotLeaderSiteResult(wantResult),
     };
 
-    private NotLeaderSiteResult? RejectWrite(bool wantResult) => wantResult ? new NotLeaderSiteResult(Revision) : null;
+    private NotLeaderSiteResult? CreateNotLeaderSiteResult(bool wantResult) => wantResult ? new NotLeaderSiteResult(Revision) : null;
 
     private PutResult? Apply(in PutFields put, bool wantResult)
     {
-        BeginCommand();
+        BeginRevision();
         KeyRecord? previous = Put(put.Key, put.Value, wantResult && put.WantPrevious);
-        EndCommand(put.Origin);
+        EndRevision(put.Origin);
         return wantResult ? new PutResult(Revision, previous) : null;
     }
 
@@ -132,7 +133,7 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
         if (command is ReleaseCommand release)
             return Write(release);
         long previousRevision = Revision;
-        BeginCommand();
+        BeginRevision();
         CommandResult? result = command switch
         {
             DeleteRangeCommand delete => DeleteRange(delete, wantResult),
@@ -145,7 +146,7 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
             _ => throw new InvalidOperationException($"{command.GetType().Name} is not executed here."),
         };
         if (Revision > previousRevision)
-            EndCommand(command.Origin);
+            EndRevision(command.Origin);
         return result;
     }
 
@@ -164,7 +165,7 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
 
     private CommandResult? MarkRetiring(bool wantResult)
     {
-        IsRetiring = true;
+        IsPendingDeleteOrReplace = true;
         return ToResult(refusal: null, wantResult);
     }
 
@@ -178,7 +179,7 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
 
     private CommandResult? Revoke(RevokeLeaseCommand command, bool wantResult)
     {
-        if (!Leases.Contains(command.Id) || (command.Term != 0 && command.Term != CurrentEntry.Term)
+        if (!Leases.Contains(command.Id) || (command.RequiredTerm != 0 && command.RequiredTerm != CurrentEntry.Term)
             || (command.GrantIndex != 0 && command.GrantIndex != Leases.GrantIndexOf(command.Id)))
         {
             view.Revision--;
@@ -213,8 +214,8 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
 
     private ReplicatedResult? ApplyIfValid(BreakCommand command, bool wantResult)
     {
-        bool isValid = command.Revision > Revision && command.PreviousBreakRevision == Break.Revision && command.Incarnation == _incarnation
-            && (IsLeaderSite || (command.Epoch > Epoch && command.Epoch.IsForced));
+        bool isValid = command.TargetRevision > Revision && command.PreviousBreakRevision == Break.Revision
+            && command.Incarnation == _incarnation && (IsLeaderSite || (command.Epoch > Epoch && command.Epoch.IsForced));
         if (isValid)
             Write(AlignToRevisionSlot(command));
         return wantResult ? new ReplicatedResult(Revision, isValid) : null;
@@ -222,14 +223,14 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
 
     private CommandResult? Write(BreakCommand command)
     {
-        Break = new HistoryBreak(command.Revision, RevisionBeforeBreak: Revision, EarlierBreakRevision: Break.Revision);
-        view.Revision = CompactRevision = command.Revision;
+        Break = new HistoryBreak(command.TargetRevision, RevisionBeforeBreak: Revision, EarlierBreakRevision: Break.Revision);
+        view.Revision = CompactRevision = command.TargetRevision;
         _changes.Begin(Chain, Revision);
         _changes.WriteHistoryBreak(command, Break.RevisionBeforeBreak);
         if (command.Incarnation == _incarnation && command.Epoch > Epoch)
             Epoch = command.Epoch;
-        Leases.OnHistoryBreak(Batch);
-        EndCommand(origin: null);
+        Leases.MarkAllUnrenewable(Batch);
+        EndRevision(origin: null);
         return null;
     }
 
@@ -251,13 +252,13 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
         return wantResult ? new ReplicatedResult(Revision, isNext) : null;
     }
 
-    private void BeginCommand()
+    private void BeginRevision()
     {
         view.Revision++;
         _changes.Begin(Chain, Revision);
     }
 
-    private void EndCommand(CommandOrigin? origin)
+    private void EndRevision(CommandOrigin? origin)
     {
         if (origin?.Trace is { } trace)
             OnTracedWrite?.Invoke(_incarnation, Revision, trace);
@@ -353,8 +354,8 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
         Batch.Put(key.Span, header, value.Span);
         if (replaced.ModRevision != 0)
             AddToKeyHistory(key.Span, replaced);
-        if ((replaced.Lease | lease) != 0)
-            Leases.MoveKey(key, replaced.Lease, lease, Batch, removeIfEmpty: _isApplyingReplicated);
+        if ((replaced.LeaseId | lease) != 0)
+            Leases.MoveKey(key, replaced.LeaseId, lease, Batch, removeIfEmpty: _isApplyingReplicated);
         _changes.Put(key, value, header, replaced.ModRevision, lease == 0 ? 0 : Leases.TtlOf(lease));
         SavePreviousValue(key.Span, replaced.ModRevision);
         return previous;
@@ -362,9 +363,9 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
 
     private KeyRecord? Put(TxnOp.Put put, bool wantPrevious)
     {
-        long lease = put.Lease;
+        long lease = put.LeaseId;
         if (put.IgnoreLease && view.TryGetHeader(put.Key.Span, out RecordHeader currentHeader))
-            lease = currentHeader.Lease;
+            lease = currentHeader.LeaseId;
         // A put replicated from another site carries its lease's TTL, so that this site can create the lease. If we already have that lease
         // ID with a different TTL, replace it. It is left over from an earlier lease, because revoking a lease that has no keys is not
         // replicated.
@@ -386,8 +387,8 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
             return new DeletedRecords(0, []);
         Batch.Delete(key.Span);
         AddToKeyHistory(key.Span, replaced);
-        if (replaced.Lease != 0)
-            Leases.MoveKey(key, replaced.Lease, 0, Batch, removeIfEmpty: _isApplyingReplicated);
+        if (replaced.LeaseId != 0)
+            Leases.MoveKey(key, replaced.LeaseId, 0, Batch, removeIfEmpty: _isApplyingReplicated);
         _changes.Delete(key, replaced.ModRevision);
         SavePreviousValue(key.Span, replaced.ModRevision);
         return new DeletedRecords(1, previous is null ? [] : [previous]);
@@ -414,8 +415,8 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
                 }
 
                 AddToKeyHistory(cursor.Key, cursor.Header);
-                if (cursor.Header.Lease != 0)
-                    Leases.MoveKey(cursor.Key.ToArray(), cursor.Header.Lease, 0, Batch, removeIfEmpty: _isApplyingReplicated);
+                if (cursor.Header.LeaseId != 0)
+                    Leases.MoveKey(cursor.Key.ToArray(), cursor.Header.LeaseId, 0, Batch, removeIfEmpty: _isApplyingReplicated);
                 _changes.AddRemovedKey(cursor.Key, cursor.Header.ModRevision, Batch, Revision);
                 if (cursor.Header.ModRevision < _saveValuesBeforeRevision)
                     _changes.SavePreviousValue(cursor.Key, cursor.Header, cursor.Value, Batch, Revision);
@@ -440,7 +441,7 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
     private void AddToKeyHistory(ReadOnlySpan<byte> key, in RecordHeader replaced)
     {
         if (_keepsHistory && replaced.ModRevision < Revision)
-            Batch.RecordReplaced(key, Revision, replaced);
+            Batch.RecordOldVersion(key, Revision, replaced);
     }
 
     /// <summary>

@@ -12,5 +12,5 @@ public readonly record struct CommittedEntry(long Index, long Term, ReadOnlyMemo
 /// </summary>
 public interface ICommandResultSink
 {
-    void Set(int position, CommandResult result);
+    void SetResultAt(int position, CommandResult result);
 }

@@ -34,12 +34,12 @@ internal sealed class PendingWrites
     private readonly Comparison<int> _compareByKey;
     /// <summary>
     /// The sorted index: positions in <c>_records</c>, in key order. It omits records that a range delete has removed, and records added
-    /// since the last sort (those from <c>_indexedRecordCount</c> onward).
+    /// since the last sort (those from <c>_recordCountAtLastSort</c> onward).
     /// </summary>
     private int[] _sortedSlots = [];
-    private int[] _unmergedSlots = [];
+    private int[] _mergeScratchSlots = [];
     private int _sortedCount;
-    private int _indexedRecordCount;
+    private int _recordCountAtLastSort;
 
     public PendingWrites()
     {
@@ -77,7 +77,7 @@ internal sealed class PendingWrites
     /// Marks all pending keys in the range as deleted. Also removes them from the sorted index, so that later range deletes do not have to
     /// scan them again.
     /// </summary>
-    public void Delete(KeyRange range)
+    public void MarkPendingKeysDeleted(KeyRange range)
     {
         int first = LowerBound(range.Start.Span);
         int end = first;
@@ -118,7 +118,7 @@ internal sealed class PendingWrites
             _slotsBySpan = _slotsByKey.GetAlternateLookup<ReadOnlySpan<byte>>();
             _records = new PendingRecord[64];
             _sortedSlots = [];
-            _unmergedSlots = [];
+            _mergeScratchSlots = [];
         }
         else
         {
@@ -127,38 +127,38 @@ internal sealed class PendingWrites
 
         _count = 0;
         _sortedCount = 0;
-        _indexedRecordCount = 0;
+        _recordCountAtLastSort = 0;
     }
 
     /// <summary>Sorts the newly added keys and merges them into the sorted index in place, from back to front.</summary>
     private void UpdateSortedIndex()
     {
-        int addedCount = _count - _indexedRecordCount;
+        int addedCount = _count - _recordCountAtLastSort;
         if (addedCount == 0)
             return;
         if (_sortedSlots.Length < _count)
             Array.Resize(ref _sortedSlots, _records.Length);
-        if (_unmergedSlots.Length < addedCount)
-            _unmergedSlots = new int[Math.Max(addedCount, 2 * _unmergedSlots.Length)];
+        if (_mergeScratchSlots.Length < addedCount)
+            _mergeScratchSlots = new int[Math.Max(addedCount, 2 * _mergeScratchSlots.Length)];
 
         for (int i = 0; i < addedCount; i++)
-            _unmergedSlots[i] = _indexedRecordCount + i;
-        _unmergedSlots.AsSpan(0, addedCount).Sort(_compareByKey);
+            _mergeScratchSlots[i] = _recordCountAtLastSort + i;
+        _mergeScratchSlots.AsSpan(0, addedCount).Sort(_compareByKey);
 
         int writePosition = _sortedCount + addedCount;
         int unmovedCount = _sortedCount;
         for (int i = addedCount - 1; i >= 0; i--)
         {
-            int position = BinarySearch(_records[_unmergedSlots[i]].Key.Span, unmovedCount);
+            int position = BinarySearch(_records[_mergeScratchSlots[i]].Key.Span, unmovedCount);
             int movedCount = unmovedCount - position;
             Array.Copy(_sortedSlots, position, _sortedSlots, writePosition - movedCount, movedCount);
             writePosition -= movedCount + 1;
-            _sortedSlots[writePosition] = _unmergedSlots[i];
+            _sortedSlots[writePosition] = _mergeScratchSlots[i];
             unmovedCount = position;
         }
 
         _sortedCount += addedCount;
-        _indexedRecordCount = _count;
+        _recordCountAtLastSort = _count;
     }
 
     private int BinarySearch(ReadOnlySpan<byte> key, int end)

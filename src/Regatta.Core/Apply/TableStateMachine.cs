@@ -18,7 +18,7 @@ public sealed class TableStateMachine(ITableStore store, int pageBytes, Guid sit
     private AppliedState? _lastApplied;
 
     public TableStateMachine(ITableStore store, Guid siteId)
-        : this(store, PageSize.Default, siteId)
+        : this(store, PageSize.DefaultBytes, siteId)
     {
     }
 
@@ -74,8 +74,8 @@ public sealed class TableStateMachine(ITableStore store, int pageBytes, Guid sit
                 Epoch = _executor.Epoch,
                 Compacted = _executor.CompactRevision,
                 Break = _executor.Break,
-                Staging = _executor.Staging,
-                IsRetiring = _executor.IsRetiring,
+                Staging = _executor.RevisionScheme,
+                IsPendingDeleteOrReplace = _executor.IsPendingDeleteOrReplace,
             };
             store.Write(batch, nextState);
             _lastApplied = nextState;
@@ -84,7 +84,7 @@ public sealed class TableStateMachine(ITableStore store, int pageBytes, Guid sit
         }
         finally
         {
-            _executor.End();
+            _executor.ReleaseBatch();
         }
     }
 
@@ -101,7 +101,7 @@ public sealed class TableStateMachine(ITableStore store, int pageBytes, Guid sit
                     ? _executor.Execute(reader.ReadPut(), wantResult)
                     : _executor.Execute(reader.ReadBody(kind), wantResult);
                 if (result is not null)
-                    entry.Results!.Set(position, result);
+                    entry.Results!.SetResultAt(position, result);
             }
         }
         catch (InvalidDataException e)

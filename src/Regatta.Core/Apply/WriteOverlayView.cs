@@ -18,7 +18,7 @@ internal sealed class WriteOverlayView : ITableView
     public void Begin(ITableView stored) => _storedView = stored;
 
     /// <summary>Call this after the pending writes have reached the store.</summary>
-    public void OnWritten()
+    public void CacheWrittenHeaders()
     {
         if (!_deletedRanges.IsEmpty)
             _headerCache.Clear();
@@ -33,7 +33,7 @@ internal sealed class WriteOverlayView : ITableView
     }
 
     /// <summary>Discards the pending writes, whether or not they were written to the store.</summary>
-    public void End()
+    public void DiscardPendingWrites()
     {
         _pending.Clear();
         _deletedRanges.Clear();
@@ -49,8 +49,8 @@ internal sealed class WriteOverlayView : ITableView
         bool exists = isPending ? record.Exists : TryGetStoredHeader(key.Span, out record.Header);
         replaced = exists ? record.Header : default;
         record.Header = exists
-            ? record.Header with { ModRevision = Revision, Version = record.Header.Version + 1, Lease = lease }
-            : new RecordHeader(Revision, Revision, 1) { Lease = lease };
+            ? record.Header with { ModRevision = Revision, Version = record.Header.Version + 1, LeaseId = lease }
+            : new RecordHeader(Revision, Revision, 1) { LeaseId = lease };
         record.Value = value;
         record.Exists = true;
         return record.Header;
@@ -69,7 +69,7 @@ internal sealed class WriteOverlayView : ITableView
     /// <summary>Do not call this while a cursor is open.</summary>
     public void DeleteRange(KeyRange range)
     {
-        _pending.Delete(range);
+        _pending.MarkPendingKeysDeleted(range);
         _deletedRanges.Add(range);
     }
 

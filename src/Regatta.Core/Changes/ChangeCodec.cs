@@ -34,7 +34,7 @@ public static class ChangeCodec
     internal const byte Format = 2;
     internal const byte PreviousValuesFormat = 3;
     internal const byte OriginFormat = 4;
-    internal const int HeaderBytes = 1 + ChainHash.Bytes;
+    internal const int HeaderBytes = 1 + ChainHash.SizeInBytes;
 
     internal const byte PutTag = 1;
     internal const byte DeleteTag = 2;
@@ -70,7 +70,7 @@ public static class ChangeCodec
 
     /// <summary>Part 0, which holds the revision's changes, always matches.</summary>
     public static bool MatchesFilter(int part, ReadOnlySpan<byte> record, ChangeParts parts) =>
-        part == 0 || parts == ChangeParts.All || (parts == ChangeParts.RemovedKeys && record is [Format, ..]);
+        part == 0 || parts == ChangeParts.All || (parts == ChangeParts.WithRemovedKeys && record is [Format, ..]);
 
     /// <summary>Returns an empty array for any other kind of changelog record.</summary>
     public static ImmutableArray<KeyRecord> ReadPreviousValues(ReadOnlyMemory<byte> part)
@@ -100,7 +100,7 @@ public static class ChangeCodec
 
     public static RemovedKeys ReadRemovedKeys(ReadOnlyMemory<byte> part)
     {
-        ByteReader reader = Open(part, "Changelog part");
+        ByteReader reader = OpenReader(part, "Changelog part");
         ulong position = reader.ReadVarint();
         if (position > int.MaxValue)
             throw reader.CorruptionError("the position of the change is out of range");
@@ -112,7 +112,7 @@ public static class ChangeCodec
 
     /// <summary>Decodes only the history hash of a revision's main changelog record, which is cheaper than <see cref="Read"/>.</summary>
     public static ChainHash ReadChainHash(ReadOnlyMemory<byte> record) =>
-        ChainHash.ReadFrom(Open(record, "Changelog record").ReadFixed(ChainHash.Bytes));
+        ChainHash.ReadFrom(OpenReader(record, "Changelog record").ReadFixed(ChainHash.SizeInBytes));
 
     public static bool ContinuesChain(ChainHash previous, long revision, ReadOnlyMemory<byte> record) =>
         ReadChainHash(record) == ChainHash.Next(previous, revision, record.Span[HeaderBytes..EndOfChanges(record.Span)]);
@@ -126,7 +126,7 @@ public static class ChangeCodec
         return end >= HeaderBytes ? (int)end : throw new InvalidDataException("Changelog record is damaged: its origin is too long.");
     }
 
-    private static ByteReader Open(ReadOnlyMemory<byte> source, string description)
+    private static ByteReader OpenReader(ReadOnlyMemory<byte> source, string description)
     {
         var reader = new ByteReader(source, description);
         byte format = reader.ReadByte();

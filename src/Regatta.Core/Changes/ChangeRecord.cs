@@ -23,7 +23,7 @@ public sealed record ChangeRecord(ChainHash Chain, ImmutableArray<Change> Change
 
     private static TxnOp ToOperation(Change change) => change switch
     {
-        Change.Put put => new TxnOp.Put(put.Key, put.Value, WantPrevious: false) { Lease = put.Lease, LeaseTtl = put.LeaseTtl },
+        Change.Put put => new TxnOp.Put(put.Key, put.Value, WantPrevious: false) { LeaseId = put.Lease, LeaseTtl = put.LeaseTtl },
         Change.Delete delete => new TxnOp.DeleteRange(KeyRange.Single(delete.Key), WantPrevious: false, WantCount: false),
         Change.DeleteRange delete => new TxnOp.DeleteRange(delete.Range, WantPrevious: false, WantCount: false),
         _ => throw new InvalidOperationException($"{change.GetType().Name} has no operation that does the same."),
@@ -50,7 +50,7 @@ public abstract record Change
         /// <summary>The time to live of the key's lease, in seconds.</summary>
         public long LeaseTtl { get; init; }
 
-        public RecordHeader HeaderAt(long revision) => new(CreateRevision, revision, Version) { Lease = Lease };
+        public RecordHeader HeaderAt(long revision) => new(CreateRevision, revision, Version) { LeaseId = Lease };
     }
 
     /// <summary>An existing key was removed by a single-key delete.</summary>
@@ -84,7 +84,7 @@ public abstract record Change
 /// <summary>
 /// Some of the keys that a range delete removed, in key order. The changelog splits a long list of keys into several such parts.
 /// </summary>
-/// <param name="Position">Index of the range delete among the changes of its revision, from 0.</param>
-public sealed record RemovedKeys(int Position, ImmutableArray<RemovedKey> Keys);
+/// <param name="ChangeIndex">Index of the range delete among the changes of its revision, from 0.</param>
+public sealed record RemovedKeys(int ChangeIndex, ImmutableArray<RemovedKey> Keys);
 
 public readonly record struct RemovedKey(ReadOnlyMemory<byte> Key, long PrevModRevision);

@@ -14,19 +14,19 @@ internal sealed class ChangeWriter
     /// The keys removed by a range delete are stored in chunks of about this size, so that deleting all of a table's keys does not create
     /// one huge record.
     /// </summary>
-    public const int PartBytes = 64 << 10;
+    public const int RemovedKeysChunkBytes = 64 << 10;
 
     /// <summary>
     /// Limits how many bytes of old values one write batch copies to the changelog, to bound its memory use. Further old values are not
     /// copied. Only a very large Raft entry can reach the limit, because a batch stops accepting entries well below it (see
     /// <see cref="Apply.CommandExecutor.IsBatchFull"/>).
     /// </summary>
-    public const int MaxPreviousValueBytes = 64 << 20;
+    public const int MaxPreviousValueBytesPerBatch = 64 << 20;
 
     // The hash input is [previous hash][revision][operations], and the stored record is [format][hash][operations]. They share one buffer
     // to avoid copying the operations: after hashing, the record's header overwrites the bytes just before them.
-    private const int HashPrefixBytes = ChainHash.Bytes + sizeof(long);
-    private const int RecordStart = HashPrefixBytes - ChangeCodec.HeaderBytes;
+    private const int HashPrefixBytes = ChainHash.SizeInBytes + sizeof(long);
+    private const int RecordOffset = HashPrefixBytes - ChangeCodec.HeaderBytes;
 
     private readonly ByteWriter _record = new(8192);
     private readonly ByteWriter _removedKeys = new(1024);
@@ -53,17 +53,17 @@ internal sealed class ChangeWriter
         _partCount = 0;
         Span<byte> hashPrefix = _record.Reserve(HashPrefixBytes);
         previous.WriteTo(hashPrefix);
-        BinaryPrimitives.WriteInt64LittleEndian(hashPrefix[ChainHash.Bytes..], revision);
+        BinaryPrimitives.WriteInt64LittleEndian(hashPrefix[ChainHash.SizeInBytes..], revision);
     }
 
     /// <param name="prevModRevision">The mod revision of the overwritten record, or 0 if the key is new.</param>
     /// <param name="leaseTtl">The TTL of the key's lease, in seconds. Ignored if the key has no lease.</param>
     public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, in RecordHeader header, long prevModRevision, long leaseTtl)
     {
-        _record.WriteByte(header.Lease == 0 ? ChangeCodec.PutTag : ChangeCodec.LeasedPutTag);
-        if (header.Lease != 0)
+        _record.WriteByte(header.LeaseId == 0 ? ChangeCodec.PutTag : ChangeCodec.LeasedPutTag);
+        if (header.LeaseId != 0)
         {
-            _record.WriteSigned(header.Lease);
+            _record.WriteSigned(header.LeaseId);
             _record.WriteVarint((ulong)leaseTtl);
         }
 
@@ -88,7 +88,7 @@ internal sealed class ChangeWriter
     public void SavePreviousValue(
         ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value, ITableBatch batch, long revision)
     {
-        if (PreviousValueBytes > MaxPreviousValueBytes)
+        if (PreviousValueBytes > MaxPreviousValueBytesPerBatch)
             return;
         PreviousValueBytes += key.Length + value.Length;
         if (_previousValues.Length == 0)
@@ -97,8 +97,8 @@ internal sealed class ChangeWriter
         _previousValues.WriteBytes(value);
         _previousValues.WriteVarint((ulong)header.CreateRevision);
         _previousValues.WriteVarint((ulong)header.ModRevision);
-        RecordHeaderEncoding.WriteVersion(_previousValues, header);
-        if (_previousValues.Length >= PartBytes)
+        RecordHeaderEncoding.WriteVersionAndLease(_previousValues, header);
+        if (_previousValues.Length >= RemovedKeysChunkBytes)
             AppendPart(_previousValues, batch, revision);
     }
 
@@ -114,7 +114,7 @@ internal sealed class ChangeWriter
         RemovedKeyBytes += key.Length + PageSize.RecordOverheadBytes;
         _removedKeys.WriteBytes(key);
         _removedKeys.WriteVarint((ulong)prevModRevision);
-        if (_removedKeys.Length >= PartBytes)
+        if (_removedKeys.Length >= RemovedKeysChunkBytes)
             AppendPart(_removedKeys, batch, revision);
     }
 
@@ -165,10 +165,10 @@ internal sealed class ChangeWriter
             BinaryPrimitives.WriteInt32LittleEndian(_record.Reserve(sizeof(uint)), length);
         }
 
-        Span<byte> header = _record.SliceWritten(RecordStart, ChangeCodec.HeaderBytes);
+        Span<byte> header = _record.SliceWritten(RecordOffset, ChangeCodec.HeaderBytes);
         header[0] = origin is null ? ChangeCodec.Format : ChangeCodec.OriginFormat;
         chain.WriteTo(header[1..]);
-        batch.AppendChange(revision, 0, _record.Written[RecordStart..]);
+        batch.AppendChange(revision, 0, _record.Written[RecordOffset..]);
         return chain;
     }
 

@@ -44,7 +44,7 @@ internal enum OperationKind : byte
 
     /// <summary>An etcd put that attaches a lease, or keeps the key's current value or lease.</summary>
     ConditionalPut = 4,
-    Select = 5,
+    EtcdRange = 5,
     Txn = 6,
 }
 
@@ -154,7 +154,7 @@ internal static class CommandEncoding
                 writer.WriteByte((byte)CommandKind.Compact);
                 writer.WriteSigned(compact.Revision);
                 break;
-            case RetireCommand:
+            case MarkRetiringCommand:
                 writer.WriteByte((byte)CommandKind.Retire);
                 break;
             case GrantLeaseCommand grant:
@@ -165,7 +165,7 @@ internal static class CommandEncoding
             case RevokeLeaseCommand revoke:
                 writer.WriteByte((byte)CommandKind.RevokeLease);
                 writer.WriteSigned(revoke.Id);
-                writer.WriteVarint(checked((ulong)revoke.Term));
+                writer.WriteVarint(checked((ulong)revoke.RequiredTerm));
                 writer.WriteVarint(checked((ulong)revoke.GrantIndex));
                 break;
             case InstallCommand install:
@@ -173,7 +173,7 @@ internal static class CommandEncoding
                 WriteEpoch(writer, install.Epoch);
                 WriteIncarnation(writer, install.Incarnation);
                 writer.WriteVarint(checked((ulong)install.Revision));
-                install.Chain.WriteTo(writer.Reserve(ChainHash.Bytes));
+                install.Chain.WriteTo(writer.Reserve(ChainHash.SizeInBytes));
                 BinaryPrimitives.WriteUInt128LittleEndian(writer.Reserve(FilesHashBytes), install.FilesHash);
                 break;
             default:
@@ -208,7 +208,7 @@ internal static class CommandEncoding
     public static void Write(ByteWriter writer, CommandOrigin origin)
     {
         writer.WriteBytes(Encoding.UTF8.GetBytes(JoinAuthorAndMessage(origin)));
-        writer.WriteVarint(checked((ulong)origin.Time));
+        writer.WriteVarint(checked((ulong)origin.UnixTimeMs));
     }
 
     public static CommandOrigin ReadOrigin(ref ByteReader reader)
@@ -221,7 +221,7 @@ internal static class CommandEncoding
     public static long SizeOf(CommandOrigin origin)
     {
         int textBytes = Encoding.UTF8.GetByteCount(JoinAuthorAndMessage(origin));
-        return EncodedSize.Varint((uint)textBytes) + textBytes + EncodedSize.Varint(checked((ulong)origin.Time))
+        return EncodedSize.Varint((uint)textBytes) + textBytes + EncodedSize.Varint(checked((ulong)origin.UnixTimeMs))
             + (origin.Trace is null ? 0 : TraceEncoding.Length);
     }
 
@@ -235,7 +235,7 @@ internal static class CommandEncoding
     /// <summary>Raft entries and the changelog share this encoding.</summary>
     public static void Write(ByteWriter writer, BreakCommand command)
     {
-        writer.WriteVarint(checked((ulong)command.Revision));
+        writer.WriteVarint(checked((ulong)command.TargetRevision));
         WriteEpoch(writer, command.Epoch);
         WriteIncarnation(writer, command.Incarnation);
     }
@@ -261,7 +261,7 @@ internal static class CommandEncoding
         CommandKind.Txn => ReadTxn(ref reader, isEtcd: false),
         CommandKind.EtcdTxn => ReadTxn(ref reader, isEtcd: true),
         CommandKind.Compact => new CompactCommand(reader.ReadSigned()),
-        CommandKind.Retire => new RetireCommand(),
+        CommandKind.Retire => new MarkRetiringCommand(),
         CommandKind.GrantLease => new GrantLeaseCommand(reader.ReadSigned(), reader.ReadNonNegative()),
         CommandKind.RevokeLease => new RevokeLeaseCommand(reader.ReadSigned(), reader.ReadNonNegative(), reader.ReadNonNegative()),
         CommandKind.Replicated => ReadBatch(ref reader),
@@ -276,7 +276,7 @@ internal static class CommandEncoding
         new(reader.ReadNonNegative(), ReadEpoch(ref reader), ReadIncarnation(ref reader)) { PreviousBreakRevision = previousBreak };
 
     private static InstallCommand ReadInstall(ref ByteReader reader, SiteEpoch epoch) => new(
-        ReadIncarnation(ref reader), reader.ReadNonNegative(), ChainHash.ReadFrom(reader.ReadFixed(ChainHash.Bytes)),
+        ReadIncarnation(ref reader), reader.ReadNonNegative(), ChainHash.ReadFrom(reader.ReadFixed(ChainHash.SizeInBytes)),
         BinaryPrimitives.ReadUInt128LittleEndian(reader.ReadFixed(FilesHashBytes)))
     {
         Epoch = epoch,
@@ -316,7 +316,7 @@ internal static class CommandEncoding
     public static long SizeOf(Incarnation incarnation) => GuidBytes + EncodedSize.Varint(checked((ulong)incarnation.Number));
 
     /// <summary>The encoded size of the two hashes in an <c>InstallCommand</c>, in bytes.</summary>
-    public const int InstallHashBytes = ChainHash.Bytes + FilesHashBytes;
+    public const int InstallHashBytes = ChainHash.SizeInBytes + FilesHashBytes;
 
     private static void WriteIncarnation(ByteWriter writer, Incarnation incarnation)
     {
@@ -414,14 +414,14 @@ internal static class CommandEncoding
     {
         switch (operation)
         {
-            case TxnOp.Put put when put.RequiresExistingKey || put.Lease != 0:
+            case TxnOp.Put put when put.RequiresExistingKey || put.LeaseId != 0:
                 writer.WriteByte((byte)OperationKind.ConditionalPut);
                 writer.WriteByte(
                     (byte)((put.WantPrevious ? WantPreviousFlag : 0) | (put.IgnoreLease ? IgnoreLeaseFlag : 0)
                         | (put.IgnoreValue ? IgnoreValueFlag : 0)));
                 writer.WriteBytes(put.Key.Span);
                 writer.WriteBytes(put.Value.Span);
-                writer.WriteSigned(put.Lease);
+                writer.WriteSigned(put.LeaseId);
                 writer.WriteVarint(checked((ulong)put.LeaseTtl));
                 break;
             case TxnOp.Put put:
@@ -439,7 +439,7 @@ internal static class CommandEncoding
                 KeyRangeEncoding.Write(writer, range.Keys);
                 break;
             case TxnOp.Select select:
-                writer.WriteByte((byte)OperationKind.Select);
+                writer.WriteByte((byte)OperationKind.EtcdRange);
                 Write(writer, select.Selection);
                 break;
             case TxnOp.Txn inner:
@@ -453,7 +453,7 @@ internal static class CommandEncoding
     {
         writer.WriteByte((byte)((selection.KeysOnly ? KeysOnlyFlag : 0) | (selection.CountOnly ? CountOnlyFlag : 0)));
         writer.WriteByte((byte)selection.Order);
-        writer.WriteByte((byte)selection.Target);
+        writer.WriteByte((byte)selection.SortTarget);
         writer.WriteSigned(selection.Limit);
         writer.WriteSigned(selection.Revision);
         writer.WriteSigned(selection.MinModRevision);
@@ -463,7 +463,7 @@ internal static class CommandEncoding
         KeyRangeEncoding.Write(writer, selection.Keys);
     }
 
-    private static EtcdRangeQuery ReadSelection(ref ByteReader reader)
+    private static EtcdRangeQuery ReadEtcdRangeQuery(ref ByteReader reader)
     {
         byte flags = reader.ReadFlags(KeysOnlyFlag | CountOnlyFlag);
         var order = (EtcdSortOrder)reader.ReadByte();
@@ -474,7 +474,7 @@ internal static class CommandEncoding
             default, reader.ReadSigned(), reader.ReadSigned(), (flags & KeysOnlyFlag) != 0, (flags & CountOnlyFlag) != 0)
         {
             Order = order,
-            Target = target,
+            SortTarget = target,
             MinModRevision = reader.ReadSigned(),
             MaxModRevision = reader.ReadSigned(),
             MinCreateRevision = reader.ReadSigned(),
@@ -525,11 +525,11 @@ internal static class CommandEncoding
                 {
                     IgnoreLease = (flags & IgnoreLeaseFlag) != 0,
                     IgnoreValue = (flags & IgnoreValueFlag) != 0,
-                    Lease = reader.ReadSigned(),
+                    LeaseId = reader.ReadSigned(),
                     LeaseTtl = reader.ReadNonNegative(),
                 };
-            case OperationKind.Select:
-                return new TxnOp.Select(ReadSelection(ref reader));
+            case OperationKind.EtcdRange:
+                return new TxnOp.Select(ReadEtcdRangeQuery(ref reader));
             case OperationKind.Txn:
                 return new TxnOp.Txn(ReadTxn(ref reader, isEtcd: true));
             default:

@@ -213,7 +213,7 @@ public static class CommandResultEncoding
         writer.WriteBytes(record.Key.Span);
         WriteNonNegative(writer, record.Header.CreateRevision);
         WriteNonNegative(writer, record.Header.ModRevision);
-        RecordHeaderEncoding.WriteVersion(writer, record.Header);
+        RecordHeaderEncoding.WriteVersionAndLease(writer, record.Header);
         writer.WriteBytes(record.Value.Span);
     }
 

@@ -6,7 +6,7 @@ internal static class EncodedSize
 {
     public static int Varint(ulong value) => (BitOperations.Log2(value | 1) / 7) + 1;
 
-    public static int Signed(long value) => Varint(ZigZag(value));
+    public static int SignedVarint(long value) => Varint(ZigZag(value));
 
     public static int Bytes(ReadOnlyMemory<byte> value) => Varint((uint)value.Length) + value.Length;
 

@@ -53,9 +53,9 @@ public ref struct EntryReader
         {
             ReplicatedBatch batch => batch.Follows(incarnation, before) ? batch.Commands.Aggregate(before, AfterReplicated) : before,
             InstallCommand install => install.Advances(incarnation, before, default) ? install.Revision : before,
-            CompactCommand or GrantLeaseCommand or RetireCommand => before,
-            ReleaseCommand release => Math.Max(before, release.Revision),
-            BreakCommand historyBreak => Math.Max(before, historyBreak.Revision + StagedRevisionScheme.RevisionStride),
+            CompactCommand or GrantLeaseCommand or MarkRetiringCommand => before,
+            ReleaseCommand release => Math.Max(before, release.NewRevision),
+            BreakCommand historyBreak => Math.Max(before, historyBreak.TargetRevision + StagedRevisionScheme.RevisionStride),
             EpochCommand => before + StagedRevisionScheme.RevisionStride,
             _ => before + 1,
         };
@@ -63,7 +63,7 @@ public ref struct EntryReader
         // Unlike After, this must return the exact revision. A replicated batch applies only at the revision that it expects, so an
         // overestimate would make After treat the next batch as skipped.
         static long AfterReplicated(long before, TableCommand next) =>
-            (next as ReleaseCommand)?.Revision ?? (next as BreakCommand)?.Revision ?? before + 1;
+            (next as ReleaseCommand)?.NewRevision ?? (next as BreakCommand)?.TargetRevision ?? before + 1;
     }
 
     /// <summary>

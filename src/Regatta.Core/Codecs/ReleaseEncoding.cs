@@ -8,19 +8,19 @@ namespace Regatta.Core.Codecs;
 /// </summary>
 /// <remarks>
 /// The command's properties are written in this order: <c>BaseRevision</c>, <c>Revision</c>, <c>Staging</c> (<c>RingSlot</c>,
-/// <c>StagedSinceRevision</c>, <c>ForkRevision</c>), <c>RevertsAbortedRelease</c> (one byte, 0 or 1), <c>Epoch</c>, <c>Incarnation</c> and
-/// <c>HiddenRecords</c> (a count, then each id and value).
+/// <c>StagedSinceRevision</c>, <c>RingForkRevision</c>), <c>RevertsAbortedRelease</c> (one byte, 0 or 1), <c>NewEpoch</c>,
+/// <c>Incarnation</c> and <c>HiddenRecords</c> (a count, then each id and value).
 /// </remarks>
 internal static class ReleaseEncoding
 {
-    private const byte RetractsFlag = 1;
+    private const byte RevertsAbortedReleaseFlag = 1;
 
     public static void Write(ByteWriter writer, ReleaseCommand command)
     {
         foreach (long number in GetVarintFields(command))
             writer.WriteVarint(checked((ulong)number));
-        writer.WriteByte(command.RevertsAbortedRelease ? RetractsFlag : (byte)0);
-        CommandEncoding.Write(writer, new EpochCommand(command.Epoch, command.Incarnation));
+        writer.WriteByte(command.RevertsAbortedRelease ? RevertsAbortedReleaseFlag : (byte)0);
+        CommandEncoding.Write(writer, new EpochCommand(command.NewEpoch, command.Incarnation));
         writer.WriteVarint((uint)command.HiddenRecords.Length);
         foreach (HiddenRecord record in command.HiddenRecords)
         {
@@ -31,7 +31,7 @@ internal static class ReleaseEncoding
 
     public static long SizeOf(ReleaseCommand command) =>
         GetVarintFields(command).Sum(static number => EncodedSize.Varint((ulong)number)) + 1
-        + CommandEncoding.SizeOf(command.Epoch) + CommandEncoding.SizeOf(command.Incarnation)
+        + CommandEncoding.SizeOf(command.NewEpoch) + CommandEncoding.SizeOf(command.Incarnation)
         + EncodedSize.Varint((uint)command.HiddenRecords.Length)
         + command.HiddenRecords.Sum(static record => EncodedSize.Varint((ulong)record.Id) + EncodedSize.Bytes(record.Value));
 
@@ -41,7 +41,7 @@ internal static class ReleaseEncoding
         if (slot >= StagedRevisionScheme.RevisionStride / 2)
             throw reader.CorruptionError($"slot {slot} is out of range");
         StagedRevisionScheme staging = new((int)slot, reader.ReadNonNegative(), reader.ReadNonNegative());
-        bool retracts = reader.ReadFlags(RetractsFlag) != 0;
+        bool retracts = reader.ReadFlags(RevertsAbortedReleaseFlag) != 0;
         SiteEpoch epoch = CommandEncoding.ReadEpoch(ref reader);
         Incarnation incarnation = CommandEncoding.ReadIncarnation(ref reader);
         var records = ImmutableArray.CreateBuilder<HiddenRecord>(reader.ReadCount(minItemBytes: 2));
@@ -50,12 +50,12 @@ internal static class ReleaseEncoding
         return new(incarnation, baseRevision, revision, staging)
         {
             RevertsAbortedRelease = retracts,
-            Epoch = epoch,
+            NewEpoch = epoch,
             HiddenRecords = records.MoveToImmutable(),
         };
     }
 
     private static long[] GetVarintFields(ReleaseCommand command) =>
-        [command.BaseRevision, command.Revision, command.Staging.RingSlot, command.Staging.StagedSinceRevision,
-            command.Staging.ForkRevision];
+        [command.BaseRevision, command.NewRevision, command.Staging.RingSlot, command.Staging.StagedSinceRevision,
+            command.Staging.RingForkRevision];
 }

@@ -12,7 +12,7 @@ internal sealed class CachedCountAdjuster(ITableView view, ITableReader table, C
 {
     private const int ChangelogPageBytes = 16 << 10;
 
-    private readonly long _lastRevision = Math.Max(baseline.Revision, view.Revision);
+    private readonly long _endRevision = Math.Max(baseline.Revision, view.Revision);
     private readonly int _revisionDirection = Math.Sign(view.Revision - baseline.Revision);
 
     // Null once all changes are included. A read of only some parts could skip an unbounded number of others.
@@ -50,7 +50,7 @@ internal sealed class CachedCountAdjuster(ITableView view, ITableReader table, C
     private void ReadChanges(IChangeReader changes, ref ScanBudget work)
     {
         // A view can show a write just before the store publishes its revision, and only then does the reader return it.
-        bool isPublished = table.Revision >= _lastRevision;
+        bool isPublished = table.Revision >= _endRevision;
         work.ChargeSeek();
         switch (changes.Read(ChangelogPageBytes))
         {
@@ -58,7 +58,7 @@ internal sealed class CachedCountAdjuster(ITableView view, ITableReader table, C
                 foreach (StoredChange part in parts)
                 {
                     work.ChargeRecord(0, part.Record.Length);
-                    if (part.Revision > _lastRevision)
+                    if (part.Revision > _endRevision)
                         _changes = null;
                     else
                         Count += _revisionDirection * KeyCountDelta(part);
@@ -76,7 +76,7 @@ internal sealed class CachedCountAdjuster(ITableView view, ITableReader table, C
 
     private int KeyCountDelta(StoredChange part) =>
         part.Part == 0 ? ChangeCodec.Read(part.Record).Changes.Sum(KeyCountDelta)
-        : ChangeCodec.MatchesFilter(part.Part, part.Record.Span, ChangeParts.RemovedKeys)
+        : ChangeCodec.MatchesFilter(part.Part, part.Record.Span, ChangeParts.WithRemovedKeys)
             ? -ChangeCodec.ReadRemovedKeys(part.Record).Keys.Count(removed => baseline.Keys.Contains(removed.Key.Span))
             : 0;
 

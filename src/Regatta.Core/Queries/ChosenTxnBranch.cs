@@ -40,7 +40,7 @@ internal sealed class ChosenTxnBranch
             TxnRefusal? refusal = operation switch
             {
                 TxnOp.Put { RequiresExistingKey: true } put when !view.TryGetHeader(put.Key.Span, out _) => TxnRefusal.KeyNotFound,
-                TxnOp.Put { Lease: not 0 and var lease } when !leases.Contains(lease) => TxnRefusal.LeaseNotFound,
+                TxnOp.Put { LeaseId: not 0 and var lease } when !leases.Contains(lease) => TxnRefusal.LeaseNotFound,
                 TxnOp.Txn => NestedBranches[nestedIndex++].ValidatePuts(view, leases),
                 _ => null,
             };

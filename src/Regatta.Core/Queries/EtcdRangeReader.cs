@@ -46,8 +46,8 @@ public sealed class EtcdRangeReader(ITableView view, EtcdRangeQuery selection, l
         IEnumerable<KeyRecord> records = _records;
         if (!selection.IsInKeyOrder)
             records = selection.Order == EtcdSortOrder.Descending
-                ? records.OrderDescending(new SortTargetComparer(selection.Target))
-                : records.Order(new SortTargetComparer(selection.Target));
+                ? records.OrderDescending(new SortTargetComparer(selection.SortTarget))
+                : records.Order(new SortTargetComparer(selection.SortTarget));
         if (selection.Limit > 0)
             records = records.Take((int)Math.Min(selection.Limit, int.MaxValue));
         // Drop the values, which were read only for sorting.
@@ -59,7 +59,7 @@ public sealed class EtcdRangeReader(ITableView view, EtcdRangeQuery selection, l
     public void Dispose() => _cursor.Dispose();
 
     private static bool NeedsValues(in EtcdRangeQuery selection) =>
-        !selection.CountOnly && (!selection.KeysOnly || selection.Target == EtcdSortTarget.Value);
+        !selection.CountOnly && (!selection.KeysOnly || selection.SortTarget == EtcdSortTarget.Value);
 
     /// <summary>
     /// Whether the latest matching record must be kept. If the response is in key order, matches beyond the limit can be dropped

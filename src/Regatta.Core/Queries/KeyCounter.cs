@@ -33,7 +33,7 @@ public sealed class KeyCounter(ITableView view, KeyRange keys) : IIncrementalQue
             for (int i = (_corrections?.Count ?? 0) - 1; i >= 0 && !_hasEnded; i--)
                 work.Charge(AdvanceCorrection(_corrections![i]));
             if (!_hasEnded)
-                work.Charge(Scan());
+                work.Charge(ScanSliceAndGetCost());
             if (!_hasEnded && _corrections is null)
                 StartCorrections();
         }
@@ -54,7 +54,7 @@ public sealed class KeyCounter(ITableView view, KeyRange keys) : IIncrementalQue
     }
 
     /// <returns>The work done.</returns>
-    private long Scan()
+    private long ScanSliceAndGetCost()
     {
         ScanBudget turn = new(WorkPerTurn);
         if (_cursor is null)

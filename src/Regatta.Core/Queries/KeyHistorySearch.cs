@@ -21,7 +21,7 @@ public sealed class KeyHistorySearch(ITableReader table, ReadOnlyMemory<byte> ke
     /// <param name="results">Receives the key's changes, oldest first, and at most one per revision.</param>
     /// <returns>False if the end of the changelog was reached.</returns>
     /// <exception cref="TableClosedException">The table was closed.</exception>
-    public bool Advance(int maxBytes, ICollection<KeyChange> results)
+    public bool TrySearchMore(int maxBytes, ICollection<KeyChange> results)
     {
         switch (_changes.Read(maxBytes))
         {
@@ -64,12 +64,12 @@ public sealed class KeyHistorySearch(ITableReader table, ReadOnlyMemory<byte> ke
                     RecordChange(position, record.Revision, null);
             }
         }
-        else if (ChangeCodec.MatchesFilter(record.Part, record.Record.Span, ChangeParts.RemovedKeys))
+        else if (ChangeCodec.MatchesFilter(record.Part, record.Record.Span, ChangeParts.WithRemovedKeys))
         {
             RemovedKeys removed = ChangeCodec.ReadRemovedKeys(record.Record);
             // Ignore this range delete if a later operation in the same revision put the key again.
-            if ((_lastChange is null || removed.Position > _lastChangePosition) && removed.Keys.Any(removedKey => IsKey(removedKey.Key)))
-                RecordChange(removed.Position, record.Revision, null);
+            if ((_lastChange is null || removed.ChangeIndex > _lastChangePosition) && removed.Keys.Any(removedKey => IsKey(removedKey.Key)))
+                RecordChange(removed.ChangeIndex, record.Revision, null);
         }
         else if (!_hasResults
             && ChangeCodec.ReadPreviousValues(record.Record).FirstOrDefault(savedRecord => IsKey(savedRecord.Key)) is { } replaced)

@@ -13,7 +13,7 @@ internal sealed class LeaseIndex
         _leases.Clear();
         foreach (TableLease lease in storedLeases)
         {
-            Lease loaded = new(lease.Ttl, lease.GrantIndex);
+            Lease loaded = new(lease.TtlSeconds, lease.GrantIndex);
             loaded.Keys.UnionWith(lease.Keys);
             _leases.Add(lease.Id, loaded);
         }
@@ -41,7 +41,7 @@ internal sealed class LeaseIndex
     }
 
     /// <summary>Marks all existing leases as older than the latest history break, so that they can no longer be renewed.</summary>
-    public void OnHistoryBreak(ITableBatch batch)
+    public void MarkAllUnrenewable(ITableBatch batch)
     {
         foreach ((long id, Lease lease) in _leases.ToArray())
             Grant(id, lease.Ttl, TableLease.GrantedBeforeBreak, batch);
@@ -64,14 +64,14 @@ internal sealed class LeaseIndex
             return;
         if (_leases.TryGetValue(from, out Lease? oldLease) && oldLease.Keys.Remove(key))
         {
-            batch.SetLeaseKey(from, key.Span, hasLease: false);
+            batch.SetLeaseAttachment(from, key.Span, hasLease: false);
             if (removeIfEmpty && oldLease.Keys.Count == 0)
                 Remove(from, batch);
         }
 
         // Copy the key, because it is a slice of the Raft entry's buffer.
         if (_leases.TryGetValue(to, out Lease? newLease) && newLease.Keys.Add(key.ToArray()))
-            batch.SetLeaseKey(to, key.Span, hasLease: true);
+            batch.SetLeaseAttachment(to, key.Span, hasLease: true);
     }
 
     private sealed class Lease(long ttl, long grantIndex)

@@ -11,7 +11,7 @@ internal sealed class PageBudget(int bytes)
 
     public long RemainingBytes => _remainingBytes;
 
-    public void BeginResponse() => _remainingBytes -= PageSize.ResponseOverhead;
+    public void ChargeResponseOverhead() => _remainingBytes -= PageSize.ResponseOverhead;
 
     /// <summary>
     /// Deducts a record's size from the budget. If the record does not fit, returns false and leaves the budget unchanged.

@@ -35,7 +35,7 @@ public sealed class PastRecordReconstructor(ITableReader table, long revision, l
 
     /// <summary>
     /// The changed keys in key order, each with its record at the past revision, or null if the key did not exist then. The list is
-    /// complete once <see cref="Advance"/> returns false.
+    /// complete once <see cref="TryReadMore"/> returns false.
     /// </summary>
     public IReadOnlyList<KeyValuePair<ReadOnlyMemory<byte>, KeyRecord?>> Records =>
         [.. _firstChanges.Keys.Order(KeyComparer.Instance).Select(key => KeyValuePair.Create(key, _records.GetValueOrDefault(key)))];
@@ -43,11 +43,11 @@ public sealed class PastRecordReconstructor(ITableReader table, long revision, l
     /// <returns>True if more work remains.</returns>
     /// <exception cref="RevisionCompactedException">The changelog does not reach back so far.</exception>
     /// <exception cref="TableClosedException">The table was closed.</exception>
-    public bool Advance(int maxBytes)
+    public bool TryReadMore(int maxBytes)
     {
         if (_pendingLookups is null)
         {
-            if (Read(maxBytes))
+            if (TryReadMoreChanges(maxBytes))
                 return true;
             _pendingLookups = new(_firstChanges.Where(entry => entry.Value.PrevModRevision > 0 && !_records.ContainsKey(entry.Key))
                 .GroupBy(static entry => entry.Value.PrevModRevision, static entry => entry.Key));
@@ -61,7 +61,7 @@ public sealed class PastRecordReconstructor(ITableReader table, long revision, l
     }
 
     /// <returns>False if there are no more changes to read.</returns>
-    private bool Read(int maxBytes)
+    private bool TryReadMoreChanges(int maxBytes)
     {
         switch (_changes.Read(maxBytes))
         {
@@ -107,11 +107,11 @@ public sealed class PastRecordReconstructor(ITableReader table, long revision, l
                 ValueBytes += saved.Value.Length;
         }
 
-        if (ChangeCodec.MatchesFilter(record.Part, record.Record.Span, ChangeParts.RemovedKeys))
+        if (ChangeCodec.MatchesFilter(record.Part, record.Record.Span, ChangeParts.WithRemovedKeys))
         {
             RemovedKeys removed = ChangeCodec.ReadRemovedKeys(record.Record);
             foreach (RemovedKey key in removed.Keys)
-                RecordFirstChange(key.Key, new FirstChange(record.Revision, removed.Position, key.PrevModRevision));
+                RecordFirstChange(key.Key, new FirstChange(record.Revision, removed.ChangeIndex, key.PrevModRevision));
         }
     }
 
@@ -134,7 +134,7 @@ public sealed class PastRecordReconstructor(ITableReader table, long revision, l
     private void LookUp(IGrouping<long, ReadOnlyMemory<byte>> keys)
     {
         HashSet<ReadOnlyMemory<byte>> missingKeys = new(keys, KeyComparer.Instance);
-        if (table.OpenChanges(keys.Key, ChangeParts.Effects).Read(1) is ChangelogRead.Records { Items: [var record, ..] })
+        if (table.OpenChanges(keys.Key, ChangeParts.ChangesAndOrigin).Read(1) is ChangelogRead.Records { Items: [var record, ..] })
         {
             // If a revision puts a key several times, the last put counts.
             foreach (Change.Put put in ChangeCodec.Read(record.Record).Changes.OfType<Change.Put>().Reverse())

@@ -44,24 +44,24 @@ public sealed class PastView(ITableView currentView, long revision, Func<KeyRang
     /// </summary>
     private sealed class PastCursor(ITableCursor live, ITableCursor replaced, long revision) : ITableCursor
     {
-        private bool _hasLive;
-        private bool _hasReplaced;
+        private bool _hasLiveRecord;
+        private bool _hasReplacedRecord;
         private bool _isStarted;
         private bool _isOnReplaced;
 
-        public ReadOnlySpan<byte> Key => Current.Key;
+        public ReadOnlySpan<byte> Key => ActiveCursor.Key;
 
-        public RecordHeader Header => Current.Header;
+        public RecordHeader Header => ActiveCursor.Header;
 
-        public ReadOnlySpan<byte> Value => Current.Value;
+        public ReadOnlySpan<byte> Value => ActiveCursor.Value;
 
-        private ITableCursor Current => _isOnReplaced ? replaced : live;
+        private ITableCursor ActiveCursor => _isOnReplaced ? replaced : live;
 
         public bool MoveNext()
         {
             while (Step())
             {
-                if (Current.Header.ModRevision <= revision)
+                if (ActiveCursor.Header.ModRevision <= revision)
                     return true;
             }
 
@@ -89,15 +89,15 @@ public sealed class PastView(ITableView currentView, long revision, Func<KeyRang
         private bool Step()
         {
             if (!_isStarted || !_isOnReplaced)
-                _hasLive = live.MoveNext();
+                _hasLiveRecord = live.MoveNext();
             if (!_isStarted || _isOnReplaced)
-                _hasReplaced = replaced.MoveNext();
+                _hasReplacedRecord = replaced.MoveNext();
             _isStarted = true;
-            int order = _hasLive && _hasReplaced ? live.Key.SequenceCompareTo(replaced.Key) : _hasReplaced ? 1 : -1;
+            int order = _hasLiveRecord && _hasReplacedRecord ? live.Key.SequenceCompareTo(replaced.Key) : _hasReplacedRecord ? 1 : -1;
             if (order == 0)
-                _hasLive = live.MoveNext();
+                _hasLiveRecord = live.MoveNext();
             _isOnReplaced = order >= 0;
-            return _hasLive || _hasReplaced;
+            return _hasLiveRecord || _hasReplacedRecord;
         }
     }
 }

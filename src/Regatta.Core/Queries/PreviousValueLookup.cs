@@ -57,7 +57,7 @@ public sealed class PreviousValueLookup(Func<long, ChangeParts, IChangeReader> o
     private ImmutableArray<Change> Read(long revision)
     {
         _cachedChangesBytes = 0;
-        if (openChanges(revision, ChangeParts.Effects).Read(1) is not ChangelogRead.Records { Items: [var record, ..] })
+        if (openChanges(revision, ChangeParts.ChangesAndOrigin).Read(1) is not ChangelogRead.Records { Items: [var record, ..] })
             return [];
         _cachedChangesBytes = record.Record.Length;
         BytesRead += _cachedChangesBytes;

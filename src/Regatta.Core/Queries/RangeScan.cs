@@ -41,7 +41,7 @@ internal sealed class RangeScan : IDisposable
         if (!_isPageOpen)
         {
             _isPageOpen = true;
-            budget.BeginResponse();
+            budget.ChargeResponseOverhead();
             work.ChargeSeek();
         }
 

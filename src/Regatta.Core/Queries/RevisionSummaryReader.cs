@@ -10,7 +10,7 @@ public sealed class RevisionSummaryReader(ITableReader table, ReadOnlyMemory<byt
 {
     public const int MaxKeysPerSummary = 100;
 
-    private const int PartBytes = 1 << 16;
+    private const int MaxBytesPerRead = 1 << 16;
 
     /// <summary>The estimated cost of a seek, expressed as the number of bytes that could be read in the same time.</summary>
     private const int SeekCostBytes = 1 << 10;
@@ -37,8 +37,8 @@ public sealed class RevisionSummaryReader(ITableReader table, ReadOnlyMemory<byt
     /// <exception cref="TableClosedException">The table was closed.</exception>
     public RevisionSummary? Advance()
     {
-        IChangeReader changes = _builder?.Changes ?? table.OpenChanges(NextRevision, ChangeParts.RemovedKeys);
-        switch (changes.Read(_builder is null ? 1 : PartBytes))
+        IChangeReader changes = _builder?.Changes ?? table.OpenChanges(NextRevision, ChangeParts.WithRemovedKeys);
+        switch (changes.Read(_builder is null ? 1 : MaxBytesPerRead))
         {
             case ChangelogRead.Compacted compacted:
                 (NextRevision, CompactedBefore) = (0, compacted.OldestRevision);
@@ -63,7 +63,7 @@ public sealed class RevisionSummaryReader(ITableReader table, ReadOnlyMemory<byt
             return null;
         RevisionSummary summary = _builder.Summarize();
         (NextRevision, WorkDoneBytes, _builder) =
-            (GetPreviousRevision(_builder.FirstPart), WorkDoneBytes + SeekCostBytes + _builder.Bytes, null);
+            (GetPreviousRevision(_builder.FirstPart), WorkDoneBytes + SeekCostBytes + _builder.BytesRead, null);
         return summary;
     }
 
@@ -76,7 +76,7 @@ public sealed class RevisionSummaryReader(ITableReader table, ReadOnlyMemory<byt
     /// </summary>
     private sealed class SummaryBuilder
     {
-        private readonly ReadOnlyMemory<byte> _prefix;
+        private readonly ReadOnlyMemory<byte> _keyPrefixFilter;
         private readonly ImmutableArray<Change> _changes;
         private readonly List<(int Position, SummarizedKeyChange Key)> _singleKeys = [];
         private readonly List<(int Position, SummarizedKeyChange Key)> _rangeDeletedKeys = [];
@@ -84,8 +84,8 @@ public sealed class RevisionSummaryReader(ITableReader table, ReadOnlyMemory<byt
 
         public SummaryBuilder(IChangeReader changes, StoredChange firstPart, ReadOnlyMemory<byte> prefix)
         {
-            (Changes, FirstPart, Bytes) = (changes, firstPart, firstPart.Record.Length);
-            (_prefix, _changes) = (prefix, ChangeCodec.Read(firstPart.Record).Changes);
+            (Changes, FirstPart, BytesRead) = (changes, firstPart, firstPart.Record.Length);
+            (_keyPrefixFilter, _changes) = (prefix, ChangeCodec.Read(firstPart.Record).Changes);
             foreach ((int position, Change change) in _changes.Index())
             {
                 if (change is Change.Put put)
@@ -103,15 +103,15 @@ public sealed class RevisionSummaryReader(ITableReader table, ReadOnlyMemory<byt
 
         public long UnreadKeyCount { get; private set; }
 
-        public long Bytes { get; private set; }
+        public long BytesRead { get; private set; }
 
         public void AddRemovedKeys(ReadOnlyMemory<byte> part)
         {
             RemovedKeys removed = ChangeCodec.ReadRemovedKeys(part);
             UnreadKeyCount -= removed.Keys.Length;
-            Bytes += part.Length;
+            BytesRead += part.Length;
             foreach (RemovedKey removedKey in removed.Keys)
-                Add(_rangeDeletedKeys, removed.Position, new SummarizedKeyChange(removedKey.Key, IsDeleted: true));
+                Add(_rangeDeletedKeys, removed.ChangeIndex, new SummarizedKeyChange(removedKey.Key, IsDeleted: true));
         }
 
         public RevisionSummary Summarize()
@@ -120,7 +120,7 @@ public sealed class RevisionSummaryReader(ITableReader table, ReadOnlyMemory<byt
             {
                 [Change.Epoch marker] => (marker.NewEpoch, marker.Incarnation),
                 [Change.Break historyBreak] => (historyBreak.NewEpoch, historyBreak.Incarnation),
-                [Change.Release { Command.HiddenRecords: [] } release] => (release.Command.Epoch, release.Command.Incarnation),
+                [Change.Release { Command.HiddenRecords: [] } release] => (release.Command.NewEpoch, release.Command.Incarnation),
                 _ => default,
             };
             return new RevisionSummary(
@@ -129,14 +129,14 @@ public sealed class RevisionSummaryReader(ITableReader table, ReadOnlyMemory<byt
                     .Select(static entry => entry.Key)], _changeCount)
             {
                 RevisionBeforeBreak = _changes is [Change.Break breakChange] ? breakChange.PreviousRevision : null,
-                Epoch = epoch,
+                EnteredEpoch = epoch,
                 Incarnation = incarnation,
             };
         }
 
         private void Add(List<(int, SummarizedKeyChange)> keys, int position, SummarizedKeyChange key)
         {
-            if (!key.Key.Span.StartsWith(_prefix.Span))
+            if (!key.Key.Span.StartsWith(_keyPrefixFilter.Span))
                 return;
             _changeCount++;
             if (keys.Count < MaxKeysPerSummary)
@@ -147,19 +147,20 @@ public sealed class RevisionSummaryReader(ITableReader table, ReadOnlyMemory<byt
 
 /// <summary>What one revision has changed, without the values.</summary>
 /// <param name="Origin">The author and time of the change, or null if they are unknown.</param>
-/// <param name="Keys">
+/// <param name="FirstKeyChanges">
 /// The first <see cref="RevisionSummaryReader.MaxKeysPerSummary"/> changes, in the order in which they were made.
 /// </param>
 /// <param name="ChangeCount">The total number of puts and deleted keys.</param>
-public sealed record RevisionSummary(long Revision, CommandOrigin? Origin, ImmutableArray<SummarizedKeyChange> Keys, long ChangeCount)
+public sealed record RevisionSummary(
+    long Revision, CommandOrigin? Origin, ImmutableArray<SummarizedKeyChange> FirstKeyChanges, long ChangeCount)
 {
     /// <summary>If this revision is a history break, the last revision before the break. Otherwise null.</summary>
     public long? RevisionBeforeBreak { get; init; }
 
     /// <summary>The epoch that the table entered at this revision. For all other revisions, its number is 0.</summary>
-    public SiteEpoch Epoch { get; init; }
+    public SiteEpoch EnteredEpoch { get; init; }
 
-    /// <summary>The incarnation of the table that entered <see cref="Epoch"/>.</summary>
+    /// <summary>The incarnation of the table that entered <see cref="EnteredEpoch"/>.</summary>
     public Incarnation Incarnation { get; init; }
 }
 

@@ -17,10 +17,10 @@ public static class TableQueries
     }
 
     /// <param name="read">The lookup's result. It must include the value, unless the query asks only for keys or a count.</param>
-    public static RangePage Point(in PointReadResult read, RangeQuery query)
+    public static RangePage ToSingleKeyPage(in PointReadResult read, RangeQuery query)
     {
         using var view = new PointView(read);
-        return Range(view, query, PageSize.Default);
+        return Range(view, query, PageSize.DefaultBytes);
     }
 
     /// <summary>Executes a read-only transaction in one call. Use <see cref="TxnReader"/> to execute it incrementally.</summary>

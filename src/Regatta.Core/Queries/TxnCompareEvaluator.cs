@@ -256,7 +256,7 @@ internal sealed class TxnCompareEvaluator : IDisposable
         CompareTarget.Version => Satisfies(compare.Operator, header.Version.CompareTo(compare.Number)),
         CompareTarget.CreateRevision => Satisfies(compare.Operator, header.CreateRevision.CompareTo(compare.Number)),
         CompareTarget.ModRevision => Satisfies(compare.Operator, header.ModRevision.CompareTo(compare.Number)),
-        CompareTarget.Lease => Satisfies(compare.Operator, header.Lease.CompareTo(compare.Number)),
+        CompareTarget.Lease => Satisfies(compare.Operator, header.LeaseId.CompareTo(compare.Number)),
         _ => false,
     };
 

@@ -11,7 +11,7 @@ public sealed class TxnReader : IIncrementalQuery<TxnResult>
     private readonly ITableView _view;
     private readonly TxnCommand _txn;
     private readonly PageBudget _budget;
-    private readonly TxnCompareEvaluator _compares;
+    private readonly TxnCompareEvaluator _compareEvaluator;
     private readonly ImmutableArray<TxnOpResult>.Builder _responses = ImmutableArray.CreateBuilder<TxnOpResult>();
     private bool _succeeded;
 
@@ -28,7 +28,7 @@ public sealed class TxnReader : IIncrementalQuery<TxnResult>
         _view = view;
         _txn = txn;
         _budget = new PageBudget(pageBytes);
-        _compares = new TxnCompareEvaluator(view, txn.Compares, emptyIsMissing: false);
+        _compareEvaluator = new TxnCompareEvaluator(view, txn.Compares, emptyIsMissing: false);
     }
 
     public bool Advance(long units)
@@ -36,7 +36,7 @@ public sealed class TxnReader : IIncrementalQuery<TxnResult>
         ScanBudget work = new(units);
         if (_branch.IsDefault)
         {
-            if (_compares.Evaluate(ref work) is not { } succeeded)
+            if (_compareEvaluator.Evaluate(ref work) is not { } succeeded)
                 return false;
             _succeeded = succeeded;
             _branch = succeeded ? _txn.Success : _txn.Failure;
@@ -45,7 +45,7 @@ public sealed class TxnReader : IIncrementalQuery<TxnResult>
         while (_responses.Count < _branch.Length)
         {
             RangeQuery query = TableQueries.ToQuery((TxnOp.Range)_branch[_responses.Count]);
-            if ((query.CountsAll ? Count(query.Keys, ref work) : Scan(query, ref work)) is not { } page)
+            if ((query.IsUnfilteredRangeCount ? Count(query.Keys, ref work) : Scan(query, ref work)) is not { } page)
                 return false;
             _responses.Add(TableQueries.ToResult(page));
             EndRange();
@@ -59,7 +59,7 @@ public sealed class TxnReader : IIncrementalQuery<TxnResult>
     public void Dispose()
     {
         EndRange();
-        _compares.Dispose();
+        _compareEvaluator.Dispose();
     }
 
     private RangePage? Scan(in RangeQuery query, ref ScanBudget work) =>
@@ -68,7 +68,7 @@ public sealed class TxnReader : IIncrementalQuery<TxnResult>
     private RangePage? Count(KeyRange keys, ref ScanBudget work)
     {
         if (_counter is null)
-            _budget.BeginResponse();
+            _budget.ChargeResponseOverhead();
         return (_counter ??= new KeyCounter(_view, keys)).Advance(ref work) ? _counter.TakeResult() : null;
     }
 

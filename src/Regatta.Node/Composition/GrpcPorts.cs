@@ -17,7 +17,7 @@ internal sealed partial class GrpcPorts(
     ILogger<GrpcPorts> logger)
     : IHostedService
 {
-    public ClientConnections Clients { get; } = factory.CreateClientConnections();
+    public ClientConnections ClientPortConnections { get; } = factory.CreateClientConnections();
 
     /// <summary>The error handling and ID token settings of the native API (regatta.v1). Its gRPC and JSON endpoints share them.</summary>
     public PortCallPolicy V1 => v1Port;
@@ -34,15 +34,16 @@ internal sealed partial class GrpcPorts(
             ReplicationAddress = await servers.StartAsync(
                 "replication.address", options.ReplicationAddress!, certificates.ReplicationSecurity,
                 V1 with { AdmissionCheck = admission.Admit, AuthenticationCheck = admission, IsReplicationPort = true }, replication.AddTo,
-                factory.CreateSiteConnections(), http: null, cancellationToken);
+                factory.CreateReplicationPortConnections(), http: null, cancellationToken);
             addresses.ReplicationUrl = options.ReplicationAdvertiseAddress ?? addresses.UrlOf(ReplicationAddress);
         }
 
-        addresses.AreBound = true;
+        addresses.ArePortsBound = true;
         addresses.ApiAddress = await servers.StartAsync(
-            "api.address", options.ApiAddress, certificates.ApiSecurity, V1, v1.AddTo, Clients, http: null, cancellationToken);
+            "api.address", options.ApiAddress, certificates.ApiSecurity, V1, v1.AddTo, ClientPortConnections, http: null,
+            cancellationToken);
         foreach (EtcdPort etcdPort in options.Etcd.Ports)
-            addresses.SetEtcdPort(etcdPort.Table, await etcd.StartAsync(etcdPort, V1, Clients, cancellationToken));
+            addresses.SetEtcdPort(etcdPort.Table, await etcd.StartAsync(etcdPort, V1, ClientPortConnections, cancellationToken));
     }
 
     public Task StopAsync(CancellationToken cancellationToken) => servers.StopAsync(cancellationToken);

@@ -38,7 +38,7 @@ internal sealed class GrpcServers(PortFactory factory, LocalReads reads, Replica
             // open.
             using CancellationTokenSource closeLimit = new(PortFactory.CloseTimeout, time);
             await Task.WhenAll(
-                reads.RangeStreamLimiter.WaitForIdleAsync(closeLimit.Token), feeds.SnapshotLimit.WaitForIdleAsync(closeLimit.Token));
+                reads.RangeStreamLimiter.WaitForIdleAsync(closeLimit.Token), feeds.SnapshotViewLimiter.WaitForIdleAsync(closeLimit.Token));
         }
         finally
         {

@@ -90,7 +90,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
 
     private async Task<(IServiceProvider, ListenAddress)> OpenAsync(CancellationToken cancellationToken)
     {
-        NodeDirectory directory = NodeDirectory.OpenInSite(options.DataDirectory, options.Role, options.RaftNodeId);
+        NodeDirectory directory = NodeDirectory.OpenOrCreate(options.DataDirectory, options.Role, options.RaftNodeId);
         _closeActions.Push(_ =>
         {
             directory.Dispose();
@@ -101,7 +101,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         RevokedKeyStore revokedKeys = new(directory.RevokedKeysPath, time, loggers.CreateLogger<RevokedKeyStore>());
         bool hasPeers = directory.Identity is { State: not NodeState.New, Nodes: var nodes }
             && (nodes.IsEmpty ? options.HasOtherNodes : nodes.Count > 1);
-        _closeActions.Push(_ => _joinClient.StopRetryingAsync());
+        _closeActions.Push(_ => _joinClient.StopStartupRenewalAsync());
         if (await _joinClient.StartAsync(directory, revokedKeys, hasPeers, cancellationToken) is { } joined)
             options = JoinOptionRules.Apply(options, joined);
         ValidateMembership(directory.Identity);
@@ -117,19 +117,19 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
 
         // Bootstrap a new single-node site now. A new node of a multi-node site must first contact the other nodes.
         if (directory.Identity.State == NodeState.New && !options.HasOtherNodes)
-            directory.Bootstrap(await NewHistoryAsync(cancellationToken));
+            directory.BootstrapSingleNodeSite(await NewHistoryAsync(cancellationToken));
         InitialSyncStore arrivals = new(directory);
         GroupHostOptions hostOptions =
             GroupHostFactory.CreateOptions(options, certificates, NewHistoryAsync) with
             {
                 Progress = _startupProgress,
-                RecordUpstreamCatchUpNeeded = arrivals.ExpectResync,
+                RecordUpstreamCatchUpNeeded = arrivals.MarkGroupsNeedResync,
             };
         IGroupHost groups = await environment.OpenGroups(directory, hostOptions, loggers, time, cancellationToken);
         _closeActions.Push(_ => groups.DisposeAsync().AsTask());
         _diskFailure = groups.FatalFailure;
         if (options.Role == NodeRole.Follower && !groups.GroupsOnDisk.Contains(CatalogueKeys.CatalogueGroupId))
-            arrivals.ExpectCatalogue();
+            arrivals.MarkCatalogueNeedsSync();
         NodeOptions upstream =
             options with { ReplicationLeaderAddress = [.. options.ReplicationLeaderAddress.Union(StoredLeaderAddresses.Read(directory))] };
         bool hasUpstream = upstream.ReplicationLeaderAddress.Length > 0 && !GoRegattaHistoryId.IsGoId(directory.Identity.HistoryId);
@@ -154,9 +154,9 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
     private async Task<ListenAddress> StartRestAsync(NodeCertificates certificates, CancellationToken cancellationToken)
     {
         WebServer rest = RestServer.Build(
-            options.RestAddress, _portFactory.CreateTls("rest.address", certificates.RestSecurity), _allowedHosts, options.RestReadTimeout,
+            options.RestAddress, _portFactory.CreateTls("rest.address", certificates.HttpPortTls), _allowedHosts, options.RestReadTimeout,
             () => _restHandlers,
-            () => "the node is starting: " + _startupProgress.Status, MapRoutes, _portFactory.CreateHttpConnections(), loggers);
+            () => "the node is starting: " + _startupProgress.Status, MapRoutes, _portFactory.CreateHttpConnectionLimiter(), loggers);
         _closeActions.Push(_ => _portFactory.CloseAsync(rest));
         await _portFactory.StartAsync(rest, "rest.address", cancellationToken);
         return rest.Address;
@@ -177,16 +177,16 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             .AddSingleton(time).AddSingleton(options).AddSingleton<ServerOptions>(options).AddSingleton(_startupProgress)
             .AddSingleton(_portFactory)
             .AddSingleton(directory).AddSingleton(certificates).AddSingleton(catalogue).AddSingleton(arrivals).AddSingleton(_joinClient)
-            .AddSingleton(groups).AddSingleton(groups.Site).AddSingleton(groups.Membership)
+            .AddSingleton(groups).AddSingleton(groups.PeerRpc).AddSingleton(groups.Membership)
             // Checks never use the proxy, because its failure would count against the release.
             .AddWithHttp<ExternalCheckRunner>(() => environment.NewHttpHandler(null, options.ReleaseHostFilter()))
             .AddWithHttp<WebhookClient>(() => environment.NewHttpHandler(HttpsProxy.FromEnvironment, options.ReleaseHostFilter()))
             .AddSingleton(environment.SchemaEvaluator)
             .Add<BackgroundLoopFailure>().Add<FailingLoops>().AddSingleton(_settings).AddSingleton(loggers)
-            .AddLoop<NodeCertificates>(static stores => stores.RunAsync)
+            .AddLoop<NodeCertificates>(static stores => stores.CloseUntrustedLoopAsync)
             .AddNodeMetrics()
             .AddServer(options)
-            .AddLoop<AccessPolicyCache>(control => token => certificates.Revoked.RunAsync(control, token))
+            .AddLoop<AccessPolicyCache>(control => token => certificates.RevokedKeys.RunAsync(control, token))
             .AddApi(options, catalogue.FollowsGoRegatta, environment.OpenChannel);
         return builder.Build();
     }

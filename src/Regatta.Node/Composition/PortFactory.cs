@@ -29,13 +29,13 @@ internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment e
 
     /// <summary>Creates the connection and memory limits that the client ports (api.address and etcd.listen) share.</summary>
     public ClientConnections CreateClientConnections() =>
-        CreateConnections(_callBudgetBytes, eighths: 5, options.ApiMaxConcurrentConnections);
+        CreateConnectionLimiter(_callBudgetBytes, eighths: 5, options.ApiMaxConcurrentConnections);
 
     /// <summary>The replication port has its own limits, so that clients cannot starve replication.</summary>
-    public ClientConnections CreateSiteConnections() =>
-        CreateConnections(_callBudgetBytes / 2, eighths: 2, options.ApiMaxConcurrentConnections);
+    public ClientConnections CreateReplicationPortConnections() =>
+        CreateConnectionLimiter(_callBudgetBytes / 2, eighths: 2, options.ApiMaxConcurrentConnections);
 
-    public ClientConnections CreateHttpConnections() => CreateConnections(_callBudgetBytes / 4, eighths: 1, maxConnections: 0);
+    public ClientConnections CreateHttpConnectionLimiter() => CreateConnectionLimiter(_callBudgetBytes / 4, eighths: 1, maxConnections: 0);
 
     public TlsPort? CreateTls(string option, PortTlsSettings? security) =>
         security is null ? null : new TlsPort(option, security, time, loggers.CreateLogger<TlsPort>());
@@ -57,7 +57,7 @@ internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment e
     }
 
     /// <param name="eighths">The port's share, in eighths, of the file descriptors that are available for connections.</param>
-    private ClientConnections CreateConnections(long bytes, int eighths, long maxConnections)
+    private ClientConnections CreateConnectionLimiter(long bytes, int eighths, long maxConnections)
     {
         long files = options.OpenFiles.MaxConnections * eighths / 8;
         ClientConnections port = new(

@@ -21,7 +21,7 @@ internal sealed partial class RecordingLoggerFactory(ILoggerFactory loggers, Tim
     private readonly Queue<string> _recentMessages = new();
 
     /// <summary>Returns the messages, oldest first.</summary>
-    public string[] Read()
+    public string[] GetMessages()
     {
         lock (_recentMessages)
             return [.. _recentMessages];

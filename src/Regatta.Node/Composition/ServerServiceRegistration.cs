@@ -69,7 +69,7 @@ internal static class ServerServiceRegistration
         .AddSingleton(static provider => new ServedTables
         {
             CatalogueInitialSync = provider.Get<InitialSyncStore>().Get(CatalogueKeys.CatalogueGroupId),
-            HadCatalogue = provider.Get<InitialSyncStore>().HadCatalogue,
+            HadCatalogueBeforeResync = provider.Get<InitialSyncStore>().HadCatalogueBeforeResync,
         })
         .Add<TableReconciler>()
         .AddSingleton(static provider =>
@@ -87,7 +87,7 @@ internal static class ServerServiceRegistration
                 SecurityOptionsValidator.ValidateWithNodes(options, nodes).FirstOrDefault()));
 
     private static IServiceCollection AddSites(this IServiceCollection services) => services
-        .Add<EpochGossip>().Add<TableMarkers>().Add<SiteFollower>().Add<ReplicationAdmin>().Add<UpstreamSnapshotFetcher>()
+        .Add<EpochGossip>().Add<TableMarkerProposer>().Add<SiteFollower>().Add<ReplicationAdmin>().Add<UpstreamSnapshotFetcher>()
         .Add<ReplicationSource>().Add<SiteRequestHandler>().Add<HistoryBreakProposer>().Add<InitialSyncTracker>()
         .Add<RevocationSafeSnapshotSource>()
         .Add<PeerWatermarkProbe>().Add<UpstreamWatermarkProbe>().Add<WatermarkCollector>().Add<WatermarkRefresher>()
@@ -108,7 +108,7 @@ internal static class ServerServiceRegistration
         .Add<GossipScheduler>().Add<SiteReachabilityProbe>().Add<StandbyReachabilityMonitor>().Add<SuccessorReachabilityCheck>()
         .AddLoop<StandbyReachabilityMonitor>(static monitor => monitor.RunAsync)
         .AddLoop<GossipScheduler>(static gossip => gossip.RunAsync)
-        .AddLoop<TableMarkers>(static markers => markers.RunAsync)
+        .AddLoop<TableMarkerProposer>(static markers => markers.RunAsync)
         .AddLoop<WatermarkRoundCache>(static rounds => rounds.RunAsync);
 
     private static IServiceCollection AddAccess(this IServiceCollection services, NodeOptions options) => services
@@ -123,7 +123,7 @@ internal static class ServerServiceRegistration
         .AddSingleton(static provider => provider.Create<AccessWriter>(() => provider.Get<NodeCertificates>().LocalKeyHashes))
         .Add<LeaseAuthorizer>().Add<AccessAdmin>().Add<SitePlacements>().Add<SiteAdmin>().Add<ExcludedTableEraser>()
         .AddLoop<ExcludedTableEraser>(static eraser => eraser.RunAsync)
-        .AddLoop<AccessPolicyCache>(static control => control.ExpireStoredTokensAsync)
+        .AddLoop<AccessPolicyCache>(static control => control.RunStoredTokenExpiryChecksAsync)
         .AddLoop<AccessPolicyCache>(static control =>
         {
             control.Load();
@@ -138,7 +138,7 @@ internal static class ServerServiceRegistration
             .AddSingleton(provider => new OidcIssuerRegistry(
                 issuers, issuer => provider.Create<IssuerKeyCache>(issuer, provider.Get<NodeDirectory>().OidcKeysPathOf(issuer.Name)),
                 provider.Get<TimeProvider>()))
-            .AddLoop<AccessPolicyCache>(static control => control.ExpireTokensAsync);
+            .AddLoop<AccessPolicyCache>(static control => control.RunIdTokenExpiryChecksAsync);
 
     private static IServiceCollection AddJoining(this IServiceCollection services, NodeOptions options) => services
         .Add<SiteInviter>().Add<JoinTokenRedemption>()
@@ -151,7 +151,7 @@ internal static class ServerServiceRegistration
         })
         .AddSingleton(static provider => provider.Create<TrustedCaComparison>(provider.Get<NodeCertificates>().InterSiteCertificates))
         .AddLoop<IServiceProvider>(static provider => token => provider.Get<SiteJoinClient>().RunRenewalsAsync(
-            provider.Get<EpochGossip>().TrustedAddresses, provider.Get<ServedTables>().TablesPublished,
+            provider.Get<EpochGossip>().PromotableSiteAddresses, provider.Get<ServedTables>().TablesPublished,
             provider.Get<TrustedCaComparison>().DifferFromLeaderSite, token));
 
     private static IServiceCollection AddRelays(this IServiceCollection services) => services
@@ -169,14 +169,14 @@ internal static class ServerServiceRegistration
         .AddLoop<WitnessReconfiguration>(static changes => changes.RunAsync);
 
     private static IServiceCollection AddPromotions(this IServiceCollection services) => services
-        .Add<SitePromoter>().Add<PromotionChecks>().Add<HandoverRequester>().Add<HandoverHandler>().Add<EpochWriter>().Add<EpochConflicts>()
-        .Add<RecoveryDriver>().Add<StartupCheck>().Add<SiteSurvey>()
+        .Add<SitePromoter>().Add<PromotionChecks>().Add<HandoverRequester>().Add<HandoverHandler>().Add<CatalogueEpochWriter>()
+        .Add<EpochConflictTracker>().Add<RecoveryDriver>().Add<StartupCheck>().Add<StartupSiteSurvey>()
         .Add<TableRevisionInventory>().Add<PromotionCatchUp>().Add<GoRegattaTakeover>().Add<GoTableComparison>();
 
     private static IServiceCollection AddKeyValue(this IServiceCollection services) => services
         .Add<LeaderSiteRouter>().Add<SessionConsistency>().Add<ReplicationWaiter>().Add<FollowerHistoryCheck>().Add<HotKeyTracker>()
         .Add<TrafficCounters>()
-        .Add<WritePipeline>().Add<LocalWrites>().Add<ForwardedWrites>().Add<GoWriteForwarder>().Add<WriteOriginStamper>()
+        .Add<WritePipeline>().Add<LeaderSiteWrites>().Add<ForwardedWrites>().Add<GoWriteForwarder>().Add<WriteOriginStamper>()
         .Add<ReadOnlyCheck>().Add<TableImports>().Add<ImportSnapshotLoader>().Add<TableReplacements>().Add<ReplacedTableReads>()
         .Add<QuotaCheck>().Add<QuotaCache>().Add<QuotaAdmin>().Add<TableSizeMonitor>().Add<WriteRateLimiter>()
         .Add<ReadPipeline>().Add<LocalReads>().Add<SortedReads>().Add<TxnWorkLimiter>().Add<ReplyMemoryReserver>().Add<WatchHub>()
@@ -184,12 +184,12 @@ internal static class ServerServiceRegistration
         .Add<LeaseOperations>().Add<Lessor>().Add<LockAndElectionQueue>().Add<TableHistory>().Add<TableDiffer>()
         .Add<KeyReverts>().Add<RevisionLogPager>()
         .AddSingleton(static provider => ReadScheduler.ForThisMachine(provider.GetRequiredService<ServerOptions>().HeapBytes / 12))
-        .AddLoop<RingAlias>(static alias => alias.RunAsync)
+        .AddLoop<RingAlias>(static alias => alias.MonitorRedirectsAsync)
         .AddLoop<TableSizeMonitor>(static sizes => sizes.RunAsync)
         .AddLoop<Lessor>(static lessor => lessor.RunAsync);
 
     private static IServiceCollection AddReleases(this IServiceCollection services) => services
-        .Add<ReleaseAuthorizer>().Add<ReleaseAdmission>().Add<ReleaseRouter>().Add<ReleaseHealth>()
+        .Add<ReleaseAuthorizer>().Add<ReleaseAdmission>().Add<ReleaseRouter>().Add<ReleaseHealthSummarizer>()
         .Add<StagedTables>().Add<ReleaseStateCommitter>().Add<RingTableUpdater>().Add<RingTableReconciler>().Add<ReleaseController>()
         .Add<ReleaseOperations>().Add<ReleaseQueries>().Add<DraftComparison>()
         .Add<ReleaseFeedbackCollector>().Add<ReleaseAckHandler>()
@@ -202,12 +202,12 @@ internal static class ServerServiceRegistration
             .Add<ForwardedTableChanges>()
             .Add<TableAdmin>().Add<TableMaintenance>().Add<PeerRequestHandler>()
             .Add<NodeReadiness>().Add<NodeStatusHandler>().Add<SiteHealthQueries>().Add<LiveBackupSource>().Add<BackupStreamer>()
-            .Add<TableRestores>().Add<StagedTableRestoreGuard>().Add<PrefilledTableCreator>().Add<TableRetirement>()
+            .Add<TableRestores>().Add<StagedTableRestoreGuard>().Add<PrefilledTableCreator>().Add<TableDeletionFence>()
             .Add<TablePositionTracker>().Add<RevisionPropagationCheck>().Add<RecentMetrics>().Add<ElectionLog>().Add<ClusterEventTimeline>()
-            .Add<HealthCheck>().Add<ClockSkewMonitor>().Add<HealthReportCache>()
+            .Add<HealthRequestHandler>().Add<ClockSkewMonitor>().Add<HealthReportCache>()
             .Add<SiteHealthReporter>().Add<PeerReportSync>().Add<UpstreamReportFetcher>().Add<DownstreamReportHandler>()
             .Add<HistoryPurgeAdmin>().Add<TablePurger>().Add<PurgeRemnantFinder>()
-            .Add<SiteWideHealthCheck>().Add<LeadershipCheck>()
+            .Add<SiteWideHealthCheck>().Add<SiteLeadershipHealthCheck>()
             .AddSingleton(static provider => provider.Create<NodeHealthCheck>(() => provider.Get<NodeCertificates>().ExpiryByFile))
             .AddSingleton(static provider => provider.Create<LocalRaftTerms>(provider.Get<SiteLeadership>().SiteId))
             .AddSingleton(provider => provider.Create<NodeStallDetector>(options.Groups.ElectionTimeout)).Add<NodeStallMonitor>()
@@ -220,7 +220,7 @@ internal static class ServerServiceRegistration
             .Add<RepairSources>().Add<TableRepairs>().AddLoop<TableRepairs>(static repairs => repairs.RunAsync)
             .Add<StoredLeaderAddresses>().AddLoop<StoredLeaderAddresses>(static addresses => addresses.RunAsync)
             .AddLoop<TablePurger>(static purger => purger.RunAsync)
-            .AddLoop<PurgeRemnantFinder>(static remnants => remnants.RunAsync)
+            .AddLoop<PurgeRemnantFinder>(static remnants => remnants.RunBackupListingLoopAsync)
             .AddLoop<NodeStallMonitor>(static monitor => monitor.RunAsync)
             .AddLoop<SiteHealthReporter>(static reporter => reporter.RunAsync)
             .AddLoop<PeerReportSync>(static reports => reports.RunAsync)

@@ -20,8 +20,9 @@ internal sealed class NodeMetrics
 
     /// <param name="backups">Null if this node has no scheduled backups.</param>
     public NodeMetrics(IMeterFactory meters, TableMetrics tables, ResourceMetrics resources, SiteLeadership leadership, WriteGate gate,
-        NodeReadiness readiness, StalenessGauge staleness, NodeCertificates certificates, AccessPolicyCache access, ReleaseHealth releases,
-        SiteHealthQueries sites, NodeStallDetector progress, ClockSkewMonitor clocks, BackupScheduler? backups = null)
+        NodeReadiness readiness, StalenessGauge staleness, NodeCertificates certificates, AccessPolicyCache access,
+        ReleaseHealthSummarizer releases, SiteHealthQueries sites, NodeStallDetector progress, ClockSkewMonitor clocks,
+        BackupScheduler? backups = null)
     {
         _tables = tables;
         Meter meter = meters.Create(MeterName);
@@ -35,14 +36,14 @@ internal sealed class NodeMetrics
             "Number of nodes in the site that this node is not connected to.");
         meter.CreateObservableGauge(
             "regatta_site_leads", () => leadership.IsLeaderSite ? 1 : 0, null, "1 if this node believes that its site is the leader site.");
-        meter.CreateObservableGauge("regatta_site_holds_writes", () => gate.IsHoldingWrites ? 1 : 0, null,
+        meter.CreateObservableGauge("regatta_site_holds_writes", () => gate.IsLeaderSiteWriteBlocked ? 1 : 0, null,
             "1 if this node of the leader site refuses writes, because another site may have been promoted.");
         meter.CreateObservableGauge("regatta_site_epoch", () => leadership.LatestEpoch.Number, null,
             "Current site epoch. Increases whenever the leader site changes.");
-        meter.CreateObservableGauge("regatta_clock_skew_seconds", () => clocks.MaxSkewSeconds, null,
+        meter.CreateObservableGauge("regatta_clock_skew_seconds", () => clocks.LargestSkewSeconds, null,
             "Largest difference that this node has recently measured between its clock and that of a peer or its upstream.");
         SiteHealthGauge.Create(meter, sites, leadership);
-        meter.CreateObservableGauge("regatta_revocations_pending", () => access.Policy.PendingRevocations.Length, null,
+        meter.CreateObservableGauge("regatta_revocations_pending", () => access.Policy.RevocationsDeferredForLockout.Length, null,
             "Number of tokens and access rules that were revoked at a former leader site but are still valid.");
         meter.CreateObservableGauge(
             "regatta_certificate_not_after_seconds",
@@ -59,7 +60,7 @@ internal sealed class NodeMetrics
     }
 
     /// <inheritdoc cref="ScrapeCache{T}.Refresh"/>
-    public void Refresh() => _tables.Renew();
+    public void Refresh() => _tables.RefreshStatuses();
 
     private static IEnumerable<Measurement<int>> MeasureStalls(NodeStallDetector progress)
     {

@@ -25,5 +25,5 @@ internal sealed class QuotaMetrics(TableSizeMonitor sizes, QuotaCheck check)
         sizes.GetUsage().Where(static quota => quota.HasUsedBytes).Select(quota => Measure(value(quota), "table", quota.Table));
 
     private IEnumerable<Measurement<long>> MeasureRefusals() =>
-        [Measure(check.SizeRefusals, "quota", "size"), Measure(check.RateRefusals, "quota", "rate")];
+        [Measure(check.SizeRefusalCount, "quota", "size"), Measure(check.RateRefusalCount, "quota", "rate")];
 }

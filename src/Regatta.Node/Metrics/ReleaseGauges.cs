@@ -6,7 +6,7 @@ namespace Regatta.Node.Metrics;
 
 internal static class ReleaseGauges
 {
-    public static void AddTo(Meter meter, ReleaseHealth releases)
+    public static void AddTo(Meter meter, ReleaseHealthSummarizer releases)
     {
         meter.CreateObservableGauge(
             "regatta_release_rings",

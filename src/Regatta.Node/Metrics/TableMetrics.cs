@@ -48,7 +48,7 @@ internal sealed class TableMetrics(
     }
 
     /// <inheritdoc cref="ScrapeCache{T}.Refresh"/>
-    public void Renew() => _statuses.Refresh();
+    public void RefreshStatuses() => _statuses.Refresh();
 
     private static Measurement<long> Measure(ServedTable table, long value) => new(
         value,

@@ -31,7 +31,7 @@ internal static class CrossOptionValidator
                 + $"which is {DurationText.Format(options.Groups.ElectionTimeout)}; otherwise healthy leaders would be replaced";
         foreach (string host in options.RestAllowedHosts.Where(static host => Uri.CheckHostName(host) == UriHostNameType.Unknown))
             yield return $"rest.allowed-hosts: '{host}' is not a host name; list each name without a scheme, a port or a wildcard";
-        foreach (string host in options.ReleasesAllowedHosts.Where(static host => !HostFilter.IsValid(host)))
+        foreach (string host in options.ReleasesAllowedHosts.Where(static host => !OutboundHostFilter.IsValid(host)))
             yield return $"releases.allowed-hosts: '{host}' is not valid; use a name, *.DOMAIN, an address or a CIDR range, without a port";
         bool usesJoinToken = JoinOptionRules.UsesJoinToken(options);
         if (options.Role == NodeRole.Follower && options.ReplicationLeaderAddress.IsEmpty && !usesJoinToken)

@@ -13,7 +13,7 @@ public static class MemoryBudgets
     private const long ProcessOverheadBytes = 48 * MiB;
 
     // The memory of an idle table. Without a limit on their number, an upstream could invent tables until the node runs out of memory.
-    private const long IdleTableBytes = MiB / 2;
+    private const long MemoryBytesPerIdleTable = MiB / 2;
 
     // The size limit for replication messages is never scaled below this value. It is enough for the largest request or result page that a
     // leader site allows by default.
@@ -32,7 +32,7 @@ public static class MemoryBudgets
             HeapBytes = available,
             OpenFiles = defaults.OpenFiles with
             {
-                MaxTablesFittingMemory = Math.Max(available - ProcessOverheadBytes, available / 2) / IdleTableBytes,
+                MaxTablesFittingMemory = Math.Max(available - ProcessOverheadBytes, available / 2) / MemoryBytesPerIdleTable,
             },
             ReplicationMaxReceiveBytes =
                 Math.Max(MinReplicationMessageBytes, Scale(defaults.ReplicationMaxReceiveBytes, ProcessOverheadBytes)),

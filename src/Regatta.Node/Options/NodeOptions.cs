@@ -76,7 +76,7 @@ public sealed record NodeOptions : ServerOptions
     public string RaftAddress { get; init; } = "127.0.0.1:8445";
 
     /// <summary>The maximum rate, in bytes per second, at which this node sends snapshots within its site. 0 means unlimited.</summary>
-    public long RaftRateLimitBytes { get; init; }
+    public long RaftSnapshotBytesPerSecond { get; init; }
 
     /// <summary>The directory for trace files of the Raft groups. If empty, tracing is disabled.</summary>
     public string RaftTraceDirectory { get; init; } = "";
@@ -111,7 +111,7 @@ public sealed record NodeOptions : ServerOptions
 
     public OidcOptions Oidc { get; init; } = new();
 
-    internal HostFilter ReleaseHostFilter() => new("releases.allowed-hosts", ReleasesAllowedHosts);
+    internal OutboundHostFilter ReleaseHostFilter() => new("releases.allowed-hosts", ReleasesAllowedHosts);
 
     /// <summary>The issuers whose tokens programs send, each with a name.</summary>
     public ImmutableArray<OidcOptions> NamedIssuers { get; init; } = [];

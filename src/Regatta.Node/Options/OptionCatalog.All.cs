@@ -50,8 +50,8 @@ public static partial class OptionCatalog
             "CA certificates used to verify clients, follower sites and the other nodes in this site (PEM)."),
         Option("tls.client-auth", OptionKinds.Flag, o => o.Tls.ClientAuth, (o, v) => o with { Tls = o.Tls with { ClientAuth = v } },
             "Require clients and follower sites to present a certificate signed by tls.ca. Nodes in the same site always need one."),
-        Option("access.require-admin-cert", OptionKinds.Flag, o => o.RequiresAdminCertificate,
-            (o, v) => o with { RequiresAdminCertificate = v },
+        Option("access.require-admin-cert", OptionKinds.Flag, o => o.AccessChangesRequireCertificate,
+            (o, v) => o with { AccessChangesRequireCertificate = v },
             "Require an administrator's client certificate, instead of a token, to change access, sites or witnesses, and to promote a "
                 + "site. Set it on every node of the sites that can lead."),
         Option("insecure", OptionKinds.Flag, o => o.Tls.IsInsecure, (o, v) => o with { Tls = o.Tls with { IsInsecure = v } },
@@ -161,7 +161,8 @@ public static partial class OptionCatalog
             "URL to advertise to other sites, as https://HOST:PORT or http://HOST:PORT. They use it to find this node when the leader site "
                 + "changes. Defaults to replication.address. If that listens on all interfaces, the node's host from raft.initial-members "
                 + "is used."),
-        Option("replication.connect-to", OptionKinds.Routes, o => o.ReplicationConnectTo, (o, v) => o with { ReplicationConnectTo = v },
+        Option("replication.connect-to", OptionKinds.ConnectToOverrides, o => o.ReplicationConnectTo, (o, v) =>
+            o with { ReplicationConnectTo = v },
             "Reach nodes of other sites through a tunnel or a forwarded port, as HOST:PORT=HOST:PORT,... For the replication address on "
                 + "the left, this node dials the address on the right. Certificates are still checked against the host on the left."),
         RangedOption("replication.max-send-message-size-bytes", OptionKinds.Bytes, o => o.ReplicationMessageBytes, (o, v) =>
@@ -195,8 +196,8 @@ public static partial class OptionCatalog
             "How often the node updates its freshness watermarks. Reported staleness exceeds actual staleness by about this much. A leader "
                 + "site with more than 200 tables waits up to five times as long, unless a read or a follower site requests an update. "
                 + "A follower node without reads, changes or followers for 30 seconds slows down to one update a second."),
-        RangedOption("replication.start-wait", OptionKinds.Duration, o => o.ReplicationStartWait,
-            (o, v) => o with { ReplicationStartWait = v }, TimeSpan.FromMilliseconds(100), TimeSpan.FromDays(365),
+        RangedOption("replication.start-wait", OptionKinds.Duration, o => o.PromotionCheckTimeout,
+            (o, v) => o with { PromotionCheckTimeout = v }, TimeSpan.FromMilliseconds(100), TimeSpan.FromDays(365),
             "When the whole leader site starts, it asks the sites that may be promoted whether one of them was. It holds writes and global "
                 + "reads until they have answered, but at most this long."),
         RangedOption("replication.reconcile-interval", OptionKinds.Duration, o => o.ReplicationReconcileInterval, (o, v) =>
@@ -219,7 +220,8 @@ public static partial class OptionCatalog
             "Address to listen on for the other nodes in the site (ADDRESS:PORT). A single-node site starts listening when you add a "
                 + "second node.",
             value => HostPort.IsListenable(value) ? null : $"must be ADDRESS:PORT with a numeric address or localhost, not \"{value}\""),
-        RangedOption("raft.rate-limit-bytes", OptionKinds.Bytes, o => o.RaftRateLimitBytes, (o, v) => o with { RaftRateLimitBytes = v },
+        RangedOption("raft.rate-limit-bytes", OptionKinds.Bytes, o => o.RaftSnapshotBytesPerSecond, (o, v) =>
+            o with { RaftSnapshotBytesPerSecond = v },
             0, TiB, "Maximum rate at which this node sends snapshots, in bytes per second. Set to 0 for no limit."),
         Option("raft.trace-dir", OptionKinds.Text, o => o.RaftTraceDirectory, (o, v) => o with { RaftTraceDirectory = v },
             "Directory to write traces of all Raft groups to. For testing only: tracing is slow, and the files grow without limit. If "
@@ -250,13 +252,13 @@ public static partial class OptionCatalog
             "Ports to serve the etcd API on, as PORT=TABLE,... (for example, 2379=default). Each port presents one table as an entire etcd "
                 + "cluster, using the same interface and TLS settings as api.address. A leader site creates any missing tables at "
                 + "startup."),
-        Option("etcd.reads", OptionKinds.Text, o => o.Etcd.ReadsSite ? "site" : "global", (o, v) =>
-            o with { Etcd = o.Etcd with { ReadsSite = v == "site" } },
+        Option("etcd.reads", OptionKinds.Text, o => o.Etcd.UsesSiteLocalReads ? "site" : "global", (o, v) =>
+            o with { Etcd = o.Etcd with { UsesSiteLocalReads = v == "site" } },
             "What etcd clients read unless they request a serializable read: global (everything the leader site has committed) or site "
                 + "(this site's copy). Follower sites only.",
             ValidateGlobalOrSite),
-        Option("etcd.has-leader", OptionKinds.Text, o => o.Etcd.NeedsLeaderSite ? "global" : "site", (o, v) =>
-            o with { Etcd = o.Etcd with { NeedsLeaderSite = v == "global" } },
+        Option("etcd.has-leader", OptionKinds.Text, o => o.Etcd.RequireLeaderIncludesLeaderSite ? "global" : "site", (o, v) =>
+            o with { Etcd = o.Etcd with { RequireLeaderIncludesLeaderSite = v == "global" } },
             "What the hasleader metadata from etcd clients requires: site (the table has a leader in this site) or global (the table is "
                 + "also no more than 10 seconds stale). Follower sites only.",
             ValidateGlobalOrSite),
@@ -305,7 +307,7 @@ public static partial class OptionCatalog
             4 << 10, 256 << 20, "Maximum total size of the keys and values in one response. Most gRPC clients accept up to 4 MiB."),
         RangedOption("limits.max-txn-operations", OptionKinds.Number, o => o.MaxTxnOperations, (o, v) => o with { MaxTxnOperations = v },
             1, 1_000_000, "Maximum number of comparisons in a transaction, and of operations in each branch.", "operations"),
-        RangedOption("limits.max-iterations", OptionKinds.Number, o => o.MaxIterations, (o, v) => o with { MaxIterations = v },
+        RangedOption("limits.max-iterations", OptionKinds.Number, o => o.MaxOpenIterations, (o, v) => o with { MaxOpenIterations = v },
             1, 100_000, "Maximum number of IterateRange and RangeStream calls at once. Each holds a RocksDB snapshot open.", "calls"),
         RangedOption("limits.max-tables", OptionKinds.Number,
             o => o.OpenFiles.ConfiguredMaxTables, (o, v) => o with { OpenFiles = o.OpenFiles with { ConfiguredMaxTables = (int)v } },

@@ -53,8 +53,8 @@ public static partial class OptionCatalog
             (o, v) => o with { Groups = o.Groups with { FlushThresholdBytes = v } }, KiB, TiB,
             "Flush a table once it has this many bytes of unflushed log. Limits the size of the log and how much is replayed after a "
                 + "crash."),
-        RangedOption("raft.flush-interval", OptionKinds.Duration, o => o.Groups.FlushInterval, (o, v) =>
-            o with { Groups = o.Groups with { FlushInterval = v } },
+        RangedOption("raft.flush-interval", OptionKinds.Duration, o => o.Groups.MaxUnflushedAge, (o, v) =>
+            o with { Groups = o.Groups with { MaxUnflushedAge = v } },
             Millisecond, TimeSpan.FromDays(1),
             "Flush a table after this long, even if it has had few writes, so that its log can be compacted."),
         RangedOption("raft.retained-log-bytes", OptionKinds.Bytes, o => o.Groups.RetainedLogBytes, (o, v) =>

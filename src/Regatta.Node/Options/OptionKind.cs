@@ -54,7 +54,7 @@ internal static class OptionKinds
     public static readonly OptionKind<ImmutableSortedDictionary<long, string>> Members =
         new("members", ReadMembers, value => string.Join(',', value.Select(member => $"{member.Key}={member.Value}")));
 
-    public static readonly OptionKind<ImmutableDictionary<DnsEndPoint, DnsEndPoint>> Routes =
+    public static readonly OptionKind<ImmutableDictionary<DnsEndPoint, DnsEndPoint>> ConnectToOverrides =
         new("routes", ConnectToParser.TryParse, ConnectToParser.Format);
 
     private static bool ReadText(string text, out string value, out string? problem)

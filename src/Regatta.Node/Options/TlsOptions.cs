@@ -11,10 +11,10 @@ public sealed record TlsOptions
     /// <summary>Whether clients and follower sites must present a certificate.</summary>
     public bool ClientAuth { get; init; } = true;
 
-    public PortTls Api { get; init; } = new();
+    public PortTlsOverrides Api { get; init; } = new();
 
     /// <summary>Overrides for the replication port and for outgoing connections to other sites.</summary>
-    public PortTls Replication { get; init; } = new();
+    public PortTlsOverrides Replication { get; init; } = new();
 
     /// <summary>Whether clients of the HTTP port (rest.address) must present a certificate.</summary>
     public bool RestClientAuth { get; init; }
@@ -49,7 +49,7 @@ public sealed record TlsOptions
 }
 
 /// <summary>The TLS settings of one port that override the node-wide ones. Immutable.</summary>
-public sealed record PortTls
+public sealed record PortTlsOverrides
 {
     /// <summary>The port's own certificate files. An empty path falls back to the node-wide file.</summary>
     public CertificateFiles Files { get; init; } = new();

@@ -35,7 +35,7 @@ internal sealed partial class CatalogueStartup(
             return await StartAsync(cancellationToken);
         }
         catch (Exception e)
-            when (groups.Repairs.GetDamage(_spec.GroupId) is not null && (groups.Site.Nodes.Length > 1 || withUpstream is not null))
+            when (groups.Repairs.GetDamage(_spec.GroupId) is not null && (groups.PeerRpc.Nodes.Length > 1 || withUpstream is not null))
         {
             return await (withUpstream?.Invoke(sites => RepairAsync(e.Message, sites, cancellationToken))
                 ?? RepairAsync(e.Message, sites: null, cancellationToken));
@@ -70,7 +70,8 @@ internal sealed partial class CatalogueStartup(
         {
             progress.Report($"repairing the catalogue ({damage}); the last attempt failed: {error}");
             await Task.Delay(backoff.Next(), time, cancellationToken);
-            if (sites is not null && groups.Site.Nodes.Length == 1 && await QueryEpochAsync(sites, cancellationToken) is { } upstreamEpoch)
+            if (sites is not null && groups.PeerRpc.Nodes.Length == 1
+                && await QueryEpochAsync(sites, cancellationToken) is { } upstreamEpoch)
                 upstream = CreateUpstream(sites, upstreamEpoch);
         }
 
@@ -84,8 +85,8 @@ internal sealed partial class CatalogueStartup(
         using TimeLimit limit = new(RequestTimeout, time, cancellationToken);
         try
         {
-            OfferRequest request = new() { HistoryId = CommandMessages.Id(_spec.Incarnation.History) };
-            return CommandMessages.FromProto((await sites.GetOfferAsync(sites.UpstreamNode, request, limit.Token)).Epoch);
+            OfferRequest request = new() { HistoryId = CommandProtoMapper.Id(_spec.Incarnation.History) };
+            return CommandProtoMapper.FromProto((await sites.GetOfferAsync(sites.UpstreamNode, request, limit.Token)).Epoch);
         }
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
         {
@@ -97,7 +98,7 @@ internal sealed partial class CatalogueStartup(
     // The catalogue is small, so its history is compared only after the transfer.
     private RepairUpstream CreateUpstream(IRemoteSiteClient sites, SiteEpoch upstreamEpoch)
     {
-        SiteEpoch announced = CommandMessages.FromProto(EpochAnnouncementStore.Read(directory.AnnouncedEpochPath)?.Epoch);
+        SiteEpoch announced = CommandProtoMapper.FromProto(EpochAnnouncementStore.Read(directory.AnnouncedEpochPath)?.Epoch);
         return new RepairUpstream(
             local => UpstreamSnapshotFetcher.CreateFetchCall(
                 sites, LeaderSiteTables.CatalogueTableName, _spec.Incarnation, new[] { local, announced, upstreamEpoch }.Max()),

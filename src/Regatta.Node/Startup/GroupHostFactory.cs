@@ -64,7 +64,7 @@ internal static class GroupHostFactory
                 Certificates = certificates.PeerCertificates,
                 GetHistoryId = options.RaftJoin ? null : newHistory,
             },
-            SnapshotBytesPerSecond = options.RaftRateLimitBytes,
+            SnapshotBytesPerSecond = options.RaftSnapshotBytesPerSecond,
             Storage = options.Storage with { OpenFiles = options.OpenFiles },
             RaftTraceDirectory = options.RaftTraceDirectory.Length > 0 ? options.RaftTraceDirectory : null,
             Changelog = new ChangelogLimits(

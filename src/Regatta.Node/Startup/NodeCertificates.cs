@@ -21,14 +21,14 @@ internal sealed class NodeCertificates
     /// <exception cref="CertificateException">A certificate, key or CA file is unreadable or invalid.</exception>
     public NodeCertificates(NodeOptions options, RevokedKeyStore revokedKeys, bool hasPeers, TimeProvider time, ILogger logger)
     {
-        (Revoked, _time, _logger) = (revokedKeys, time, logger);
+        (RevokedKeys, _time, _logger) = (revokedKeys, time, logger);
         TlsOptions tls = options.Tls;
         ApiSecurity = CreatePortSecurity(tls.ApiFiles, tls.ApiClientAuth);
         CertificateFiles siteFiles = tls.Joined ?? tls.ReplicationFiles with { JoinAuthorities = options.Join.Authorities };
         // If this node issues certificates to joining nodes, its TLS handshake must not require one, because those nodes have none yet.
         // Instead, ReplicationPortAdmission requires a certificate for every call except the join request.
         ReplicationSecurity = CreatePortSecurity(siteFiles, tls.ReplicationClientAuth && options.Join.AuthorityKey.Length == 0);
-        RestSecurity = CreatePortSecurity(tls.Files, tls.RestClientAuth);
+        HttpPortTls = CreatePortSecurity(tls.Files, tls.RestClientAuth);
         PeerCertificates = tls.PeerFiles.Certificate.Length > 0 ? GetOrAddStore(tls.PeerFiles) : null;
         InterSiteCertificates = GetOrAddStore(siteFiles);
 
@@ -41,7 +41,7 @@ internal sealed class NodeCertificates
                 new CertificateStore(files, time, logger, skipFirstDateCheck: hasPeers) { IsKeyRevoked = revokedKeys.Contains };
     }
 
-    public RevokedKeyStore Revoked { get; }
+    public RevokedKeyStore RevokedKeys { get; }
 
     public IEnumerable<string> LocalKeyHashes =>
         _stores.Values.Select(static store => store.Current.Certificate?.PublicKey).OfType<PublicKey>().Select(CertificateNames.HashOf);
@@ -51,7 +51,7 @@ internal sealed class NodeCertificates
 
     public PortTlsSettings? ReplicationSecurity { get; }
 
-    public PortTlsSettings? RestSecurity { get; }
+    public PortTlsSettings? HttpPortTls { get; }
 
     /// <summary>The certificates for connections to the other nodes of this site, or null if those connections do not use TLS.</summary>
     public CertificateStore? PeerCertificates { get; }
@@ -66,7 +66,7 @@ internal sealed class NodeCertificates
     /// <summary>
     /// Periodically closes connections whose certificates have expired, were revoked, or have lost their CA. Runs until cancelled.
     /// </summary>
-    public Task RunAsync(CancellationToken cancellationToken) =>
+    public Task CloseUntrustedLoopAsync(CancellationToken cancellationToken) =>
         _stores.Keys.All(static files => files is { Authorities: "", Certificate: "" })
             ? Task.CompletedTask
             : WorkLoop.RunAsync(CloseUntrustedAsync, [], _time, _logger, cancellationToken);

@@ -35,7 +35,7 @@ internal sealed record NodeEnvironment
     public bool ServesHttp { get; init; } = true;
 
     /// <summary>Creates the HTTP handlers for the health checks and webhooks of staged releases.</summary>
-    public Func<HttpsProxy?, HostFilter, HttpMessageHandler> NewHttpHandler { get; init; } = HttpHandlers.Create;
+    public Func<HttpsProxy?, OutboundHostFilter, HttpMessageHandler> NewHttpHandler { get; init; } = HttpHandlers.Create;
 
     public ISchemaEvaluator SchemaEvaluator { get; init; } = ChildProcessSchemaEvaluator.ForThisMachine();
 }

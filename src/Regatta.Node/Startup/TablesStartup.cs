@@ -42,7 +42,7 @@ internal sealed partial class TablesStartup(
             return;
         }
 
-        await CompleteAsync(cancellationToken);
+        await RunQuorumStepsAsync(cancellationToken);
     }
 
     /// <summary>
@@ -55,7 +55,7 @@ internal sealed partial class TablesStartup(
             if (served.IsServingBeforeQuorum)
             {
                 await BarrierAsync(catalogue.Group, cancellationToken);
-                await CompleteAsync(cancellationToken);
+                await RunQuorumStepsAsync(cancellationToken);
                 served.IsServingBeforeQuorum = false;
             }
 
@@ -63,12 +63,12 @@ internal sealed partial class TablesStartup(
         }
         finally
         {
-            reconciler.Close();
+            reconciler.FailWaiters();
         }
     }
 
     /// <summary>Runs the startup steps that need a quorum. Call it after a read barrier has brought the catalogue up to date.</summary>
-    private async Task CompleteAsync(CancellationToken cancellationToken)
+    private async Task RunQuorumStepsAsync(CancellationToken cancellationToken)
     {
         // First ask the other sites whether one of them was promoted to leader site while this site was down.
         await gossip.GossipAtStartupAsync(cancellationToken);
@@ -87,7 +87,7 @@ internal sealed partial class TablesStartup(
             directory.CompleteRecovery();
         if (options.TablesEnabled && leadership.IsLeaderSite)
             await hidden.CleanUpAtStartupAsync(cancellationToken);
-        await check.BeginAsync(cancellationToken);
+        await check.FinishIfNoSurveyNeededAsync(cancellationToken);
     }
 
     /// <summary>
@@ -112,9 +112,9 @@ internal sealed partial class TablesStartup(
 
     private string DescribeQuorumWait()
     {
-        int peerCount = groups.Site.Nodes.Length - 1;
+        int peerCount = groups.PeerRpc.Nodes.Length - 1;
         // The number of additional nodes that must become reachable to form a quorum.
-        int missing = ((peerCount + 1) / 2) - (peerCount - groups.Site.UnreachableNodeDescriptions.Length);
+        int missing = ((peerCount + 1) / 2) - (peerCount - groups.PeerRpc.UnreachableNodeDescriptions.Length);
         return missing > 0
             ? $"waiting for {missing} of {peerCount} other nodes to form a majority"
             : "waiting for a leader of the catalogue";

@@ -10,7 +10,7 @@ internal sealed class CertificateRenewalHandler(CertificateStore store, Func<Cer
     : HttpMessageHandler
 {
     private readonly Lock _gate = new();
-    private Certificates? _certificates;
+    private Certificates? _invokerCertificates;
     private HttpMessageInvoker? _invoker;
 
     protected override Task<HttpResponseMessage> SendAsync(HttpRequestMessage request, CancellationToken cancellationToken) =>
@@ -28,8 +28,8 @@ internal sealed class CertificateRenewalHandler(CertificateStore store, Func<Cer
         Certificates certificates = store.Current;
         lock (_gate)
         {
-            if (_invoker is null || _certificates != certificates)
-                (_certificates, _invoker) = (certificates, new HttpMessageInvoker(createHandler(certificates)));
+            if (_invoker is null || _invokerCertificates != certificates)
+                (_invokerCertificates, _invoker) = (certificates, new HttpMessageInvoker(createHandler(certificates)));
             return _invoker;
         }
     }

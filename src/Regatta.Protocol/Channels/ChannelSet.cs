@@ -102,7 +102,7 @@ public sealed class ChannelSet : IDisposable
     /// <summary>Calls a node that need not be listed yet. After a <see cref="Redirect"/> to it, calls use the same connection.</summary>
     internal CallInvoker GetInvoker(Uri address) => CreateRouteList([address], first: 0).GetRoute(0).Invoker;
 
-    internal SocketReadCounter GetReadActivity(Uri address) =>
+    internal SocketReadCounter GetReadCounter(Uri address) =>
         _receiveActivityByNode.GetOrAdd(address, static _ => new SocketReadCounter());
 
     private RouteList CreateRouteList(ImmutableArray<Uri> addresses, int first) =>
@@ -116,8 +116,8 @@ public sealed class ChannelSet : IDisposable
         };
 
     private ChannelBase OpenChannelTo(Uri address) =>
-        _settings.OpenChannel?.Invoke(address, _settings, GetReadActivity(address))
-        ?? new TcpGrpcChannelFactory(address, _settings, GetReadActivity(address)).Open();
+        _settings.OpenChannel?.Invoke(address, _settings, GetReadCounter(address))
+        ?? new TcpGrpcChannelFactory(address, _settings, GetReadCounter(address)).Open();
 
     /// <summary>One list of node addresses with their channels; <c>Redirect</c> replaces it as a whole.</summary>
     private sealed class RouteList(ImmutableArray<Uri> addresses, Lazy<ChannelBase>[] channels)

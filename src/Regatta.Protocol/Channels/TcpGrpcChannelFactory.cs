@@ -35,7 +35,7 @@ internal sealed class TcpGrpcChannelFactory(Uri address, ChannelSettings setting
         KeepAlivePingDelay = DeadConnectionDetector.GetHandlerPingDelay(settings.PingDelay),
         KeepAlivePingTimeout = DeadConnectionDetector.HttpHandlerPingTimeout,
         ConnectCallback = (context, token) => new(ConnectAsync(context.DnsEndPoint, certificates, token)),
-        PlaintextStreamFilter = static (context, _) => new(new Http2PrefaceStream(context.PlaintextStream)),
+        PlaintextStreamFilter = static (context, _) => new(new Http2PrefaceAwaitingStream(context.PlaintextStream)),
         UseProxy = false,
         InitialHttp2StreamWindowSize = settings.StreamWindowBytes,
     };
@@ -63,7 +63,8 @@ internal sealed class TcpGrpcChannelFactory(Uri address, ChannelSettings setting
                     .ConfigureAwait(false);
             }
 
-            await dialer.RunPhaseAsync(ConnectPhase.Http2Preface, phaseToken => Http2PrefaceStream.ExchangeAsync(stream, phaseToken), token)
+            await dialer.RunPhaseAsync(ConnectPhase.Http2Preface, phaseToken =>
+                Http2PrefaceAwaitingStream.ExchangeAsync(stream, phaseToken), token)
                 .ConfigureAwait(false);
             transport.EndHandshake(settings);
             return stream;

@@ -4,5 +4,5 @@ namespace Regatta.Protocol.Parsing;
 internal interface IParseMemoryBudget
 {
     /// <summary>Reports the total that the message has taken so far. Throws to stop the parser.</summary>
-    void ChargeTotal(long bytes);
+    void SetChargedBytes(long bytes);
 }

@@ -22,7 +22,7 @@ internal static class MemoryLimitedParser
             return ParseInChunks(parse, message.PayloadAsReadOnlySequence(), new AllocationMeter(budget));
         long baselineBytes = GC.GetAllocatedBytesForCurrentThread();
         T parsed = parse(message);
-        budget.ChargeTotal(GC.GetAllocatedBytesForCurrentThread() - baselineBytes);
+        budget.SetChargedBytes(GC.GetAllocatedBytesForCurrentThread() - baselineBytes);
         return parsed;
     }
 
@@ -48,7 +48,7 @@ internal static class MemoryLimitedParser
     {
         public long BaselineBytes { get; set; }
 
-        public void ChargeAllocatedBytes() => budget.ChargeTotal(GC.GetAllocatedBytesForCurrentThread() - BaselineBytes);
+        public void ChargeAllocatedBytes() => budget.SetChargedBytes(GC.GetAllocatedBytesForCurrentThread() - BaselineBytes);
     }
 
     private sealed class SequenceSegment : ReadOnlySequenceSegment<byte>

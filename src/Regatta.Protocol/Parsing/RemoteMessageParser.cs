@@ -35,7 +35,7 @@ internal sealed class RemoteMessageParser(long maxBytes)
     {
         private long _reservedBytes;
 
-        public void ChargeTotal(long bytes)
+        public void SetChargedBytes(long bytes)
         {
             long extraBytes = bytes - length - FreeAllowanceBytes - _reservedBytes;
             if (extraBytes <= 0)

@@ -34,11 +34,11 @@ public sealed class SessionToken
     private const int HistoryIdBytes = 16;
     private const int NameHashBytes = 8;
     private const int MaxVarintBytes = 9;
-    private const int MaxBytes = MaxLength / 4 * 3;
+    private const int MaxEncodedBytes = MaxLength / 4 * 3;
 
     // The maximum number of bytes that one table adds to an encoded token. This includes a history ID and a table count, in case the table
     // is the first one with that history ID.
-    private const int MaxEntryBytes = HistoryIdBytes + MaxVarintBytes + NameHashBytes + MaxVarintBytes + MaxVarintBytes;
+    private const int MaxBytesPerTable = HistoryIdBytes + MaxVarintBytes + NameHashBytes + MaxVarintBytes + MaxVarintBytes;
 
     private readonly SortedList<TableKey, SeenTable> _tables;
 
@@ -75,7 +75,7 @@ public sealed class SessionToken
             return true;
         }
 
-        Span<byte> bytes = stackalloc byte[MaxBytes];
+        Span<byte> bytes = stackalloc byte[MaxEncodedBytes];
         if (text.Length > MaxLength)
             problem = $"it has {text.Length} characters, and a token has at most {MaxLength}";
         else if (Base64Url.DecodeFromChars(text, bytes, out _, out int length) != System.Buffers.OperationStatus.Done)
@@ -113,7 +113,7 @@ public sealed class SessionToken
     /// Whether an entry for the table can be added or updated without exceeding the token's size limit. Assumes the largest possible entry.
     /// </summary>
     public bool HasRoomFor(Guid history, ReadOnlySpan<byte> table) =>
-        _encodedSize + (Find(history, table) is null ? MaxEntryBytes : MaxVarintBytes + MaxVarintBytes) <= MaxBytes;
+        _encodedSize + (Find(history, table) is null ? MaxBytesPerTable : MaxVarintBytes + MaxVarintBytes) <= MaxEncodedBytes;
 
     /// <summary>
     /// Returns a token that includes the given entry for a table. If the table already has a newer entry, that one is kept.
@@ -191,7 +191,7 @@ public sealed class SessionToken
     {
         if (Count == 0)
             return "";
-        byte[] bytes = new byte[1 + (Count * MaxEntryBytes)];
+        byte[] bytes = new byte[1 + (Count * MaxBytesPerTable)];
         bytes[0] = EncodingVersion;
         int offset = 1;
         for (int i = 0; i < Count; i++)

@@ -24,8 +24,8 @@ public enum MessageKind
 
     /// <summary>
     /// The reply to AppendEntries. On success, the follower's log is durable and matches the leader's up to <see cref="Message.Index"/>. On
-    /// refusal, the follower has no matching entry at that index, and the <see cref="Message.Commit"/> field is reused for the prevLogIndex
-    /// that the leader should try next.
+    /// refusal, the follower has no matching entry at that index, and the <see cref="Message.CommitIndex"/> field is reused for the
+    /// prevLogIndex that the leader should try next.
     /// </summary>
     AppendReply,
 
@@ -54,10 +54,10 @@ public sealed record Message(MessageKind Kind, int From, int To, long Term)
     /// The leader's commit index. A reply that refuses an AppendEntries reuses this field for the prevLogIndex that the leader should try
     /// next.
     /// </summary>
-    public long Commit { get; init; }
+    public long CommitIndex { get; init; }
 
     /// <summary>In a reply: whether the vote was granted or the entries were accepted.</summary>
-    public bool IsGranted { get; init; }
+    public bool IsGrantedOrAccepted { get; init; }
 
     /// <summary>
     /// In an AppendEntries reply: whether the sender's own log lists it as a member. If not, the reply does not count towards a commit,

@@ -19,11 +19,11 @@ public enum ProgressState
 }
 
 /// <summary>A leader's record of one follower's replication progress in the current term (Raft's matchIndex and nextIndex).</summary>
-/// <param name="Match">The follower's log is durable and equal to the leader's up to this index.</param>
+/// <param name="MatchIndex">The follower's log is durable and equal to the leader's up to this index.</param>
 /// <param name="IsFollowing">The follower has replied in this term, over the current connection.</param>
-/// <param name="IsMember">
+/// <param name="HasConfirmedMembership">
 /// The follower's own log lists it as a member, see <see cref="Message.IsMember"/>. Only then do its acknowledgements count towards a
 /// commit.
 /// </param>
 public readonly record struct Progress(
-    int Node, long Match, long Next, ProgressState State, long SentCommit, bool IsFollowing, bool IsMember);
+    int Node, long MatchIndex, long Next, ProgressState State, long SentCommit, bool IsFollowing, bool HasConfirmedMembership);

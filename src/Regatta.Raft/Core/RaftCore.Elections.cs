@@ -10,19 +10,20 @@ public sealed partial class RaftCore
     {
         if (Role == Role.Leader || !IsVoter)
             return;
-        BecomeFollower(Leader);
+        BecomeFollower(LeaderId);
         IsLeaderSilent = true;
         Role = Role.PreCandidate;
         RequestVotes(MessageKind.PreVote);
     }
 
-    public void OnLeaderTimeout() => IsLeaderSilent = Role != Role.Leader;
+    public void MarkLeaderSilent() => IsLeaderSilent = Role != Role.Leader;
 
     /// <summary>
     /// The previous membership if the latest change is still uncommitted; otherwise the current membership. Elections consult it because a
     /// removed node may have to vote or campaign until its removal is committed (Raft dissertation, section 4.2.2).
     /// </summary>
-    private Membership CommittedMembership => Log.MembershipIndex > CommitIndex ? Log.MembershipAt(Log.MembershipIndex - 1) : Membership;
+    private Membership CommittedMembership =>
+        LogTerms.MembershipIndex > CommitIndex ? LogTerms.MembershipAt(LogTerms.MembershipIndex - 1) : Membership;
 
     private bool IsVoter => Membership.Voters.Contains(Id) || CommittedMembership.Voters.Contains(Id);
 
@@ -38,7 +39,7 @@ public sealed partial class RaftCore
     private void RequestVotes(MessageKind kind)
     {
         foreach (int node in Membership.Voters.Without(Id))
-            _outgoingMessages.Add(new Message(kind, Id, node, Term) { Index = Log.LastIndex, LogTerm = Log.LastTerm });
+            _outgoingMessages.Add(new Message(kind, Id, node, Term) { Index = LogTerms.LastIndex, LogTerm = LogTerms.LastTerm });
         RecordVote(Id);
     }
 
@@ -53,13 +54,13 @@ public sealed partial class RaftCore
             BecomeLeader();
     }
 
-    private void OnVote(Message request, bool isCurrentTerm)
+    private void OnVoteRequest(Message request, bool isCurrentTerm)
     {
         bool isGranted = isCurrentTerm && (HardState.Vote == 0 || HardState.Vote == request.From) && CanVoteFor(request);
         if (isGranted)
         {
             HardState = HardState with { Vote = request.From };
-            BecomeFollower(Leader);
+            BecomeFollower(LeaderId);
         }
 
         Reply(request, MessageKind.VoteReply, isGranted);
@@ -72,12 +73,12 @@ public sealed partial class RaftCore
     /// </summary>
     private bool CanVoteFor(Message request) =>
         (Membership.All.Contains(Id) || CommittedMembership.All.Contains(Id))
-            && (request.LogTerm, request.Index).CompareTo((Log.LastTerm, Log.LastIndex)) >= 0;
+            && (request.LogTerm, request.Index).CompareTo((LogTerms.LastTerm, LogTerms.LastIndex)) >= 0;
 
     private void BecomeLeader()
     {
         Role = Role.Leader;
-        Leader = Id;
+        LeaderId = Id;
         IsLeaderSilent = false;
         GrantedVotes = NodeSet.Empty;
         RebuildProgress();

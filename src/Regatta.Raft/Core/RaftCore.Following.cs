@@ -24,13 +24,13 @@ public sealed partial class RaftCore
             BeginTerm(senderTerm, vote: 0);
         if (index <= CommitIndex)
             return false;
-        if (index <= Log.LastIndex && Log.TermAt(index) == term)
+        if (index <= LogTerms.LastIndex && LogTerms.TermAt(index) == term)
         {
-            Log.CompactTo(index);
+            LogTerms.CompactTo(index);
         }
         else
         {
-            Log.Reset(index, term, membership);
+            LogTerms.Reset(index, term, membership);
             _truncationCount++;
             DurableIndex = index;
         }
@@ -39,28 +39,28 @@ public sealed partial class RaftCore
         DurableIndex = Math.Max(DurableIndex, index);
         // A snapshot contains only committed entries, so it matches the log of every later leader.
         MatchIndex = Math.Max(MatchIndex, index);
-        if (Leader != 0 && Role != Role.Leader)
+        if (LeaderId != 0 && Role != Role.Leader)
             SendAppendAck();
         return true;
     }
 
     /// <summary>Drops the entries up to <paramref name="index"/> from the log. They must have been flushed to the table's files.</summary>
-    public void Compact(long index) => Log.CompactTo(Math.Min(index, CommitIndex));
+    public void Compact(long index) => LogTerms.CompactTo(Math.Min(index, CommitIndex));
 
     private ReceiveResult OnAppend(Message message, bool acceptsLeader)
     {
         AcceptLeader(message.From);
         if (!acceptsLeader || ConflictsWithCommitted(message))
             return new ReceiveResult(HasDiverged: true);
-        if (message.Index > Log.LastIndex)
-            return RejectAppend(message, Log.LastIndex);
-        if (message.Index > CommitIndex && Log.TermAt(message.Index) != message.LogTerm)
+        if (message.Index > LogTerms.LastIndex)
+            return RejectAppend(message, LogTerms.LastIndex);
+        if (message.Index > CommitIndex && LogTerms.TermAt(message.Index) != message.LogTerm)
             return RejectAppend(message, Math.Max(CommitIndex, MatchIndex));
         // Every leader has all committed entries, so the logs match at least up to our commit index.
         long lastIndex = Math.Max(message.Index + message.Entries.Length, CommitIndex);
-        long firstAppended = Append(message);
+        long firstAppended = AppendAndGetFirstIndex(message);
         MatchIndex = Math.Max(MatchIndex, lastIndex);
-        CommitIndex = Math.Max(CommitIndex, Math.Min(message.Commit, lastIndex));
+        CommitIndex = Math.Max(CommitIndex, Math.Min(message.CommitIndex, lastIndex));
         // Acknowledge now if the entries are already on disk. Otherwise OnPersisted() does so after the sync.
         if (DurableIndex >= MatchIndex)
             SendAppendAck();
@@ -73,7 +73,7 @@ public sealed partial class RaftCore
         if (!acceptsLeader)
             return new ReceiveResult(HasDiverged: true);
         if (message.Index > CommitIndex)
-            return new ReceiveResult(SnapshotIndex: message.Index);
+            return new ReceiveResult(RequiredSnapshotIndex: message.Index);
         MatchIndex = Math.Max(MatchIndex, CommitIndex);
         if (DurableIndex >= MatchIndex)
             SendAppendAck();
@@ -88,18 +88,18 @@ public sealed partial class RaftCore
     {
         if (HardState.Vote == 0)
             HardState = HardState with { Vote = leader };
-        if (Role != Role.Follower || Leader != leader || IsLeaderSilent)
+        if (Role != Role.Follower || LeaderId != leader || IsLeaderSilent)
             BecomeFollower(leader);
     }
 
     /// <summary>Whether the leader's message gives a different term for an entry that this node has committed.</summary>
     private bool ConflictsWithCommitted(Message message)
     {
-        for (long index = Math.Max(message.Index, Log.SnapshotIndex);
+        for (long index = Math.Max(message.Index, LogTerms.SnapshotIndex);
             index <= Math.Min(message.Index + message.Entries.Length, CommitIndex); index++)
         {
             long term = index == message.Index ? message.LogTerm : message.Entries[(int)(index - message.Index - 1)].Term;
-            if (Log.TermAt(index) != term)
+            if (LogTerms.TermAt(index) != term)
                 return true;
         }
 
@@ -111,38 +111,39 @@ public sealed partial class RaftCore
     /// ones.
     /// </summary>
     /// <returns>The index of the first appended entry, or 0 if nothing was appended.</returns>
-    private long Append(Message message)
+    private long AppendAndGetFirstIndex(Message message)
     {
         long first = message.Index + 1;
         int skipCount = (int)Math.Clamp(CommitIndex - message.Index, 0, message.Entries.Length);
-        while (skipCount < message.Entries.Length && first + skipCount <= Log.LastIndex
-            && Log.TermAt(first + skipCount) == message.Entries[skipCount].Term)
+        while (skipCount < message.Entries.Length && first + skipCount <= LogTerms.LastIndex
+            && LogTerms.TermAt(first + skipCount) == message.Entries[skipCount].Term)
             skipCount++;
         if (skipCount == message.Entries.Length)
             return 0;
-        if (first + skipCount <= Log.LastIndex)
+        if (first + skipCount <= LogTerms.LastIndex)
         {
-            Log.TruncateFrom(first + skipCount);
+            LogTerms.TruncateFrom(first + skipCount);
             _truncationCount++;
-            DurableIndex = Math.Min(DurableIndex, Log.LastIndex);
+            DurableIndex = Math.Min(DurableIndex, LogTerms.LastIndex);
         }
 
         foreach (EntryHeader header in message.Entries.AsSpan()[skipCount..])
-            Log.Append(header);
+            LogTerms.Append(header);
         return first + skipCount;
     }
 
     private void SendAppendAck() =>
-        _outgoingMessages.Add(new Message(MessageKind.AppendReply, Id, Leader, Term)
+        _outgoingMessages.Add(new Message(MessageKind.AppendReply, Id, LeaderId, Term)
         {
-            IsGranted = true,
+            IsGrantedOrAccepted = true,
             Index = Math.Min(MatchIndex, DurableIndex),
             IsMember = Membership.All.Contains(Id),
         });
 
     private ReceiveResult RejectAppend(Message message, long hintIndex)
     {
-        _outgoingMessages.Add(new Message(MessageKind.AppendReply, Id, message.From, Term) { Index = message.Index, Commit = hintIndex });
+        _outgoingMessages.Add(
+            new Message(MessageKind.AppendReply, Id, message.From, Term) { Index = message.Index, CommitIndex = hintIndex });
         return default;
     }
 }

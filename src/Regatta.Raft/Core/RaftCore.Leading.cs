@@ -19,15 +19,15 @@ public sealed partial class RaftCore
     /// Whether this leader has committed an entry of its own term. Until then it does not know which earlier entries are committed, and
     /// must not serve reads or change members. The caller therefore appends an entry as soon as this node becomes leader.
     /// </summary>
-    public bool HasCommittedInTerm => Role == Role.Leader && Log.TermAt(CommitIndex) == Term;
+    public bool HasCommittedInTerm => Role == Role.Leader && LogTerms.TermAt(CommitIndex) == Term;
 
     /// <returns>The entry's index, or 0 if this node is not the leader or is transferring its leadership.</returns>
     public long Propose()
     {
         if (Role != Role.Leader || Transferee != 0)
             return 0;
-        Log.Append(new EntryHeader(Term));
-        return Log.LastIndex;
+        LogTerms.Append(new EntryHeader(Term));
+        return LogTerms.LastIndex;
     }
 
     /// <summary>The change takes effect immediately, before it is committed.</summary>
@@ -38,7 +38,7 @@ public sealed partial class RaftCore
             return "this node does not lead the group";
         // Allow one change at a time, and only after a commit in this term, so that a change cannot conflict with an uncommitted one from
         // an earlier term (Raft dissertation, section 4.1, and its 2015 correction).
-        if (!HasCommittedInTerm || Log.MembershipIndex > CommitIndex)
+        if (!HasCommittedInTerm || LogTerms.MembershipIndex > CommitIndex)
             return "another change is not committed yet";
         if (Membership.ValidateChange(next) is { } error)
             return error;
@@ -48,7 +48,7 @@ public sealed partial class RaftCore
                 return $"node {node} does not have the committed entries yet";
         }
 
-        Log.Append(new EntryHeader(Term, next));
+        LogTerms.Append(new EntryHeader(Term, next));
         RebuildProgress();
         return null;
     }
@@ -84,14 +84,14 @@ public sealed partial class RaftCore
     {
         // If the connection to our leader broke, the leader might have restarted and lost its leadership. Treat it as timed out until a
         // message shows that it still leads.
-        if (Leader == node)
+        if (LeaderId == node)
             IsLeaderSilent = true;
         int position = ProgressIndexOf(node);
         if (position >= 0)
             _progress[position] =
                 _progress[position] with
                 {
-                    Next = _progress[position].Match + 1,
+                    Next = _progress[position].MatchIndex + 1,
                     State = ProgressState.Probe,
                     SentCommit = 0,
                     IsFollowing = false,
@@ -107,7 +107,7 @@ public sealed partial class RaftCore
         {
             if (Role != Role.Leader || follower.State != ProgressState.Snapshot)
                 continue;
-            follower = follower with { Next = follower.Match + 1, State = ProgressState.Probe };
+            follower = follower with { Next = follower.MatchIndex + 1, State = ProgressState.Probe };
             hasOffered = true;
         }
 
@@ -116,7 +116,7 @@ public sealed partial class RaftCore
 
     private int ProgressIndexOf(int node) => Array.FindIndex(_progress, progress => progress.Node == node);
 
-    private bool IsCaughtUp(int node) => ProgressIndexOf(node) is >= 0 and int position && _progress[position].Match >= CommitIndex;
+    private bool IsCaughtUp(int node) => ProgressIndexOf(node) is >= 0 and int position && _progress[position].MatchIndex >= CommitIndex;
 
     private void RebuildProgress()
     {
@@ -124,7 +124,8 @@ public sealed partial class RaftCore
         foreach (int node in Membership.All.Without(Id))
             next.Add(ProgressIndexOf(node) is >= 0 and int position
                 ? _progress[position]
-                : new Progress(node, 0, Log.LastIndex + 1, ProgressState.Probe, SentCommit: 0, IsFollowing: false, IsMember: false));
+                : new Progress(node, 0, LogTerms.LastIndex
+                    + 1, ProgressState.Probe, SentCommit: 0, IsFollowing: false, HasConfirmedMembership: false));
         _progress = [.. next];
     }
 
@@ -140,34 +141,36 @@ public sealed partial class RaftCore
     private bool ShouldSend(Progress follower) => follower.State switch
     {
         ProgressState.Probe => true,
-        ProgressState.Replicate => (follower.Next <= Log.LastIndex && HasInFlightCapacity(follower))
+        ProgressState.Replicate => (follower.Next <= LogTerms.LastIndex && HasInFlightCapacity(follower))
             || follower.SentCommit < Math.Min(CommitIndex, follower.Next - 1),
         _ => false,
     };
 
     private bool HasInFlightCapacity(Progress follower) =>
-        follower.State == ProgressState.Probe || follower.Next - follower.Match <= _options.MaxEntriesInFlight;
+        follower.State == ProgressState.Probe || follower.Next - follower.MatchIndex <= _flowControlOptions.MaxEntriesInFlight;
 
     private Progress SendAppend(Progress follower)
     {
         long prevIndex = follower.Next - 1;
-        if (prevIndex < Log.SnapshotIndex)
+        if (prevIndex < LogTerms.SnapshotIndex)
         {
             _outgoingMessages.Add(new Message(MessageKind.Snapshot, Id, follower.Node, Term)
             {
-                Index = Log.SnapshotIndex,
-                LogTerm = Log.TermAt(Log.SnapshotIndex),
+                Index = LogTerms.SnapshotIndex,
+                LogTerm = LogTerms.TermAt(LogTerms.SnapshotIndex),
             });
             return follower with { State = ProgressState.Snapshot };
         }
 
-        long last = HasInFlightCapacity(follower) ? Math.Min(Log.LastIndex, prevIndex + _options.MaxEntriesPerMessage) : prevIndex;
-        ImmutableArray<EntryHeader> entries = Log.GetHeaders(follower.Next, last);
+        long last = HasInFlightCapacity(follower)
+            ? Math.Min(LogTerms.LastIndex, prevIndex + _flowControlOptions.MaxEntriesPerMessage)
+            : prevIndex;
+        ImmutableArray<EntryHeader> entries = LogTerms.GetHeaders(follower.Next, last);
         _outgoingMessages.Add(new Message(MessageKind.Append, Id, follower.Node, Term)
         {
             Index = prevIndex,
-            LogTerm = Log.TermAt(prevIndex),
-            Commit = CommitIndex,
+            LogTerm = LogTerms.TermAt(prevIndex),
+            CommitIndex = CommitIndex,
             Entries = entries,
         });
         Progress sent = follower with { SentCommit = Math.Min(CommitIndex, last) };
@@ -180,10 +183,15 @@ public sealed partial class RaftCore
         if (position < 0)
             return;
         // Clamp the indexes to our log: if this node's disk was restored from a backup, the follower can have entries that we lack.
-        reply = reply with { Index = Math.Min(reply.Index, Log.LastIndex), Commit = Math.Min(reply.Commit, Log.LastIndex) };
+        reply =
+            reply with { Index = Math.Min(reply.Index, LogTerms.LastIndex), CommitIndex = Math.Min(reply.CommitIndex, LogTerms.LastIndex) };
         Progress follower =
-            _progress[position] with { IsFollowing = true, IsMember = reply.IsGranted ? reply.IsMember : _progress[position].IsMember };
-        _progress[position] = reply.IsGranted ? AdvanceMatchIndex(follower, reply.Index) : Backtrack(follower, reply);
+            _progress[position] with
+            {
+                IsFollowing = true,
+                HasConfirmedMembership = reply.IsGrantedOrAccepted ? reply.IsMember : _progress[position].HasConfirmedMembership,
+            };
+        _progress[position] = reply.IsGrantedOrAccepted ? AdvanceMatchIndex(follower, reply.Index) : Backtrack(follower, reply);
         AdvanceCommit();
         if (reply.From == Transferee)
             MaybeSendTimeoutNow();
@@ -192,11 +200,11 @@ public sealed partial class RaftCore
     private static Progress AdvanceMatchIndex(Progress follower, long index)
     {
         // Ignore a stale reply, which says nothing about the messages now in flight.
-        if (index < follower.Match)
+        if (index < follower.MatchIndex)
             return follower;
         return follower.State == ProgressState.Replicate
-            ? follower with { Match = index, Next = Math.Max(follower.Next, index + 1) }
-            : follower with { Match = index, Next = index + 1, State = ProgressState.Replicate };
+            ? follower with { MatchIndex = index, Next = Math.Max(follower.Next, index + 1) }
+            : follower with { MatchIndex = index, Next = index + 1, State = ProgressState.Replicate };
     }
 
     /// <summary>
@@ -208,11 +216,16 @@ public sealed partial class RaftCore
         bool isCurrent = follower.State switch
         {
             ProgressState.ProbeSent => refusal.Index == follower.Next - 1,
-            ProgressState.Replicate => refusal.Index > follower.Match,
+            ProgressState.Replicate => refusal.Index > follower.MatchIndex,
             _ => false,
         };
         return isCurrent
-            ? follower with { Match = Math.Min(follower.Match, refusal.Commit), Next = refusal.Commit + 1, State = ProgressState.Probe }
+            ? follower with
+            {
+                MatchIndex = Math.Min(follower.MatchIndex, refusal.CommitIndex),
+                Next = refusal.CommitIndex + 1,
+                State = ProgressState.Probe,
+            }
             : follower;
     }
 
@@ -226,20 +239,20 @@ public sealed partial class RaftCore
         int count = 0;
         foreach (int voter in Membership.Voters)
             matchIndexes[count++] = voter == Id ? DurableIndex
-                : _progress[ProgressIndexOf(voter)] is { IsMember: true } follower ? follower.Match : 0;
+                : _progress[ProgressIndexOf(voter)] is { HasConfirmedMembership: true } follower ? follower.MatchIndex : 0;
         matchIndexes = matchIndexes[..count];
         matchIndexes.Sort();
         long index = matchIndexes[(count - 1) / 2];
-        if (index <= CommitIndex || Log.TermAt(index) != Term)
+        if (index <= CommitIndex || LogTerms.TermAt(index) != Term)
             return;
         CommitIndex = index;
-        if (CommitIndex >= Log.MembershipIndex && !Membership.Voters.Contains(Id))
+        if (CommitIndex >= LogTerms.MembershipIndex && !Membership.Voters.Contains(Id))
             StepDown();
     }
 
     private void MaybeSendTimeoutNow()
     {
-        if (Transferee != 0 && ProgressIndexOf(Transferee) is >= 0 and int position && _progress[position].Match == Log.LastIndex)
+        if (Transferee != 0 && ProgressIndexOf(Transferee) is >= 0 and int position && _progress[position].MatchIndex == LogTerms.LastIndex)
             _outgoingMessages.Add(new Message(MessageKind.Campaign, Id, Transferee, Term));
     }
 }

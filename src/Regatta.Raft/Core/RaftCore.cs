@@ -23,7 +23,7 @@ public enum Role
 /// </remarks>
 public sealed partial class RaftCore
 {
-    private readonly FlowControlOptions _options;
+    private readonly FlowControlOptions _flowControlOptions;
     private readonly List<Message> _outgoingMessages = [];
     private long _truncationCount;
 
@@ -36,10 +36,10 @@ public sealed partial class RaftCore
         ArgumentOutOfRangeException.ThrowIfLessThan(hardState.Term, log.LastTerm);
         ArgumentOutOfRangeException.ThrowIfLessThan(commit, log.SnapshotIndex);
         ArgumentOutOfRangeException.ThrowIfGreaterThan(commit, log.LastIndex);
-        _options = options;
+        _flowControlOptions = options;
         Id = id;
         HardState = hardState;
-        Log = log;
+        LogTerms = log;
         DurableIndex = log.LastIndex;
         CommitIndex = commit;
     }
@@ -48,14 +48,14 @@ public sealed partial class RaftCore
     public RaftCore(RaftCore other)
     {
         ArgumentNullException.ThrowIfNull(other);
-        _options = other._options;
+        _flowControlOptions = other._flowControlOptions;
         _truncationCount = other._truncationCount;
         _progress = [.. other._progress];
         Id = other.Id;
         HardState = other.HardState;
-        Log = new LogTermIndex(other.Log);
+        LogTerms = new LogTermIndex(other.LogTerms);
         Role = other.Role;
-        Leader = other.Leader;
+        LeaderId = other.LeaderId;
         IsLeaderSilent = other.IsLeaderSilent;
         GrantedVotes = other.GrantedVotes;
         Transferee = other.Transferee;
@@ -70,14 +70,14 @@ public sealed partial class RaftCore
 
     public long Term => HardState.Term;
 
-    public LogTermIndex Log { get; }
+    public LogTermIndex LogTerms { get; }
 
-    public Membership Membership => Log.Membership;
+    public Membership Membership => LogTerms.Membership;
 
     public Role Role { get; private set; } = Role.Follower;
 
     /// <summary>The node id of the current term's leader, or 0 if unknown.</summary>
-    public int Leader { get; private set; }
+    public int LeaderId { get; private set; }
 
     /// <summary>
     /// Whether this node suspects that its leader has failed, usually because the leader has been silent for the minimum election timeout.
@@ -92,7 +92,7 @@ public sealed partial class RaftCore
     /// <summary>
     /// The current end of the log. Capture this when a log write begins, and pass it to <see cref="OnPersisted"/> after the sync.
     /// </summary>
-    public LogEndMarker LogEnd => new(Log.LastIndex, _truncationCount);
+    public LogEndMarker LogEnd => new(LogTerms.LastIndex, _truncationCount);
 
     /// <summary>
     /// A leader creates its AppendEntries messages here, so that the entries proposed since the last call are sent together.
@@ -114,7 +114,7 @@ public sealed partial class RaftCore
         DurableIndex = extent.LastIndex;
         if (Role == Role.Leader)
             AdvanceCommit();
-        else if (Leader != 0 && MatchIndex > 0)
+        else if (LeaderId != 0 && MatchIndex > 0)
             SendAppendAck();
     }
 
@@ -133,17 +133,17 @@ public sealed partial class RaftCore
             case MessageKind.PreVote:
                 // A pre-vote shows that the sender has stopped leading or following. If the sender was our leader, stop following it. If we
                 // are the leader, probe the sender so that it follows us again.
-                if (isCurrentTerm && Leader == message.From)
+                if (isCurrentTerm && LeaderId == message.From)
                     BecomeFollower(leader: 0);
                 if (isCurrentTerm && Role == Role.Leader)
                     OnMessagesLost(message.From);
-                Reply(message, MessageKind.PreVoteReply, isCurrentTerm && (Leader == 0 || IsLeaderSilent) && CanVoteFor(message));
+                Reply(message, MessageKind.PreVoteReply, isCurrentTerm && (LeaderId == 0 || IsLeaderSilent) && CanVoteFor(message));
                 break;
             case MessageKind.Vote:
-                OnVote(message, isCurrentTerm);
+                OnVoteRequest(message, isCurrentTerm);
                 break;
-            case MessageKind.PreVoteReply when isCurrentTerm && message.IsGranted && Role == Role.PreCandidate:
-            case MessageKind.VoteReply when isCurrentTerm && message.IsGranted && Role == Role.Candidate:
+            case MessageKind.PreVoteReply when isCurrentTerm && message.IsGrantedOrAccepted && Role == Role.PreCandidate:
+            case MessageKind.VoteReply when isCurrentTerm && message.IsGrantedOrAccepted && Role == Role.Candidate:
                 RecordVote(message.From);
                 break;
             case MessageKind.Append or MessageKind.Snapshot when isCurrentTerm && Role == Role.Leader:
@@ -168,7 +168,7 @@ public sealed partial class RaftCore
             case MessageKind.Campaign when isCurrentTerm && Role != Role.Leader:
                 BecomeCandidate();
                 break;
-            case MessageKind.NotLeading when isCurrentTerm && Leader == message.From:
+            case MessageKind.NotLeading when isCurrentTerm && LeaderId == message.From:
                 BecomeFollower(leader: 0);
                 break;
         }
@@ -182,7 +182,7 @@ public sealed partial class RaftCore
     /// </summary>
     private void BeginTerm(long term, int vote)
     {
-        int oldLeader = Leader;
+        int oldLeader = LeaderId;
         HardState = new HardState(term, vote);
         MatchIndex = 0;
         BecomeFollower(leader: 0);
@@ -195,7 +195,7 @@ public sealed partial class RaftCore
     private void BecomeFollower(int leader)
     {
         Role = Role.Follower;
-        Leader = leader;
+        LeaderId = leader;
         IsLeaderSilent = false;
         GrantedVotes = NodeSet.Empty;
         Transferee = 0;
@@ -209,5 +209,5 @@ public sealed partial class RaftCore
     }
 
     private void Reply(Message request, MessageKind kind, bool isGranted) =>
-        _outgoingMessages.Add(new Message(kind, Id, request.From, Term) { IsGranted = isGranted });
+        _outgoingMessages.Add(new Message(kind, Id, request.From, Term) { IsGrantedOrAccepted = isGranted });
 }

@@ -14,10 +14,10 @@ public sealed partial class ConsensusLoop
     {
         IReplica replica = group.Replica;
         bool isPaused = _leaderCommitByPausedGroup.ContainsKey(group)
-            || (replica.RefusesWritesOnFullDisk(isBehind: append.Commit > group.Core.Log.LastIndex)
+            || (replica.RefusesWritesOnFullDisk(isBehind: append.CommitIndex > group.Core.LogTerms.LastIndex)
                 && Array.Exists(records, replica.IsWriteRecord));
         if (isPaused)
-            _leaderCommitByPausedGroup[group] = append.Commit;
+            _leaderCommitByPausedGroup[group] = append.CommitIndex;
         return isPaused;
     }
 
@@ -31,16 +31,16 @@ public sealed partial class ConsensusLoop
             {
                 _leaderCommitByPausedGroup.Remove(group);
             }
-            else if (!group.Replica.RefusesWritesOnFullDisk(isBehind: commit > core.Log.LastIndex))
+            else if (!group.Replica.RefusesWritesOnFullDisk(isBehind: commit > core.LogTerms.LastIndex))
             {
                 _leaderCommitByPausedGroup.Remove(group);
                 // The leader then sends all unacknowledged entries again, as after a restart.
                 foreach (Peer peer in _peers)
                     peer.AddStartNotice(group.Id);
             }
-            else if (requestSnapshots && core.Leader != 0)
+            else if (requestSnapshots && core.LeaderId != 0)
             {
-                group.Replica.RequestSnapshot(core.Leader, core.Log.LastIndex + 1);
+                group.Replica.RequestSnapshot(core.LeaderId, core.LogTerms.LastIndex + 1);
             }
         }
     }

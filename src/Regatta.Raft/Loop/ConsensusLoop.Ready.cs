@@ -22,7 +22,7 @@ public sealed partial class ConsensusLoop
         foreach (Peer peer in _peers)
         {
             peer.Flush(now);
-            peer.PublishContact();
+            peer.PublishLastAckTime();
         }
 
         CompleteLeadershipChecks();
@@ -31,7 +31,7 @@ public sealed partial class ConsensusLoop
     private void ProcessReady(LoopGroup group)
     {
         RaftCore core = group.Core;
-        _groupsWithPendingTimeouts.Add(group);
+        _groupsNeedingTimeoutCheck.Add(group);
         WriteHardState(group);
         // Record the new commit index in the event trace now, without waiting for our own disk sync. Another node can see the effect of the
         // commit before that sync finishes.
@@ -52,13 +52,13 @@ public sealed partial class ConsensusLoop
             ProposeQueued(group);
         }
 
-        if (core.LogEnd != group.WrittenLogEnd)
+        if (core.LogEnd != group.LogEndAwaitingSync)
             MarkUnsynced(group);
         long commit = Math.Min(core.CommitIndex, core.DurableIndex);
         if (commit > group.CommitReportedToReplica)
         {
             group.CommitReportedToReplica = commit;
-            group.Replica.Commit(commit);
+            group.Replica.OnCommitted(commit);
         }
 
         PublishView(group);
@@ -97,7 +97,7 @@ public sealed partial class ConsensusLoop
 
     private void MarkUnsynced(LoopGroup group)
     {
-        group.WrittenLogEnd = group.Core.LogEnd;
+        group.LogEndAwaitingSync = group.Core.LogEnd;
         if (group.HasUnsyncedWrites)
             return;
         group.HasUnsyncedWrites = true;
@@ -108,8 +108,8 @@ public sealed partial class ConsensusLoop
     {
         RaftCore core = group.Core;
         LeadershipView oldView = group.View;
-        bool isReady = core.Role == Role.Leader && group.CommitReportedToReplica >= core.Log.SnapshotIndex
-            && core.Log.TermAt(group.CommitReportedToReplica) == core.Term;
+        bool isReady = core.Role == Role.Leader && group.CommitReportedToReplica >= core.LogTerms.SnapshotIndex
+            && core.LogTerms.TermAt(group.CommitReportedToReplica) == core.Term;
         NodeSet followers = NodeSet.Empty;
         foreach (ref readonly Progress progress in core.Progress)
         {
@@ -118,7 +118,7 @@ public sealed partial class ConsensusLoop
         }
 
         // Report no leader while the leader is silent, or while this node is elected but not ready to serve.
-        int leader = core.IsLeaderSilent || (core.Role == Role.Leader && !isReady) ? 0 : core.Leader;
+        int leader = core.IsLeaderSilent || (core.Role == Role.Leader && !isReady) ? 0 : core.LeaderId;
         if (oldView.Term == core.Term && oldView.Leader == leader && oldView.IsReadyLeader == isReady && oldView.Followers == followers
             && oldView.Voters == core.Membership.Voters)
             return;
@@ -127,7 +127,7 @@ public sealed partial class ConsensusLoop
         if (!isReady)
             FailLeadershipChecks(group);
         if (oldView.Term != view.Term || oldView.Leader != view.Leader || oldView.IsReadyLeader != view.IsReadyLeader)
-            group.Replica.OnChanged(view);
+            group.Replica.OnLeadershipChanged(view);
     }
 
     private void Send(LoopGroup group, Message message)
@@ -135,7 +135,7 @@ public sealed partial class ConsensusLoop
         if (FindPeer(message.To) is not { } peer
             || (message.Kind == MessageKind.AppendReply && _leaderCommitByPausedGroup.ContainsKey(group)))
             return;
-        if (message is { Kind: MessageKind.AppendReply, IsGranted: true })
+        if (message is { Kind: MessageKind.AppendReply, IsGrantedOrAccepted: true })
         {
             if (!group.IsReplyDue && group.LastAckSent == (message.Term, message.Index))
                 return;
@@ -143,7 +143,7 @@ public sealed partial class ConsensusLoop
             _trace?.RecordAckSent(group.Id, message.Term, message.Index);
             // Remember how far we have acknowledged the log, capped at the last index received from this term's leader. The leader counts
             // our acknowledgement towards a commit only for entries that it has sent us.
-            group.Replica.OnAcknowledged(
+            group.Replica.OnAckSentToLeader(
                 message.Term,
                 Math.Min(message.Index, group.LastReceivedFromLeader.Term == message.Term ? group.LastReceivedFromLeader.Index : 0));
         }

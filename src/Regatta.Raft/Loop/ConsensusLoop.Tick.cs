@@ -17,7 +17,7 @@ public sealed partial class ConsensusLoop
     /// The groups whose timeouts must be checked on each tick. A group leaves the set once it is stable: this node follows a live leader,
     /// or leads with a quorum. The group is added back when it processes an event, or when any peer's <see cref="Peer.Liveness"/> changes.
     /// </summary>
-    private readonly HashSet<LoopGroup> _groupsWithPendingTimeouts = [];
+    private readonly HashSet<LoopGroup> _groupsNeedingTimeoutCheck = [];
 
     private void Tick(long now)
     {
@@ -28,7 +28,7 @@ public sealed partial class ConsensusLoop
                 OnMessagesLost(group, peer);
             (bool, bool) liveness = (IsAlive(peer, now), IsWithinElectionTimeout(peer.LastAckedFrameSentAt, now));
             if (liveness != peer.Liveness)
-                _groupsWithPendingTimeouts.UnionWith(_groups.Values);
+                _groupsNeedingTimeoutCheck.UnionWith(_groups.Values);
             peer.Liveness = liveness;
         }
 
@@ -36,7 +36,7 @@ public sealed partial class ConsensusLoop
         if (offerSnapshots)
             _nextSnapshotOfferAt = AddTime(now, _options.ElectionTimeout);
         ResumePausedGroups(offerSnapshots);
-        _groupsWithPendingTimeouts.RemoveWhere(group => !IsRunning(group) || !CheckTimeouts(group, offerSnapshots, now));
+        _groupsNeedingTimeoutCheck.RemoveWhere(group => !IsRunning(group) || !CheckTimeouts(group, offerSnapshots, now));
     }
 
     /// <summary>
@@ -72,7 +72,7 @@ public sealed partial class ConsensusLoop
     /// </summary>
     private long GetNextTickAt(long now)
     {
-        bool isBusy = _groupsWithPendingTimeouts.Count > 0 || Array.Exists(_peers, static peer => peer.HasThrottledGroups);
+        bool isBusy = _groupsNeedingTimeoutCheck.Count > 0 || Array.Exists(_peers, static peer => peer.HasThrottledGroups);
         long next = AddTime(now, isBusy ? _options.HeartbeatInterval / TicksPerHeartbeat : MaxTickInterval);
         foreach (Peer peer in _peers)
         {
@@ -111,16 +111,16 @@ public sealed partial class ConsensusLoop
     private bool CheckLeaderLiveness(LoopGroup group, long now)
     {
         RaftCore core = group.Core;
-        bool isLeaderAlive = FindPeer(core.Leader) is { Liveness.IsAlive: true };
+        bool isLeaderAlive = FindPeer(core.LeaderId) is { Liveness.IsAlive: true };
         if (isLeaderAlive && !core.IsLeaderSilent)
         {
             group.CampaignAt = 0;
             return true;
         }
 
-        if (core.Leader != 0 && !isLeaderAlive && !core.IsLeaderSilent)
+        if (core.LeaderId != 0 && !isLeaderAlive && !core.IsLeaderSilent)
         {
-            core.OnLeaderTimeout();
+            core.MarkLeaderSilent();
             MarkHasOutput(group);
         }
 

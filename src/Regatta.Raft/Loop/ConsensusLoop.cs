@@ -61,7 +61,7 @@ public sealed partial class ConsensusLoop
     public TimeSpan TimeUntilTick =>
         _time.GetElapsedTime(_time.GetTimestamp(), _nextTickAt) is var left && left > TimeSpan.Zero ? left : TimeSpan.Zero;
 
-    public FlowControlOptions CoreOptions => _options.Core;
+    public FlowControlOptions FlowControl => _options.FlowControl;
 
     public LoopGroup Add(long id, RaftCore core, IReplica replica)
     {
@@ -117,7 +117,7 @@ public sealed partial class ConsensusLoop
         foreach (LoopGroup group in _syncedGroups)
         {
             (group.HasUnsyncedWrites, group.IsHardStateUnsynced) = (false, false);
-            group.Core.OnPersisted(group.WrittenLogEnd);
+            group.Core.OnPersisted(group.LogEndAwaitingSync);
             MarkHasOutput(group);
         }
 
@@ -232,8 +232,8 @@ public sealed partial class ConsensusLoop
     private void ReplacePeers(IPeerSender[] senders)
     {
         Peer[] oldPeers = _peers;
-        _peers = [.. senders.Select(sender => Array.Find(oldPeers, peer => peer.Node == sender.Node) ?? new Peer(sender))];
-        _groupsWithPendingTimeouts.UnionWith(_groups.Values);
+        _peers = [.. senders.Select(sender => Array.Find(oldPeers, peer => peer.NodeId == sender.Node) ?? new Peer(sender))];
+        _groupsNeedingTimeoutCheck.UnionWith(_groups.Values);
         foreach (Peer peer in _peers.Except(oldPeers))
         {
             foreach (LoopGroup group in _groups.Values)
@@ -281,13 +281,13 @@ public sealed partial class ConsensusLoop
     private void OnPeerReplicaStarted(LoopGroup group, Peer peer, long now)
     {
         OnMessagesLost(group, peer);
-        if (group.Core.Leader == 0 && group.CampaignAt != 0)
+        if (group.Core.LeaderId == 0 && group.CampaignAt != 0)
             group.CampaignAt = Math.Min(group.CampaignAt, AddTime(now, GetCampaignDelay(group)));
     }
 
     private void OnMessagesLost(LoopGroup group, Peer peer)
     {
-        group.Core.OnMessagesLost(peer.Node);
+        group.Core.OnMessagesLost(peer.NodeId);
         MarkHasOutput(group);
     }
 
@@ -300,7 +300,8 @@ public sealed partial class ConsensusLoop
             return;
         }
 
-        if (message is { Kind: MessageKind.AppendReply, IsGranted: true } && core.Role == Role.Leader && message.Term == core.Term)
+        if (message is { Kind: MessageKind.AppendReply, IsGrantedOrAccepted: true } && core.Role == Role.Leader
+            && message.Term == core.Term)
             _trace?.RecordAckReceived(group.Id, core.Term, message.From, message.Index);
         if (message.Kind == MessageKind.Append && message.Term >= core.Term && PauseIfDiskFull(group, message, item.Records))
             message = message with { Entries = [] };
@@ -322,9 +323,9 @@ public sealed partial class ConsensusLoop
         if (result.HasDiverged)
             group.Replica.OnDivergence(message.From, message.Term);
         else if (result.AppendFrom > 0)
-            group.Replica.Write(result.AppendFrom, item.Records.AsSpan((int)(result.AppendFrom - message.Index - 1)));
-        else if (result.SnapshotIndex > 0)
-            group.Replica.RequestSnapshot(message.From, result.SnapshotIndex);
+            group.Replica.QueueLogWrite(result.AppendFrom, item.Records.AsSpan((int)(result.AppendFrom - message.Index - 1)));
+        else if (result.RequiredSnapshotIndex > 0)
+            group.Replica.RequestSnapshot(message.From, result.RequiredSnapshotIndex);
     }
 
     private void MarkHasOutput(LoopGroup group)
@@ -341,7 +342,7 @@ public sealed partial class ConsensusLoop
     {
         foreach (Peer peer in _peers)
         {
-            if (peer.Node == node)
+            if (peer.NodeId == node)
                 return peer;
         }
 

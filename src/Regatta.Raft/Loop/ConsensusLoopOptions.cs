@@ -31,5 +31,5 @@ public sealed record ConsensusLoopOptions
     /// </summary>
     public Func<long, ReadOnlyMemory<byte>, byte[]?> ToLogRecord { get; init; } = static (_, content) => content.ToArray();
 
-    public FlowControlOptions Core { get; init; } = new(MaxEntriesPerMessage: 256, MaxEntriesInFlight: 1024);
+    public FlowControlOptions FlowControl { get; init; } = new(MaxEntriesPerMessage: 256, MaxEntriesInFlight: 1024);
 }

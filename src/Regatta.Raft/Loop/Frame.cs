@@ -17,15 +17,15 @@ internal enum FrameFlags : byte
 }
 
 /// <summary>Lets nodes detect lost frames and restarts.</summary>
-/// <param name="Session">A random id that changes when the sender restarts.</param>
+/// <param name="SenderBootId">A random id that changes when the sender restarts.</param>
 /// <param name="Sequence">The frame's sequence number; it increases by one, so a gap shows lost frames.</param>
 /// <param name="AckedSession">
-/// The receiver's <c>Session</c> as last seen by the sender, or 0 if the sender has not received a frame yet.
+/// The receiver's <c>SenderBootId</c> as last seen by the sender, or 0 if the sender has not received a frame yet.
 /// </param>
 /// <param name="AckedSequence">
 /// The acknowledgement: <c>Sequence</c> of the last frame from the receiver that the sender has processed.
 /// </param>
-internal readonly record struct FrameHeader(FrameFlags Flags, ulong Session, long Sequence, ulong AckedSession, long AckedSequence)
+internal readonly record struct FrameHeader(FrameFlags Flags, ulong SenderBootId, long Sequence, ulong AckedSession, long AckedSequence)
 {
     public const int EncodedBytes = 2 + (4 * sizeof(long));
 }
@@ -68,7 +68,7 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
     {
         target[0] = Format;
         target[1] = (byte)header.Flags;
-        BinaryPrimitives.WriteUInt64LittleEndian(target[2..], header.Session);
+        BinaryPrimitives.WriteUInt64LittleEndian(target[2..], header.SenderBootId);
         BinaryPrimitives.WriteInt64LittleEndian(target[10..], header.Sequence);
         BinaryPrimitives.WriteUInt64LittleEndian(target[18..], header.AckedSession);
         BinaryPrimitives.WriteInt64LittleEndian(target[26..], header.AckedSequence);
@@ -87,11 +87,12 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
         Write(target, group);
         Write(target, (byte)message.Kind);
         Write(target,
-            (byte)((message.IsGranted ? GrantedFlag : 0) | (message.IsMember ? SenderIsMemberFlag : 0) | (needsReply ? 0 : NoReplyFlag)));
+            (byte)((message.IsGrantedOrAccepted ? GrantedFlag : 0) | (message.IsMember ? SenderIsMemberFlag : 0)
+                | (needsReply ? 0 : NoReplyFlag)));
         Write(target, message.Term);
         Write(target, message.Index);
         Write(target, message.LogTerm);
-        Write(target, message.Commit);
+        Write(target, message.CommitIndex);
         Write(target, (uint)contents.Length);
         for (int i = 0; i < contents.Length; i++)
         {
@@ -136,11 +137,11 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
         bool needsReply = (flags & NoReplyFlag) == 0;
         Message message = new((MessageKind)kind, from, to, TermBound.Validate(reader.ReadInt64()))
         {
-            IsGranted = (flags & GrantedFlag) != 0,
+            IsGrantedOrAccepted = (flags & GrantedFlag) != 0,
             IsMember = (flags & SenderIsMemberFlag) != 0,
             Index = reader.ReadIndex(),
             LogTerm = TermBound.Validate(reader.ReadInt64()),
-            Commit = reader.ReadIndex(),
+            CommitIndex = reader.ReadIndex(),
         };
         uint count = reader.ReadUInt32();
         if (count == 0)

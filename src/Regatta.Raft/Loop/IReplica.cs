@@ -36,7 +36,7 @@ public interface IReplica
     /// <param name="records">
     /// The records made by <see cref="ConsensusLoopOptions.ToLogRecord"/>. The callee takes ownership of them.
     /// </param>
-    void Write(long first, ReadOnlySpan<byte[]> records);
+    void QueueLogWrite(long first, ReadOnlySpan<byte[]> records);
 
     /// <summary>
     /// Reads a log entry and returns the bytes to send to a follower. The follower decodes them with
@@ -47,12 +47,12 @@ public interface IReplica
     /// <summary>
     /// Called when the entries up to <paramref name="index"/> are ready to apply: they are committed, and synced on this node.
     /// </summary>
-    void Commit(long index);
+    void OnCommitted(long index);
 
     /// <summary>Called when the group's term or leader changes, or when this node starts or stops serving as the leader.</summary>
-    void OnChanged(LeadershipView view);
+    void OnLeadershipChanged(LeadershipView view);
 
-    void OnAcknowledged(long term, long index);
+    void OnAckSentToLeader(long term, long index);
 
     /// <summary>
     /// Whether this node must refuse entries from the given leader, because the two nodes are known to have committed different entries.

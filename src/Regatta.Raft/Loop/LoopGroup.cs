@@ -9,7 +9,7 @@ namespace Regatta.Raft.Loop;
 public sealed class LoopGroup
 {
     private readonly ConsensusLoop _loop;
-    private LeadershipView _view;
+    private LeadershipView _leadershipView;
 
     internal LoopGroup(ConsensusLoop loop, long id, RaftCore core, IReplica replica)
     {
@@ -18,14 +18,14 @@ public sealed class LoopGroup
         Core = core;
         Replica = replica;
         WrittenHardState = core.HardState;
-        WrittenLogEnd = core.LogEnd;
+        LogEndAwaitingSync = core.LogEnd;
         CommitReportedToReplica = core.CommitIndex;
-        _view = new LeadershipView(core.Term, 0, IsReadyLeader: false, core.Membership.Voters, NodeSet.Empty);
+        _leadershipView = new LeadershipView(core.Term, 0, IsReadyLeader: false, core.Membership.Voters, NodeSet.Empty);
     }
 
     public long Id { get; }
 
-    public LeadershipView View => Volatile.Read(ref _view);
+    public LeadershipView View => Volatile.Read(ref _leadershipView);
 
     internal RaftCore Core { get; }
 
@@ -45,7 +45,7 @@ public sealed class LoopGroup
 
     internal HardState WrittenHardState { get; set; }
 
-    internal LogEndMarker WrittenLogEnd { get; set; }
+    internal LogEndMarker LogEndAwaitingSync { get; set; }
 
     internal long CommitReportedToReplica { get; set; }
 
@@ -102,5 +102,5 @@ public sealed class LoopGroup
         }
     }
 
-    internal void PublishView(LeadershipView view) => Volatile.Write(ref _view, view);
+    internal void PublishView(LeadershipView view) => Volatile.Write(ref _leadershipView, view);
 }

@@ -12,7 +12,7 @@ internal sealed class Peer(IPeerSender sender)
     private const int MaxOldSessions = 8;
 
     /// <summary>Limits how many unacknowledged frames are tracked, because the queue would grow forever while the peer is down.</summary>
-    private const int MaxUnackedFrames = 4096;
+    private const int MaxTrackedUnackedFrames = 4096;
 
     /// <summary>A random, non-zero session id, by which the peer detects that this node has restarted.</summary>
     private readonly ulong _localSession = BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(sizeof(ulong))) | 1;
@@ -32,7 +32,7 @@ internal sealed class Peer(IPeerSender sender)
     /// <summary>Bytes of the frames evicted from a full <c>_unackedFrames</c>. They still count towards <c>_unackedBytes</c>.</summary>
     private long _evictedUnackedBytes;
 
-    public int Node => sender.Node;
+    public int NodeId => sender.Node;
 
     public bool IsConnected => sender.IsConnected;
 
@@ -47,7 +47,7 @@ internal sealed class Peer(IPeerSender sender)
     public long LastAckedFrameSentAt => Volatile.Read(ref _publishedAckedFrameSentAt);
 
     /// <summary>Call this only after processing the messages that arrived in the same frame as the acknowledgement.</summary>
-    public void PublishContact() => Volatile.Write(ref _publishedAckedFrameSentAt, _ackedFrameSentAt);
+    public void PublishLastAckTime() => Volatile.Write(ref _publishedAckedFrameSentAt, _ackedFrameSentAt);
 
     public long AckRequestedAt { get; private set; }
 
@@ -63,11 +63,11 @@ internal sealed class Peer(IPeerSender sender)
     public bool TryAccept(in FrameHeader header, long now, out bool hasLostFrames)
     {
         hasLostFrames = false;
-        if (header.Session == _remoteSession ? header.Sequence <= _receivedSequence : _oldRemoteSessions.Contains(header.Session))
+        if (header.SenderBootId == _remoteSession ? header.Sequence <= _receivedSequence : _oldRemoteSessions.Contains(header.SenderBootId))
             return false;
-        bool isGap = header.Session != _remoteSession || header.Sequence != _receivedSequence + 1;
-        if (header.Session != _remoteSession)
-            BeginSession(header.Session);
+        bool isGap = header.SenderBootId != _remoteSession || header.Sequence != _receivedSequence + 1;
+        if (header.SenderBootId != _remoteSession)
+            BeginSession(header.SenderBootId);
         _receivedSequence = header.Sequence;
         _hasMissedFrames |= isGap;
         hasLostFrames = isGap || (header.Flags & FrameFlags.GapDetected) != 0;
@@ -128,7 +128,7 @@ internal sealed class Peer(IPeerSender sender)
         int length = sender.IsConnected ? bytes.Length : 0;
         _unackedFrames.Enqueue((_sentSequence, now, length));
         _unackedBytes += length;
-        if (_unackedFrames.Count > MaxUnackedFrames)
+        if (_unackedFrames.Count > MaxTrackedUnackedFrames)
             _evictedUnackedBytes += _unackedFrames.Dequeue().Bytes;
         if (ShouldRequestAck)
             AckRequestedAt = now;

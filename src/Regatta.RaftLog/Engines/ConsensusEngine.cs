@@ -61,7 +61,7 @@ internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress 
 {
     public required Func<long> GetFlushedIndex { get; init; }
 
-    public required IDivergenceCheck DivergenceCheck { get; init; }
+    public required IDivergenceTracker DivergenceCheck { get; init; }
 
     public required Func<bool> ShouldDeferElection { get; init; }
 
@@ -79,7 +79,7 @@ internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress 
 /// Tracks whether this node's committed entries have diverged from a Raft leader's, so that the engine refuses that leader's messages. Its
 /// methods are cheap.
 /// </summary>
-internal interface IDivergenceCheck
+internal interface IDivergenceTracker
 {
     /// <summary>
     /// Whether the given leader's messages must be refused, because this node's committed entries are known to differ from that leader's.

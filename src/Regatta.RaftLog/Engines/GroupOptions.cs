@@ -84,7 +84,7 @@ public sealed record GroupOptions
     /// The longest time that a table's writes stay unflushed, however few they are. Only flushed entries can be compacted, so without this
     /// limit an idle table would keep its log forever.
     /// </summary>
-    public TimeSpan FlushInterval { get; init; } = TimeSpan.FromMinutes(5);
+    public TimeSpan MaxUnflushedAge { get; init; } = TimeSpan.FromMinutes(5);
 
     /// <summary>
     /// How many bytes of log to keep after the entries have been flushed to the table, so that a lagging follower can catch up without a

@@ -47,7 +47,7 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
 
     public async Task<bool> StartAsync(CancellationToken cancellationToken)
     {
-        RaftCore core = _log.CreateCore((int)_context.NodeId, _context.Members.InitialMembership, _loop.CoreOptions);
+        RaftCore core = _log.CreateCore((int)_context.NodeId, _context.Members.InitialMembership, _loop.FlowControl);
         bool isSoleVoter = core.Membership.Voters == NodeSet.Of((int)_context.NodeId);
         // The loop's thread can invoke our callbacks before Add returns, so they must cope with _group being null.
         _group = _loop.Add(_replica.GroupId, core, this);
@@ -148,7 +148,7 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         {
             error = ValidateVoters(core, next.Membership) ?? core.ProposeMembership(next.Membership);
             if (error is null)
-                _log.Propose(core.Term, next);
+                _log.ProposeMembership(core.Term, next);
         }).WaitAsync(cancellationToken).ConfigureAwait(false);
         return error;
     }
@@ -180,15 +180,15 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
 
     void IReplica.WriteEmptyEntry(long term) => _log.Propose(term, default, null);
 
-    void IReplica.Write(long first, ReadOnlySpan<byte[]> records) => _log.Write(first, [.. records]);
+    void IReplica.QueueLogWrite(long first, ReadOnlySpan<byte[]> records) => _log.Write(first, [.. records]);
 
     ReadOnlyMemory<byte> IReplica.Read(long index) => _log.ReadContent(index);
 
-    void IReplica.Commit(long index) => _log.AdvanceCommit(index);
+    void IReplica.OnCommitted(long index) => _log.AdvanceCommit(index);
 
-    void IReplica.OnAcknowledged(long term, long index) => _log.RecordAckToLeader(term, index);
+    void IReplica.OnAckSentToLeader(long term, long index) => _log.RecordAckToLeader(term, index);
 
-    void IReplica.OnChanged(LeadershipView view)
+    void IReplica.OnLeadershipChanged(LeadershipView view)
     {
         if (!view.IsReadyLeader)
         {
@@ -223,7 +223,7 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
     {
         NodeSet informedNodes = NodeSet.Of(core.Id);
         foreach (ref readonly Progress progress in core.Progress)
-            informedNodes = progress.IsMember ? informedNodes.With(progress.Node) : informedNodes;
+            informedNodes = progress.HasConfirmedMembership ? informedNodes.With(progress.Node) : informedNodes;
         return next.Voters == core.Membership.Voters || informedNodes.IsMajorityOf(next.Voters)
             ? null
             : "too few of the new voters have received the membership change yet";

@@ -62,8 +62,8 @@ internal sealed partial class EntryLog
         Task syncTask;
         lock (_gate)
         {
-            int existingCount = ValidateAppend(records, start);
-            ReleaseBudget(records[..existingCount]);
+            int existingCount = ValidateAndCountExisting(records, start);
+            ReleaseUnsyncedBytes(records[..existingCount]);
             syncTask = existingCount == records.Length
                 ? GetSyncTaskCore(start + existingCount - 1)
                 : TruncateAndAppend(records[existingCount..], start + existingCount, out replaced);
@@ -87,7 +87,7 @@ internal sealed partial class EntryLog
         Task syncTask;
         lock (_gate)
         {
-            bool keepSuffix = !snapshot.HasDiverged && ValidateSnapshot(snapshot);
+            bool keepSuffix = !snapshot.HasDiverged && ValidateAndMatchSnapshot(snapshot);
             LogOp delete = LogOp.Delete(
                 group, snapshot.HasDiverged ? 1 : _hardState.SnapshotIndex + 1,
                 keepSuffix ? snapshot.Index : Math.Max(_lastIndex, snapshot.Index));
@@ -104,7 +104,7 @@ internal sealed partial class EntryLog
             SetSnapshotMembers(snapshot.Index, keepSuffix ? MembersAtCore(snapshot.Index) : snapshot.Members);
             syncTask = store.Enqueue(delete, LogOp.Put(group, _hardState));
             if (keepSuffix)
-                CompactTail(snapshot.Index);
+                TrimTailCache(snapshot.Index);
             else
                 replaced = ResetTo(snapshot.Index);
             if (_commitIndex < snapshot.Index || snapshot.HasDiverged)
@@ -136,7 +136,7 @@ internal sealed partial class EntryLog
 
     /// <summary>Throws if the snapshot is older than the start of the log, or conflicts with a committed entry.</summary>
     /// <returns>True if the log contains the snapshot's last entry, so that the entries after it can be kept.</returns>
-    private bool ValidateSnapshot(in SnapshotMetadata snapshot)
+    private bool ValidateAndMatchSnapshot(in SnapshotMetadata snapshot)
     {
         if (snapshot.Index < _hardState.SnapshotIndex)
             throw new InvalidOperationException(
@@ -151,7 +151,7 @@ internal sealed partial class EntryLog
 
     /// <summary>Throws, leaving the log unchanged, if appending the records would create a gap or an invalid sequence of terms.</summary>
     /// <returns>How many of the records the log already has.</returns>
-    private int ValidateAppend(ReadOnlySpan<byte[]> records, long start)
+    private int ValidateAndCountExisting(ReadOnlySpan<byte[]> records, long start)
     {
         try
         {
@@ -162,7 +162,7 @@ internal sealed partial class EntryLog
         }
         catch
         {
-            ReleaseBudget(records);
+            ReleaseUnsyncedBytes(records);
             throw;
         }
     }
@@ -229,7 +229,7 @@ internal sealed partial class EntryLog
         Volatile.Write(ref _lastIndex, _lastIndex + 1);
     }
 
-    private void CompactTail(long index)
+    private void TrimTailCache(long index)
     {
         _tailCache.EvictThrough(index);
         _sizes.Compact(index);
@@ -244,7 +244,7 @@ internal sealed partial class EntryLog
         return replaced;
     }
 
-    private void ReleaseBudget(ReadOnlySpan<byte[]> records)
+    private void ReleaseUnsyncedBytes(ReadOnlySpan<byte[]> records)
     {
         foreach (byte[] record in records)
             store.UnsyncedBytesBudget.Release(record.Length);

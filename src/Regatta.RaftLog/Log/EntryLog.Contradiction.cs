@@ -31,7 +31,7 @@ internal sealed partial class EntryLog
     private bool EntryMatches(long index, ReadOnlySpan<byte> content)
     {
         if (index <= _hardState.SnapshotIndex)
-            return index < _hardState.SnapshotIndex || LogRecord.TermWithoutChecksum(content) == _hardState.SnapshotTerm;
+            return index < _hardState.SnapshotIndex || LogRecord.ReadTermFromContent(content) == _hardState.SnapshotTerm;
         byte[] record = _tailCache.Contains(index) ? _tailCache[index].Record : store.ReadEntry(group, index);
         return LogRecord.WithoutChecksum(record).SequenceEqual(content);
     }

@@ -37,7 +37,7 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>Appends a membership change as the leader, without waiting for the sync.</summary>
-    public void Propose(long term, GroupMembers members)
+    public void ProposeMembership(long term, GroupMembers members)
     {
         byte[] record = LogRecord.Create(term, members);
         store.UnsyncedBytesBudget.ForceReserve(record.Length);

@@ -9,13 +9,13 @@ internal sealed partial class EntryLog
     private IndexInLeaderTerm _matchedWithLeader;
 
     public ValueTask OnLeaderCommitAsync(long term, long index) =>
-        UpdatePositionAsync(ref _leaderCommit, new IndexInLeaderTerm(term, index));
+        AdvanceLeaderIndexAsync(ref _leaderCommit, new IndexInLeaderTerm(term, index));
 
     /// <summary>
     /// Records that the entries up to <paramref name="index"/> are synced on this node and match the log of the given term's leader.
     /// </summary>
     public ValueTask OnMatchedAsync(long term, long index) =>
-        UpdatePositionAsync(ref _matchedWithLeader, new IndexInLeaderTerm(term, index));
+        AdvanceLeaderIndexAsync(ref _matchedWithLeader, new IndexInLeaderTerm(term, index));
 
     public long GetAckedIndex(long term)
     {
@@ -23,7 +23,7 @@ internal sealed partial class EntryLog
             return _matchedWithLeader.Term == term ? _matchedWithLeader.Index : 0;
     }
 
-    private ValueTask UpdatePositionAsync(ref IndexInLeaderTerm current, IndexInLeaderTerm update)
+    private ValueTask AdvanceLeaderIndexAsync(ref IndexInLeaderTerm current, IndexInLeaderTerm update)
     {
         long end;
         long term;

@@ -32,7 +32,7 @@ internal sealed class FailStop : IDisposable
 
         _failure.SetResult(cause);
         // Cancel the token on another thread, because cancelling runs callbacks and our caller may be holding locks.
-        ThreadPool.UnsafeQueueUserWorkItem(static self => self.Cancel(), this, preferLocal: false);
+        ThreadPool.UnsafeQueueUserWorkItem(static self => self.CancelToken(), this, preferLocal: false);
     }
 
     public void Dispose()
@@ -41,7 +41,7 @@ internal sealed class FailStop : IDisposable
             _cancellation.Dispose();
     }
 
-    private void Cancel()
+    private void CancelToken()
     {
         lock (_cancellation)
         {

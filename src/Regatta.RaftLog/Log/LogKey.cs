@@ -8,7 +8,7 @@ namespace Regatta.RaftLog.Log;
 /// </remarks>
 internal static class LogKey
 {
-    public const int Bytes = 16;
+    public const int SizeBytes = 16;
 
     public const long HardStateIndex = 0;
 
@@ -26,7 +26,7 @@ internal static class LogKey
 
     public static byte[] Of(long group, long index)
     {
-        byte[] key = new byte[Bytes];
+        byte[] key = new byte[SizeBytes];
         Write(key, group, index);
         return key;
     }

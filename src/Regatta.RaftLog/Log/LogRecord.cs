@@ -12,10 +12,10 @@ internal static class LogRecord
     public const int HeaderBytes = FlagsOffset + 1 + sizeof(long);
 
     private const byte Format = 1;
-    private const byte ConfigurationFlag = 1;
+    private const byte NoCommandsFlag = 1;
 
     /// <summary>
-    /// Marks an entry as a membership change. Always set together with <see cref="ConfigurationFlag"/>, which marks entries that hold no
+    /// Marks an entry as a membership change. Always set together with <see cref="NoCommandsFlag"/>, which marks entries that hold no
     /// commands.
     /// </summary>
     private const byte MembersFlag = 2;
@@ -28,7 +28,7 @@ internal static class LogRecord
     {
         byte[] record = GC.AllocateUninitializedArray<byte>(HeaderBytes + payload.Length);
         record[FormatOffset] = Format;
-        record[FlagsOffset] = isConfiguration ? ConfigurationFlag : (byte)0;
+        record[FlagsOffset] = isConfiguration ? NoCommandsFlag : (byte)0;
         BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(TermOffset), term);
         payload.CopyTo(record.AsSpan(HeaderBytes));
         return record;
@@ -60,7 +60,7 @@ internal static class LogRecord
 
     public static ulong ReadChecksum(ReadOnlySpan<byte> record) => BinaryPrimitives.ReadUInt64LittleEndian(record);
 
-    public static bool IsConfiguration(ReadOnlySpan<byte> record) => (record[FlagsOffset] & ConfigurationFlag) != 0;
+    public static bool IsConfiguration(ReadOnlySpan<byte> record) => (record[FlagsOffset] & NoCommandsFlag) != 0;
 
     /// <summary>
     /// Returns the part of a record that is sent to other nodes: everything but the checksum, which the receiver computes itself.
@@ -74,7 +74,7 @@ internal static class LogRecord
     /// <returns>Null if the bytes are not a valid entry of the given term.</returns>
     public static byte[]? FromWireContent(long term, ReadOnlySpan<byte> content)
     {
-        if (content.Length < HeaderBytes - FormatOffset || !HasKnownFormat(content) || TermWithoutChecksum(content) != term
+        if (content.Length < HeaderBytes - FormatOffset || !HasKnownFormat(content) || ReadTermFromContent(content) != term
             || ((content[FlagsOffset - FormatOffset] & MembersFlag) != 0
                 && !GroupMembers.HasKnownFormat(content[(HeaderBytes - FormatOffset)..])))
             return null;
@@ -83,34 +83,34 @@ internal static class LogRecord
         return record;
     }
 
-    public static int BytesWithoutChecksum(int payloadBytes) => HeaderBytes - FormatOffset + payloadBytes;
+    public static int ContentBytes(int payloadBytes) => HeaderBytes - FormatOffset + payloadBytes;
 
     public static ReadOnlySpan<byte> WithoutChecksum(ReadOnlySpan<byte> record) => record[FormatOffset..];
 
-    public static void WriteWithoutChecksum(Span<byte> target, long term, bool isConfiguration, ReadOnlySpan<byte> payload)
+    public static void WriteContent(Span<byte> target, long term, bool isConfiguration, ReadOnlySpan<byte> payload)
     {
         target[0] = Format;
-        target[FlagsOffset - FormatOffset] = isConfiguration ? ConfigurationFlag : (byte)0;
+        target[FlagsOffset - FormatOffset] = isConfiguration ? NoCommandsFlag : (byte)0;
         BinaryPrimitives.WriteInt64LittleEndian(target[(TermOffset - FormatOffset)..], term);
         payload.CopyTo(target[(HeaderBytes - FormatOffset)..]);
     }
 
     public static bool HasKnownFormat(ReadOnlySpan<byte> withoutChecksum) => withoutChecksum[0] == Format;
 
-    public static long TermWithoutChecksum(ReadOnlySpan<byte> record) =>
+    public static long ReadTermFromContent(ReadOnlySpan<byte> record) =>
         BinaryPrimitives.ReadInt64LittleEndian(record[(TermOffset - FormatOffset)..]);
 
-    public static bool IsConfigurationWithoutChecksum(ReadOnlySpan<byte> record) =>
-        (record[FlagsOffset - FormatOffset] & ConfigurationFlag) != 0;
+    public static bool IsConfigurationContent(ReadOnlySpan<byte> record) =>
+        (record[FlagsOffset - FormatOffset] & NoCommandsFlag) != 0;
 
     public static ReadOnlyMemory<byte> GetPayload(byte[] record) => record.AsMemory(HeaderBytes);
 
     /// <summary>Covers the record's key and all bytes after the checksum field.</summary>
     public static ulong ComputeChecksum(ReadOnlySpan<byte> record, long group, long index)
     {
-        Span<byte> keyAndHash = stackalloc byte[LogKey.Bytes + sizeof(ulong)];
+        Span<byte> keyAndHash = stackalloc byte[LogKey.SizeBytes + sizeof(ulong)];
         LogKey.Write(keyAndHash, group, index);
-        BinaryPrimitives.WriteUInt64LittleEndian(keyAndHash[LogKey.Bytes..], XxHash3.HashToUInt64(record[sizeof(ulong)..]));
+        BinaryPrimitives.WriteUInt64LittleEndian(keyAndHash[LogKey.SizeBytes..], XxHash3.HashToUInt64(record[sizeof(ulong)..]));
         return XxHash3.HashToUInt64(keyAndHash);
     }
 }

@@ -33,10 +33,10 @@ internal static class ManifestSeal
     public static string? FindDamage(string directory)
     {
         // RocksDB would create a new database.
-        if (!File.Exists(CurrentPath(directory)))
+        if (!File.Exists(CurrentFilePath(directory)))
         {
             bool hasData = Directory.EnumerateFiles(directory).Any(static path => Path.GetExtension(path) is ".sst" or ".log");
-            return hasData ? $"the file '{CurrentPath(directory)}' is missing" : null;
+            return hasData ? $"the file '{CurrentFilePath(directory)}' is missing" : null;
         }
 
         string seal = Encoding.UTF8.GetString(ChecksummedFile.TryRead(Path.Combine(directory, FileName)) ?? []);
@@ -49,9 +49,9 @@ internal static class ManifestSeal
             : $"the file '{manifest}' is missing, truncated or changed";
     }
 
-    private static string CurrentPath(string directory) => Path.Combine(directory, "CURRENT");
+    private static string CurrentFilePath(string directory) => Path.Combine(directory, "CURRENT");
 
-    private static string ReadManifestName(string directory) => File.ReadAllText(CurrentPath(directory)).TrimStart('/').TrimEnd('\n');
+    private static string ReadManifestName(string directory) => File.ReadAllText(CurrentFilePath(directory)).TrimStart('/').TrimEnd('\n');
 
     private static string FormatSeal(string name, ReadOnlySpan<byte> bytes) =>
         string.Create(CultureInfo.InvariantCulture, $"{name} {bytes.Length} {XxHash3.HashToUInt64(bytes):x}");

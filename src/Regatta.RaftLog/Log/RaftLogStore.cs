@@ -79,7 +79,7 @@ internal sealed class RaftLogStore : IDisposable
         if ((WalHeaderCheck.FindDamage(directory) ?? ManifestSeal.FindDamage(directory)) is { } damage)
             throw DamageError(directory, damage);
         SyncCountFile syncCounter = SyncCountFile.Open(directory);
-        string? newestWal = WalFileFinder.FindNewest(directory);
+        string? newestWal = DamagedWalFinder.FindNewest(directory);
         RaftLogStore? store = null;
         try
         {
@@ -176,7 +176,7 @@ internal sealed class RaftLogStore : IDisposable
     /// </summary>
     /// <exception cref="InvalidDataException">The log is damaged. <see cref="Damage"/> then says so too.</exception>
     /// <exception cref="StorageException">The log cannot be read for another reason.</exception>
-    public IEnumerable<long> Verify()
+    public IEnumerable<long> VerifyChecksumsInSteps()
     {
         for (byte[]? next = LogKey.Of(LogKey.SyncCounterGroup, 0); next is not null;)
         {
@@ -259,11 +259,11 @@ internal sealed class RaftLogStore : IDisposable
 
     private static Exception OpenError(string directory, Exception cause) => cause is StorageCorruptionException
         ? new InvalidDataException(
-            $"The Raft log in '{directory}' is damaged: {cause.Message}{DescribeFile(directory, cause)}. {RecoveryAdvice}", cause)
+            $"The Raft log in '{directory}' is damaged: {cause.Message}{DescribeDamagedFile(directory, cause)}. {RecoveryAdvice}", cause)
         : new IOException($"The Raft log in '{directory}' cannot be opened: {cause.Message}", cause);
 
-    private static string DescribeFile(string directory, Exception cause) =>
-        !cause.Message.Contains(directory, StringComparison.Ordinal) && WalFileFinder.FindDamaged(directory) is { } path
+    private static string DescribeDamagedFile(string directory, Exception cause) =>
+        !cause.Message.Contains(directory, StringComparison.Ordinal) && DamagedWalFinder.FindDamaged(directory) is { } path
             ? $" in the file '{path}'"
             : "";
 

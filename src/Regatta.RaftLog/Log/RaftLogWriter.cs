@@ -279,8 +279,8 @@ internal sealed class RaftLogWriter(
 
     private int FillBatch(ReadOnlySpan<LogOp> ops, long groupCommit)
     {
-        Span<byte> key = stackalloc byte[LogKey.Bytes];
-        Span<byte> end = stackalloc byte[LogKey.Bytes];
+        Span<byte> key = stackalloc byte[LogKey.SizeBytes];
+        Span<byte> end = stackalloc byte[LogKey.SizeBytes];
         LogKey.Write(key, LogKey.SyncCounterGroup, 0);
         BinaryPrimitives.WriteInt64LittleEndian(end, groupCommit);
         database.Put(key, end[..sizeof(long)]);

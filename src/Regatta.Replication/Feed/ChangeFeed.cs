@@ -22,7 +22,7 @@ namespace Regatta.Replication.Feed;
 public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int batchBytes, TimeProvider time)
 {
     /// <summary>
-    /// How often the feed repeats <see cref="FeedItem.End"/> to a follower that has caught up, while there are no new changes.
+    /// How often the feed repeats <see cref="FeedItem.CaughtUp"/> to a follower that has caught up, while there are no new changes.
     /// </summary>
     public static readonly TimeSpan IdleHeartbeatInterval = TimeSpan.FromSeconds(1);
 
@@ -62,7 +62,7 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
             {
                 yield return item;
             }
-            else if (item is not FeedItem.End || !follow)
+            else if (item is not FeedItem.CaughtUp || !follow)
             {
                 yield return item;
                 yield break;
@@ -83,7 +83,7 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
     /// <returns>The item, or null if the table's store was closed during the read.</returns>
     public FeedItem? TryRead(ref FeedPosition position, int maxBytes)
     {
-        IChangeReader source = group.Reader.OpenChanges(position.NextRevision, ChangeParts.Effects);
+        IChangeReader source = group.Reader.OpenChanges(position.NextRevision, ChangeParts.ChangesAndOrigin);
         ChangelogRead read;
         try
         {
@@ -95,18 +95,20 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         }
 
         if (read is not ChangelogRead.Records { Items: var records })
-            return read is ChangelogRead.Compacted ? new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft } : new FeedItem.End();
+            return read is ChangelogRead.Compacted
+                ? new FeedItem.UseSnapshot { BytesBehind = source.UnreadBytes }
+                : new FeedItem.CaughtUp();
         // A follower that sends no incarnation runs Go Regatta. It cannot apply a record that skips revisions (a history break or a staged
         // release), so it needs a snapshot instead.
         if (position.Incarnation is null && records.Any(static record => ChangeCodec.ReadPreviousRevision(record.Record.Span) is not null))
-            return new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft };
+            return new FeedItem.UseSnapshot { BytesBehind = source.UnreadBytes };
         // Check by hash that these records continue the follower's history. This is needed on every read, because a snapshot with a
         // different history can replace our table at any time.
         if (ChainHashBefore(position) is { } before && !ChangeCodec.ContinuesChain(before, records[0].Revision, records[0].Record))
             return new FeedItem.Diverged(incarnation);
         StoredChange last = records[^1];
         position = position with { NextRevision = last.Revision + 1, Chain = ChangeCodec.ReadChainHash(last.Record) };
-        return new FeedItem.Commands(ImmutableArray.CreateRange(records, CommandOf)) { BytesBehind = source.BytesLeft };
+        return new FeedItem.Commands(ImmutableArray.CreateRange(records, CommandOf)) { BytesBehind = source.UnreadBytes };
     }
 
     /// <summary>

@@ -6,7 +6,7 @@ namespace Regatta.Replication.Feed;
 
 /// <summary>
 /// One message in the stream of changes from the leader site to a follower site. Every message ends the stream, with two exceptions:
-/// <see cref="Commands"/>, and <see cref="End"/> if the follower asked to wait for new revisions.
+/// <see cref="Commands"/>, and <see cref="CaughtUp"/> if the follower asked to wait for new revisions.
 /// </summary>
 public abstract record FeedItem
 {
@@ -25,7 +25,7 @@ public abstract record FeedItem
     /// Tells the follower that it has caught up with the changelog. If the follower asked to wait for new revisions, the stream stays open
     /// and may repeat this message. Otherwise the stream ends.
     /// </summary>
-    public sealed record End : FeedItem;
+    public sealed record CaughtUp : FeedItem;
 
     /// <summary>Tells the follower to fetch a snapshot, typically because the next revision that it needs has been compacted.</summary>
     public sealed record UseSnapshot : FeedItem;

@@ -42,7 +42,7 @@ public sealed class TableFreshness(ITableGroup group)
     private long _historyBreakRevision;
 
     private volatile bool _isHistoryVerified;
-    private FreshnessWatermark? _latest;
+    private FreshnessWatermark? _latestWatermark;
 
     /// <summary>
     /// The time as of which the table is known to be current on this node, or <see cref="UnknownTimestamp"/>. A rollback or a history break
@@ -58,7 +58,7 @@ public sealed class TableFreshness(ITableGroup group)
                 || reader.Break.Revision != Volatile.Read(ref _historyBreakRevision))
             {
                 lock (_gate)
-                    ApplyPending();
+                    ApplyReachedWatermarks();
             }
 
             return Volatile.Read(ref _freshAsOf);
@@ -77,12 +77,12 @@ public sealed class TableFreshness(ITableGroup group)
         get
         {
             lock (_gate)
-                return _latest;
+                return _latestWatermark;
         }
     }
 
     /// <summary>Watermarks can arrive in any order.</summary>
-    public void AddRemoteWatermark(in FreshnessWatermark watermark)
+    public void AddLeaderSiteWatermark(in FreshnessWatermark watermark)
     {
         lock (_gate)
         {
@@ -95,7 +95,7 @@ public sealed class TableFreshness(ITableGroup group)
             _unreachedWatermarks.Insert(index, watermark);
             if (_unreachedWatermarks.Count > MaxPendingWatermarks)
                 DownsamplePending();
-            ApplyPending();
+            ApplyReachedWatermarks();
         }
     }
 
@@ -110,17 +110,17 @@ public sealed class TableFreshness(ITableGroup group)
             UpdateLatest(watermark);
             ResetIfOutdated(group.Reader);
             if (watermark.Revision >= _historyBreakRevision)
-                AdvanceTo(watermark);
+                AdvanceFreshnessTo(watermark);
         }
     }
 
     private void UpdateLatest(in FreshnessWatermark watermark)
     {
-        if (_latest is null || watermark.Timestamp > _latest.Value.Timestamp)
-            _latest = watermark;
+        if (_latestWatermark is null || watermark.Timestamp > _latestWatermark.Value.Timestamp)
+            _latestWatermark = watermark;
     }
 
-    private void ApplyPending()
+    private void ApplyReachedWatermarks()
     {
         ITableReader reader = group.Reader;
         ResetIfOutdated(reader);
@@ -133,7 +133,7 @@ public sealed class TableFreshness(ITableGroup group)
             // A watermark whose revision was compacted cannot be verified. Dropping it is fine, because a later one will follow.
             if (watermark.Revision >= _historyBreakRevision && watermark.IsInHistory(reader))
             {
-                AdvanceTo(watermark);
+                AdvanceFreshnessTo(watermark);
                 return;
             }
         }
@@ -141,7 +141,7 @@ public sealed class TableFreshness(ITableGroup group)
         UpdateMinPendingRevision();
     }
 
-    private void AdvanceTo(FreshnessWatermark watermark)
+    private void AdvanceFreshnessTo(FreshnessWatermark watermark)
     {
         if (watermark.Timestamp > _freshAsOf)
         {
@@ -165,7 +165,7 @@ public sealed class TableFreshness(ITableGroup group)
         Volatile.Write(ref _freshAsOf, UnknownTimestamp);
         Volatile.Write(ref _confirmedRevision, 0);
         Volatile.Write(ref _historyBreakRevision, latestBreak);
-        if (_latest is { } latest && !_unreachedWatermarks.Contains(latest))
+        if (_latestWatermark is { } latest && !_unreachedWatermarks.Contains(latest))
             _unreachedWatermarks.Add(latest);
     }
 

@@ -64,7 +64,7 @@ public enum LeaderSiteFailure
     Refused,
 
     /// <summary>A snapshot is needed and could not be fetched.</summary>
-    NoSnapshot,
+    SnapshotFetchFailed,
 }
 
 /// <summary>The message tells the operator why, and names the address.</summary>

@@ -31,5 +31,5 @@ public sealed record PullOptions
     /// <summary>
     /// The largest gap in revision numbers to accept from the leader site. Each missing revision is filled with a no-op command.
     /// </summary>
-    public int MaxRevisionGap { get; init; } = 100_000;
+    public int MaxNoOpFilledGap { get; init; } = 100_000;
 }

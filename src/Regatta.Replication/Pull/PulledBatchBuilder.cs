@@ -35,12 +35,12 @@ internal sealed class PulledBatchBuilder(Incarnation incarnation, long revision,
             if (item.Command is not (BreakCommand or ReleaseCommand))
                 FillGap(commands, item.Revision - 1);
             else if (item.Command is ReleaseCommand release
-                && (release.BaseRevision != LastBatchedRevision || release.Revision != item.Revision))
+                && (release.BaseRevision != LastBatchedRevision || release.NewRevision != item.Revision))
                 throw new InvalidDataException($"the leader site sent a release that does not follow revision {LastBatchedRevision}");
             else if (item.Command is BreakCommand historyBreak
-                && (historyBreak.Revision != item.Revision || historyBreak.Revision > MaxRevision))
+                && (historyBreak.TargetRevision != item.Revision || historyBreak.TargetRevision > MaxRevision))
                 throw new InvalidDataException(
-                    $"the leader site sent a history break to {historyBreak.Revision} as revision {item.Revision}");
+                    $"the leader site sent a history break to {historyBreak.TargetRevision} as revision {item.Revision}");
             commands.Add(item.Command);
             if (item.Trace is { } trace)
                 TracedWrites.Add(incarnation, item.Revision, trace);

@@ -38,8 +38,8 @@ internal sealed class PulledChangeProposer(
 
     // Whether proposing must wait, because the buffered changes have not reached the revision passed to HoldUntilRevision. Checking two
     // command types is enough: HoldUntilRevision is used only for ring tables, which receive no other commands.
-    private bool IsHeld => _unproposedBatches is [.., { Commands: [.., var last] }]
-        && ((last as ReleaseCommand)?.Revision ?? (last as BreakCommand)?.Revision) < _holdUntilRevision;
+    private bool IsHeldUntilRevision => _unproposedBatches is [.., { Commands: [.., var last] }]
+        && ((last as ReleaseCommand)?.NewRevision ?? (last as BreakCommand)?.TargetRevision) < _holdUntilRevision;
 
     /// <summary>
     /// Delays proposing until all changes up to the given revision are buffered. The caller uses this to apply an aborted release in the
@@ -51,7 +51,7 @@ internal sealed class PulledChangeProposer(
         lock (_gate)
         {
             _holdUntilRevision = Math.Max(_holdUntilRevision, revision);
-            return IsHeld ? _bufferedBytes : 0;
+            return IsHeldUntilRevision ? _bufferedBytes : 0;
         }
     }
 
@@ -68,7 +68,7 @@ internal sealed class PulledChangeProposer(
         while (WaitIfFull(bytes) is { } spaceAvailable)
             await spaceAvailable.ConfigureAwait(false);
         cancellationToken.ThrowIfCancellationRequested();
-        if (Add(batch, bytes))
+        if (AddAndClaimProposing(batch, bytes))
             _proposeTask = ProposeAsync();
         // Wait for an oversized batch to finish, so that the caller does not load another batch into memory in the meantime.
         if (bytes > Math.Max(maxBytes, LargeBatchBytes))
@@ -86,7 +86,7 @@ internal sealed class PulledChangeProposer(
     {
         lock (_gate)
         {
-            if (_failureReason is not null || _unproposedBatches.Count == 0 || IsHeld || _bufferedBytes + bytes <= maxBytes)
+            if (_failureReason is not null || _unproposedBatches.Count == 0 || IsHeldUntilRevision || _bufferedBytes + bytes <= maxBytes)
                 return null;
             _spaceAvailable ??= new TaskCompletionSource();
             return _spaceAvailable.Task;
@@ -94,7 +94,7 @@ internal sealed class PulledChangeProposer(
     }
 
     /// <returns>True if <c>ProposeAsync</c> is not running, so the caller must start it.</returns>
-    private bool Add(ReplicatedBatch batch, long bytes)
+    private bool AddAndClaimProposing(ReplicatedBatch batch, long bytes)
     {
         lock (_gate)
         {
@@ -146,7 +146,7 @@ internal sealed class PulledChangeProposer(
     {
         lock (_gate)
         {
-            if (_failureReason is not null || _unproposedBatches.Count == 0 || IsHeld)
+            if (_failureReason is not null || _unproposedBatches.Count == 0 || IsHeldUntilRevision)
             {
                 _isProposing = false;
                 return null;

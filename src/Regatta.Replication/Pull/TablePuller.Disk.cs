@@ -4,9 +4,9 @@ using Regatta.Security.Connections;
 namespace Regatta.Replication.Pull;
 
 /// <summary>What a table's puller needs when its site is short of disk space.</summary>
-/// <param name="GetShortage">Returns why the site has no room for a batch now, or null if it has.</param>
+/// <param name="GetShortageReason">Returns why the site has no room for a batch now, or null if it has.</param>
 /// <param name="ShrinkingSnapshots">Fetches a snapshot only if that frees disk space. Null if the leader site runs Go Regatta.</param>
-public sealed record PullDiskPolicy(Func<ReplicatedBatch, string?> GetShortage, ISnapshotSource? ShrinkingSnapshots);
+public sealed record PullDiskPolicy(Func<ReplicatedBatch, string?> GetShortageReason, ISnapshotSource? ShrinkingSnapshots);
 
 // Stops pulling while the site has no room for a table's changes. The deletes that would make room come after the puts that do not fit, so
 // a table that has shrunk upstream is replaced by a snapshot.
@@ -34,7 +34,7 @@ public sealed partial class TablePuller
                 .ConfigureAwait(false);
             _batchAwaitingDiskSpace = null;
         }
-        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.NoSnapshot)
+        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.SnapshotFetchFailed)
         {
             // The table is still too large. The state keeps naming the disk, and the next stream tries again.
         }
@@ -49,7 +49,7 @@ public sealed partial class TablePuller
         for (TimeSpan remaining = _diskBackoff.Next(); remaining > TimeSpan.Zero; remaining -= options.PollInterval)
         {
             await DelayAsync(options.PollInterval, cancellationToken).ConfigureAwait(false);
-            if (cancellationToken.IsCancellationRequested || DiskPolicy?.GetShortage(batch) is null)
+            if (cancellationToken.IsCancellationRequested || DiskPolicy?.GetShortageReason(batch) is null)
                 return;
         }
     }

@@ -26,7 +26,7 @@ public sealed partial class TablePuller
     /// Null if the request is accepted, in which case the puller keeps trying until the table is replaced. Otherwise the reason why the
     /// table cannot be replaced.
     /// </returns>
-    public string? AdoptLeaderCopy()
+    public string? AllowAdoptingLeaderSiteCopy()
     {
         long revision = group.Reader.Revision;
         if (revision == 0 || Volatile.Read(ref _divergedRevision) != revision)
@@ -67,7 +67,7 @@ public sealed partial class TablePuller
     /// Returns the minimum revision of a snapshot that can replace this table. If the table might have writes that the leader site lacks,
     /// first asks the leader site to jump past their revisions, so that clients never see a revision number reused.
     /// </summary>
-    private async Task<long> GetMinRevisionAsync(long revision, bool hasSurplus, CancellationToken cancellationToken)
+    private async Task<long> NegotiateMinSnapshotRevisionAsync(long revision, bool hasSurplus, CancellationToken cancellationToken)
     {
         bool mayDiffer = hasSurplus || revision == Volatile.Read(ref _divergedRevision) || (Epoch.IsForced && group.Reader.Epoch < Epoch);
         // The catalogue needs no history break, because clients never see its revisions.
@@ -79,7 +79,7 @@ public sealed partial class TablePuller
     /// <summary>
     /// Flushes the changes that the leader site lacks. A fence is only a difference of histories, so it would be lost with them.
     /// </summary>
-    private async Task PersistFenceAsync(PulledChangeProposer window, CancellationToken cancellationToken)
+    private async Task FlushDivergedChangesAsync(PulledChangeProposer window, CancellationToken cancellationToken)
     {
         await window.DrainAsync().ConfigureAwait(false);
         await group.FlushIfSingleNodeAsync(cancellationToken).ConfigureAwait(false);

@@ -114,7 +114,7 @@ public sealed partial class TablePuller(
     private static PullState StateOf(LeaderSiteFailure failure) => failure switch
     {
         LeaderSiteFailure.Unreachable => PullState.LeaderUnreachable,
-        LeaderSiteFailure.NoSnapshot => PullState.Snapshot,
+        LeaderSiteFailure.SnapshotFetchFailed => PullState.Snapshot,
         _ => PullState.Refused,
     };
 
@@ -130,7 +130,7 @@ public sealed partial class TablePuller(
             return null;
         }
 
-        PulledBatchBuilder history = new(incarnation, group.Reader.Revision, options.MaxRevisionGap);
+        PulledBatchBuilder history = new(incarnation, group.Reader.Revision, options.MaxNoOpFilledGap);
         using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         PulledChangeProposer window = new(group, options.MaxBufferedBytes, cancellation, cancellationToken);
         (long compacted, Task compactTask) = (0, Task.CompletedTask);
@@ -143,11 +143,11 @@ public sealed partial class TablePuller(
                 firstResponseAt ??= time.GetTimestamp();
                 if (item.Item is FeedItem.Commands)
                     await WaitWhilePausedAsync(firstResponseAt.Value, cancellation.Token).ConfigureAwait(false);
-                PullInterruption? overflow = HoldAbortedRelease(window, item);
+                PullInterruption? overflow = BufferAbortedRelease(window, item);
                 if ((FindInterruption(item, history.LastBatchedRevision) ?? overflow) is { } interruption)
                 {
                     if (interruption.State is PullState.Fenced or PullState.LeaderBehind)
-                        await PersistFenceAsync(window, cancellationToken).ConfigureAwait(false);
+                        await FlushDivergedChangesAsync(window, cancellationToken).ConfigureAwait(false);
                     bool hasSurplus = HasSurplusWrites(interruption);
                     bool shouldAdopt = ShouldAdopt(interruption, history.LastBatchedRevision) && !hasSurplus;
                     if (hasSurplus)
@@ -172,7 +172,8 @@ public sealed partial class TablePuller(
                         return null;
                     SnapshotAttempts++;
                     long minRevision =
-                        await GetMinRevisionAsync(history.LastBatchedRevision, hasSurplus, cancellationToken).ConfigureAwait(false);
+                        await NegotiateMinSnapshotRevisionAsync(history.LastBatchedRevision, hasSurplus, cancellationToken)
+                            .ConfigureAwait(false);
                     await InstallSnapshotAsync(snapshots, item, minRevision, shouldAdopt
                         ? history.LastBatchedRevision
                         : null, cancellationToken).ConfigureAwait(false);
@@ -184,13 +185,13 @@ public sealed partial class TablePuller(
                 backoff.Reset();
                 ClearDivergence();
                 ReplicatedBatch? batch = item.Item is FeedItem.Commands { Items: var commands } ? history.NextBatch(commands) : null;
-                if (batch is not null && DiskPolicy?.GetShortage(batch) is { } shortage)
+                if (batch is not null && DiskPolicy?.GetShortageReason(batch) is { } shortage)
                 {
                     await InstallSmallerSnapshotAsync(batch, shortage, item, cancellationToken).ConfigureAwait(false);
                     return TimeSpan.Zero;
                 }
 
-                OnItem(item);
+                MarkFollowing(item);
                 if (batch is not null)
                 {
                     _diskBackoff.Reset();
@@ -279,7 +280,8 @@ public sealed partial class TablePuller(
         }
         catch (Exception e) when (e is IOException or TimeoutException)
         {
-            throw new LeaderSiteException(LeaderSiteFailure.NoSnapshot, $"the table needs a snapshot and cannot get one: {e.Message}", e);
+            throw new LeaderSiteException(
+                LeaderSiteFailure.SnapshotFetchFailed, $"the table needs a snapshot and cannot get one: {e.Message}", e);
         }
     }
 
@@ -300,7 +302,7 @@ public sealed partial class TablePuller(
     /// after a restore from a backup. It cannot come from a lagging node, because the sender performs a linearizable read before it starts
     /// the stream.
     /// </summary>
-    private void OnItem(PulledItem item)
+    private void MarkFollowing(PulledItem item)
     {
         PullerState previous = _state;
         _state = new PullerState(PullState.Following, "", item.LeaderSiteRevision, item.Item.BytesBehind);

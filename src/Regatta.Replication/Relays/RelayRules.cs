@@ -12,7 +12,7 @@ public enum RelayRefusal
     OtherEpoch,
 
     /// <summary>The relay has not finished its initial fetch of the table.</summary>
-    NotArrived,
+    InitialSyncPending,
 
     /// <summary>
     /// The relay's copy of the table is still in an earlier epoch, so it might contain writes that the current leader site lacks.
@@ -27,8 +27,8 @@ public enum RelayRefusal
 }
 
 /// <param name="Epoch">The latest epoch recorded in the copy.</param>
-/// <param name="IsFenced">Whether the copy has diverged from the relay's upstream.</param>
-public readonly record struct RelayedTable(SiteEpoch Epoch, bool IsInitialSyncDone, bool IsFenced);
+/// <param name="HasDiverged">Whether the copy has diverged from the relay's upstream.</param>
+public readonly record struct RelayedTable(SiteEpoch Epoch, bool IsInitialSyncDone, bool HasDiverged);
 
 /// <summary>
 /// Decides what a follower site may relay to other sites. Implements rules 1 to 3 of docs/design/decisions/0054. Has no side effects.
@@ -44,8 +44,8 @@ public static class RelayRules
     /// </param>
     public static RelayRefusal? GetRefusal(RelayedTable table, SiteEpoch latest, SiteEpoch followedEpoch, bool hasHandedOver) =>
         followedEpoch > latest || (!hasHandedOver && (followedEpoch < latest || table.Epoch > latest)) ? RelayRefusal.OtherEpoch
-        : table.IsFenced ? RelayRefusal.Fenced
-        : !table.IsInitialSyncDone ? RelayRefusal.NotArrived
+        : table.HasDiverged ? RelayRefusal.Fenced
+        : !table.IsInitialSyncDone ? RelayRefusal.InitialSyncPending
         : table.Epoch < latest && !hasHandedOver ? RelayRefusal.BeforeEpoch
         : null;
 
@@ -54,7 +54,7 @@ public static class RelayRules
     /// must not send such an answer, because that site would treat it as a real conflict.
     /// </summary>
     /// <param name="epoch">The epoch of the relay's table, read before the change feed produced the answer.</param>
-    public static bool IsBehind(FeedItem item, FeedPosition position, SiteEpoch epoch) => item switch
+    public static bool MayBeRelayLag(FeedItem item, FeedPosition position, SiteEpoch epoch) => item switch
     {
         // The caller's revision is higher than the relay's. If the caller is also in an older epoch, it has diverged. Otherwise the relay
         // is just lagging.

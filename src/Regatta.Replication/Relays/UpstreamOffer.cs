@@ -20,9 +20,9 @@ public sealed record UpstreamOffer(IReadOnlyDictionary<long, TimeSpan> Staleness
     /// The tables that the upstream cannot send yet because it is still fetching them. If only these tables lag, a follower waits longer
     /// before it switches upstreams. An upstream whose own replication is not keeping up leaves this set empty.
     /// </summary>
-    public IReadOnlySet<long> FetchingTables { get; init; } = ImmutableHashSet<long>.Empty;
+    public IReadOnlySet<long> TablesStillSyncing { get; init; } = ImmutableHashSet<long>.Empty;
 
-    public Uri? Node { get; init; }
+    public Uri? NodeUrl { get; init; }
 
     public TimeSpan Latency { get; init; }
 

@@ -84,7 +84,7 @@ public sealed class UpstreamSwitchPolicy(TimeSpan margin)
 
         long[] lagging = LaggingTables(current, margin);
         if (LaggingTables(freshest, margin).Length < lagging.Length)
-            return (freshest, lagging.All(candidates[current].Offer.FetchingTables.Contains) ? FetchGracePeriod : FailoverDelay);
+            return (freshest, lagging.All(candidates[current].Offer.TablesStillSyncing.Contains) ? FetchGracePeriod : FailoverDelay);
         int[] preferred =
             [.. usable.Where(index => candidates[index].PreferenceRank < candidates[current].PreferenceRank
                 && LaggingTables(index, margin / 2).Length <= lagging.Length)];

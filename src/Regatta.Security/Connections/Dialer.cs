@@ -12,13 +12,13 @@ namespace Regatta.Security.Connections;
 internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)
 {
     // The "Connection Attempt Delay" of RFC 8305.
-    private static readonly TimeSpan AttemptDelay = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan NextAddressDelay = TimeSpan.FromMilliseconds(250);
 
     /// <summary>The proxy to try first. Set it only for connections that will use TLS.</summary>
     public HttpsProxy? Proxy { get; init; }
 
     /// <summary>Limits the targets. Null allows all.</summary>
-    public HostFilter? Filter { get; init; }
+    public OutboundHostFilter? Filter { get; init; }
 
     public HostNameResolver Resolver { get; init; } = HostNameResolver.Default;
 
@@ -97,7 +97,7 @@ internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)
 
         async Task AttemptDelayAsync(CancellationToken race)
         {
-            await Task.Delay(AttemptDelay, Time, race).ConfigureAwait(false);
+            await Task.Delay(NextAddressDelay, Time, race).ConfigureAwait(false);
             // Handshakes cost the server more than TCP does, so wait longer before starting a second one.
             if (Interlocked.Exchange(ref isAccepted, false))
                 await FallbackDelayAsync(race).ConfigureAwait(false);

@@ -8,7 +8,7 @@ namespace Regatta.Security.Connections;
 /// </summary>
 internal sealed class HostNameResolver(Func<string, Task<IPAddress[]>> resolve, TimeProvider time)
 {
-    private static readonly TimeSpan MaxLookupAge = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan MaxUnclaimedLookupAge = TimeSpan.FromMinutes(1);
 
     // The lookups whose result no caller has received yet.
     private readonly Dictionary<string, (Task<IPAddress[]> Result, long StartedAt)> _unclaimedLookups = [];
@@ -24,7 +24,7 @@ internal sealed class HostNameResolver(Func<string, Task<IPAddress[]>> resolve, 
         lock (_unclaimedLookups)
         {
             if (!_unclaimedLookups.TryGetValue(host, out lookup) || lookup.Result.IsFaulted
-                || time.GetElapsedTime(lookup.StartedAt) > MaxLookupAge)
+                || time.GetElapsedTime(lookup.StartedAt) > MaxUnclaimedLookupAge)
                 _unclaimedLookups[host] = lookup = (resolve(host), time.GetTimestamp());
         }
 

@@ -16,7 +16,7 @@ internal static class HttpHandlers
     public static SocketsHttpHandler Create(HttpsProxy? proxy) => Create(proxy, filter: null);
 
     /// <summary>Creates such a handler for URLs that a user has chosen.</summary>
-    public static SocketsHttpHandler Create(HttpsProxy? proxy, HostFilter? filter) => new()
+    public static SocketsHttpHandler Create(HttpsProxy? proxy, OutboundHostFilter? filter) => new()
     {
         AllowAutoRedirect = false,
         UseCookies = false,

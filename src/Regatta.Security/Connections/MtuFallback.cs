@@ -15,20 +15,20 @@ internal sealed class MtuFallback
     private const int FallbackSegmentBytes = 1220;
     private const int TcpMaxSegOption = 2;
 
-    private readonly ConcurrentDictionary<IPAddress, bool> _acceptedAddresses = new();
+    private readonly ConcurrentDictionary<IPAddress, bool> _smallSegmentAddresses = new();
 
     public async Task ConnectAsync(Socket socket, IPAddress address, int port, CancellationToken token)
     {
-        if (OperatingSystem.IsLinux() && _acceptedAddresses.ContainsKey(address) && !IPAddress.IsLoopback(address))
+        if (OperatingSystem.IsLinux() && _smallSegmentAddresses.ContainsKey(address) && !IPAddress.IsLoopback(address))
             socket.SetRawSocketOption((int)SocketOptionLevel.Tcp, TcpMaxSegOption, BitConverter.GetBytes(FallbackSegmentBytes));
         try
         {
             await socket.ConnectAsync(address, port, token).ConfigureAwait(false);
-            _acceptedAddresses[address] = true;
+            _smallSegmentAddresses[address] = true;
         }
         catch
         {
-            _acceptedAddresses.TryRemove(address, out _);
+            _smallSegmentAddresses.TryRemove(address, out _);
             throw;
         }
     }

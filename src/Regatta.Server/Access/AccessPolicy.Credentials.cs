@@ -10,7 +10,7 @@ internal sealed partial record AccessPolicy
     private static readonly TimeSpan TokenExpiryWarningPeriod = TimeSpan.FromDays(7);
 
     public FrozenDictionary<string, StoredToken> TokensByHash { get; } =
-        Tokens.Select(StoredToken.Parse).DistinctBy(static token => token.Hash).ToFrozenDictionary(static token => token.Hash);
+        OwnersByTokenId.Select(StoredToken.Parse).DistinctBy(static token => token.Hash).ToFrozenDictionary(static token => token.Hash);
 
     /// <summary>The hashes of the revoked keys. Empty while there are no rules.</summary>
     public ImmutableHashSet<string> RevokedKeyHashes { get; init; } = [];

@@ -63,7 +63,7 @@ internal sealed partial record AccessPolicy
     /// Returns an error if a forwarded call relies on the client's <c>admin</c> right and one of the forwarding sites lacks the
     /// <c>promote</c> right. Otherwise returns null. Without this check, any forwarding site could claim to act for an administrator.
     /// </summary>
-    public ServerError? CheckForwarding(IEnumerable<Caller> sites, Caller client, RequiredAccess access) =>
+    public ServerError? CheckAdminForwarding(IEnumerable<Caller> sites, Caller client, RequiredAccess access) =>
         !IsUnrestricted
         && !Rules.Any(rule => access.Right != AccessRights.Admin && rule.Rights.HasFlag(access.Right) && rule.AppliesTo(client)
             && rule.Allows(access))

@@ -10,8 +10,9 @@ namespace Regatta.Server.Access;
 /// The access rules and tokens at one revision; decides whether a caller has a right. While there are no rules, every client that can
 /// connect may do everything. Immutable and thread-safe.
 /// </summary>
-/// <param name="Tokens">Maps the <see cref="StoredToken.Id"/> of each bearer token to the name of its owner.</param>
-internal sealed partial record AccessPolicy(long Revision, ImmutableArray<AccessRule> Rules, FrozenDictionary<string, string> Tokens)
+/// <param name="OwnersByTokenId">Maps the <see cref="StoredToken.Id"/> of each bearer token to the name of its owner.</param>
+internal sealed partial record AccessPolicy(
+    long Revision, ImmutableArray<AccessRule> Rules, FrozenDictionary<string, string> OwnersByTokenId)
 {
     public const string ListingActionText = "list tables, nodes and sites";
 
@@ -27,7 +28,7 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     /// Describes the rules and tokens that a former leader site revoked, but whose removal here would leave no administrator. They stay
     /// valid until an administrator decides whether to keep them.
     /// </summary>
-    public ImmutableArray<string> PendingRevocations { get; init; } = [];
+    public ImmutableArray<string> RevocationsDeferredForLockout { get; init; } = [];
 
     public SiteInvitations Invitations { get; init; } = SiteInvitations.None;
 
@@ -46,7 +47,7 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     {
         if (this == AwaitingRules)
             return RulesNotReceivedError;
-        if (access.IsSiteRight && (CheckKeyRevocation(caller) ?? Invitations.CheckCertificate(caller)) is { } revoked)
+        if (access.AppliesToCallingSite && (CheckKeyRevocation(caller) ?? Invitations.CheckCertificate(caller)) is { } revoked)
             return revoked;
         if (IsUnrestricted)
             return null;
@@ -56,7 +57,7 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
                 return null;
         }
 
-        if (access.IsSiteRight)
+        if (access.AppliesToCallingSite)
             return new ServerError(ErrorKind.PermissionDenied, caller.RefusalReason ?? DescribeMissingRight(caller, access.Right));
         return caller.IsAuthenticated
             ? new ServerError(ErrorKind.RightMissing,

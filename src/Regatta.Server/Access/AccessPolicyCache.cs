@@ -56,10 +56,10 @@ internal sealed partial class AccessPolicyCache(
     /// after the loss of its Raft log uses the rules that it has.
     /// </summary>
     public ServerError? CheckPromoteRight(Caller site) =>
-        (served.HadCatalogue ? GetCurrentPolicy() : Policy) is var policy && policy != AccessPolicy.AwaitingRules
-        ? policy.CheckAccess(site, RequiredAccess.ForSite(AccessRights.Promote))
+        (served.HadCatalogueBeforeResync ? GetCurrentPolicy() : Policy) is var policy && policy != AccessPolicy.AwaitingRules
+        ? policy.CheckAccess(site, RequiredAccess.OfCallingSite(AccessRights.Promote))
             ?? (site.IsAuthenticated
-                ? AccessPolicy.CheckPlacement(policy.FindPlacement(site), RequiredAccess.ForSite(AccessRights.Promote))
+                ? AccessPolicy.CheckPlacement(policy.FindPlacement(site), RequiredAccess.OfCallingSite(AccessRights.Promote))
                 : null)
         : null;
 
@@ -86,7 +86,7 @@ internal sealed partial class AccessPolicyCache(
     }
 
     /// <summary>Makes all open streams check access again when an ID token becomes invalid. Runs until cancelled.</summary>
-    public Task ExpireTokensAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
+    public Task RunIdTokenExpiryChecksAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
         _ =>
         {
             if (issuers?.EvictExpired() == true)
@@ -96,7 +96,7 @@ internal sealed partial class AccessPolicyCache(
         TokenExpiryCheckInterval, time, logger, cancellationToken);
 
     /// <summary>Makes all open streams check access again when one of Regatta's own tokens expires. Runs until cancelled.</summary>
-    public Task ExpireStoredTokensAsync(CancellationToken cancellationToken)
+    public Task RunStoredTokenExpiryChecksAsync(CancellationToken cancellationToken)
     {
         HashSet<string> expired = [];
         return WorkLoop.RunAsync(
@@ -159,9 +159,9 @@ internal sealed partial class AccessPolicyCache(
 
     private void Publish(AccessPolicy policy)
     {
-        bool isSame = policy.Rules.SequenceEqual(_policy.Rules) && policy.Tokens.Count == _policy.Tokens.Count
+        bool isSame = policy.Rules.SequenceEqual(_policy.Rules) && policy.OwnersByTokenId.Count == _policy.OwnersByTokenId.Count
             && policy.Invitations.AdmitsSameAs(_policy.Invitations) && policy.RevokedKeyHashes.SetEquals(_policy.RevokedKeyHashes)
-            && policy.Tokens.All(token => _policy.Tokens.GetValueOrDefault(token.Key) == token.Value)
+            && policy.OwnersByTokenId.All(token => _policy.OwnersByTokenId.GetValueOrDefault(token.Key) == token.Value)
             && policy.PlacementsBySitePattern.Count == _policy.PlacementsBySitePattern.Count
             && policy.PlacementsBySitePattern.All(_policy.PlacementsBySitePattern.Contains);
         Volatile.Write(ref _policy, policy);

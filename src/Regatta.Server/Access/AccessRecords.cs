@@ -13,7 +13,7 @@ using AccessCopy = Regatta.Protocol.V1Ext.AccessCopy;
 
 namespace Regatta.Server.Access;
 
-/// <summary>The base type of stored access rules and tokens. <c>ToString</c> describes the record for operators.</summary>
+/// <summary>The base type of stored access rules and tokens. <c>AccessRecord</c> describes the record for operators.</summary>
 internal abstract record AccessRecord([property: JsonPropertyOrder(-1)] int Format, [property: JsonPropertyOrder(-1)] string Who)
 {
     /// <summary>
@@ -212,7 +212,7 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         return new AccessPolicy(view.Revision, rules.DrainToImmutable(), tokens.ToFrozenDictionary())
         {
             Invitations = new SiteInvitations(invitations),
-            PendingRevocations = pending.DrainToImmutable(),
+            RevocationsDeferredForLockout = pending.DrainToImmutable(),
             PlacementsBySitePattern = ReadPlacements(view),
             RevokedKeyHashes = ReadRevokedKeys(view),
         };
@@ -250,7 +250,7 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         AccessCopy copy = new()
         {
             Rules = { policy.Rules.Select(static rule => Encoding.UTF8.GetString(Encode(rule))) },
-            Tokens = { policy.Tokens },
+            Tokens = { policy.OwnersByTokenId },
         };
         // Revoked keys go with the rules, so that a version that does not know them refuses the rules too.
         copy.Rules.AddRange(policy.RevokedKeyHashes.Select(static hash => Encoding.UTF8.GetString(RevokeKeyOp(hash).Value.Span)).Order());

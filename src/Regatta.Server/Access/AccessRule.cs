@@ -49,7 +49,7 @@ internal sealed record AccessRule(string Principal, string TablePattern, ByteStr
     }
 
     public bool Allows(RequiredAccess access) =>
-        (Rights.HasFlag(access.Right) || (Rights.HasFlag(AccessRights.Admin) && !access.IsSiteRight))
+        (Rights.HasFlag(access.Right) || (Rights.HasFlag(AccessRights.Admin) && !access.AppliesToCallingSite))
         && CoversTable(access.Table) && CoversKeys(access.Keys);
 
     public string? Validate()

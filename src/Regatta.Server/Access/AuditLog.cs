@@ -66,7 +66,7 @@ internal sealed class AuditLog : IAsyncDisposable
     /// the number of calls omitted since the previous line.
     /// </summary>
     /// <param name="site">The name in the calling node's certificate. A relay can vary <see cref="AuditEntry.Site"/> at will.</param>
-    public void AddRoutine(AuditEntry entry, string? site)
+    public void AddThrottled(AuditEntry entry, string? site)
     {
         RoutineCallKey key = new(site, entry.From[..Math.Max(0, entry.From.LastIndexOf(':'))], entry.Call, entry.Result);
         lock (_gate)
@@ -110,7 +110,7 @@ internal sealed class AuditLog : IAsyncDisposable
         {
             while (_writeQueue.Reader.TryRead(out QueuedAuditLine line))
             {
-                AuditFile file = _mainFile.IsHalfFull ? line.OverflowFile : _mainFile;
+                AuditFile file = _mainFile.IsHalfFull ? line.FileIfMainIsHalfFull : _mainFile;
                 file.Add(JsonSerializer.SerializeToUtf8Bytes(line.Entry, AuditJson.Default.AuditEntry));
                 if (line.Written is null)
                     continue;
@@ -124,8 +124,8 @@ internal sealed class AuditLog : IAsyncDisposable
         }
     }
 
-    /// <param name="OverflowFile">The file that takes the line if the main file is half full.</param>
-    private readonly record struct QueuedAuditLine(AuditEntry Entry, AuditFile OverflowFile, TaskCompletionSource? Written);
+    /// <param name="FileIfMainIsHalfFull">The file that takes the line if the main file is half full.</param>
+    private readonly record struct QueuedAuditLine(AuditEntry Entry, AuditFile FileIfMainIsHalfFull, TaskCompletionSource? Written);
 
     private readonly record struct RoutineCallKey(string? Site, string Host, string Call, string Result);
 }

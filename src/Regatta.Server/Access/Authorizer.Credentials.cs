@@ -12,12 +12,13 @@ internal sealed partial class Authorizer
         Authorize(call, [RequiredAccess.SiteAdmin], subject);
         // The right must come from the certificate. Otherwise an edge site could combine its own certificate with a token that it has seen.
         // Without rules, a token that identifies nobody can be tables.token.
-        if (!options.RequiresAdminCertificate
-            || (call.Identity.KeyHash is not null && (call.BearerToken is null || (!HasRules && !GetCaller(call).IsAuthenticated))))
+        if (!options.AccessChangesRequireCertificate
+            || (call.Identity.KeyHash is not null
+                && (call.BearerToken is null || (!IsAccessControlEnabled && !GetCaller(call).IsAuthenticated))))
             return;
         // PERMISSION_DENIED tells `regatta backup restore` that the site has rules, and that it can go on without those of the backup.
         throw new ServerException(
-            HasRules ? ErrorKind.PermissionDenied : ErrorKind.FailedPrecondition,
+            IsAccessControlEnabled ? ErrorKind.PermissionDenied : ErrorKind.FailedPrecondition,
             "this call needs an administrator's client certificate, because access.require-admin-cert is set; "
                 + "use --cert and --key, and no token");
     }
@@ -29,7 +30,7 @@ internal sealed partial class Authorizer
     {
         Caller caller = GetCaller(call);
         // A token that has become invalid since the call was authorized must not pass for a permanent one.
-        if (caller.RefusalReason is { } problem && HasRules)
+        if (caller.RefusalReason is { } problem && IsAccessControlEnabled)
             throw new ServerException(ErrorKind.IdentityRefused, problem);
         ThrowIfOutlives(caller.ExpiresAt, expiresAt, credential);
     }
@@ -37,7 +38,7 @@ internal sealed partial class Authorizer
     public static void ThrowIfOutlives(DateTimeOffset? callerExpiresAt, DateTimeOffset? expiresAt, string credential)
     {
         if (callerExpiresAt is { } end && (expiresAt is null || expiresAt > end))
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"{credential} would outlive your own token, which expires at {end:u}; nothing was changed. "
                     + "Use a client certificate or a permanent token").ToException();
     }

@@ -23,7 +23,7 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
     public WakeAllSignal PolicyChanged => control.Changed;
 
     /// <summary>Whether access rules are in force. Also true at a new follower site that has not received the rules yet.</summary>
-    public bool HasRules => !control.Policy.IsUnrestricted;
+    public bool IsAccessControlEnabled => !control.Policy.IsUnrestricted;
 
     private bool CanSkipChecks => audit is null && control.Policy.AllowsAll;
 
@@ -58,11 +58,11 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
     public void AdmitSite(Call call)
     {
         Authorize(call);
-        audit?.AddRoutine(CreateAuditEntry(call, [], subject: null) with { Who = "", Result = "Admitted" }, call.CallingSite?.Name);
+        audit?.AddThrottled(CreateAuditEntry(call, [], subject: null) with { Who = "", Result = "Admitted" }, call.CallingSite?.Name);
     }
 
     public bool CanSiteFollow(Call call) =>
-        call.CallingSite is not { } site || control.Policy.CheckAccess(site, RequiredAccess.ForSite(AccessRights.Follow)) is null;
+        call.CallingSite is not { } site || control.Policy.CheckAccess(site, RequiredAccess.OfCallingSite(AccessRights.Follow)) is null;
 
     /// <summary>Authorizes a write. Allocates nothing while there are neither rules nor an audit log.</summary>
     public void Authorize(Call call, ByteString table, TableCommand command)
@@ -109,7 +109,7 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
         Authorize(call, RequiredAccess.Admin(table));
         CheckTablesToken(call);
         if (!options.TablesEnabled)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 "creating and deleting tables is disabled on this node; use a node where tables.enabled is true").ToException();
     }
 
@@ -117,8 +117,8 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
 
     /// <summary>Authorizes a change that another site requests. Such calls are recorded in the audit log.</summary>
     /// <param name="subject">What the call changes, for the audit log.</param>
-    public void AuthorizeSiteChange(Call call, AccessRights right, string subject) =>
-        Authorize(call, [RequiredAccess.ForSite(right)], subject);
+    public void AuthorizeChangeByRemoteSite(Call call, AccessRights right, string subject) =>
+        Authorize(call, [RequiredAccess.OfCallingSite(right)], subject);
 
     /// <summary>
     /// Records in the audit log that a new node presented a join token, and throws if the token is invalid. The token alone authorizes the
@@ -178,7 +178,7 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
     /// Returns a predicate that tells whether the calling site may replicate a table. Use it to filter replies that cover many tables. It
     /// reflects the current policy, so get a new one after <see cref="PolicyChanged"/> is raised.
     /// </summary>
-    public Func<string, bool> GetTableFilter(Call call)
+    public Func<string, bool> GetReplicableTableFilter(Call call)
     {
         AccessPolicy policy = control.Policy;
         Placement[] placements =
@@ -200,17 +200,20 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
     private static byte[] Hash(string token) => SHA256.HashData(Encoding.UTF8.GetBytes(token));
 
     private static IEnumerable<RequiredAccess> WithSiteRights(IEnumerable<RequiredAccess> required) =>
-        (required.All(static access => access.IsSiteRight) ? required : required.Prepend(RequiredAccess.ForSite(AccessRights.Forward)))
-            .Prepend(RequiredAccess.ForSite(AccessRights.Follow));
+        (required.All(static access => access.AppliesToCallingSite) ? required : required.Prepend(
+            RequiredAccess.OfCallingSite(AccessRights.Forward)))
+            .Prepend(RequiredAccess.OfCallingSite(AccessRights.Follow));
 
     private static ServerError? CheckAccess(AccessPolicy policy, Call call, Caller client, RequiredAccess access) =>
-        ((access.IsSiteRight ? call.CallingSite : client) is { } caller ? policy.CheckAccess(caller, access) : null)
+        ((access.AppliesToCallingSite ? call.CallingSite : client) is { } caller ? policy.CheckAccess(caller, access) : null)
         ?? (call.ForwardingPath.Count > 1 ? CheckRelayedSites(policy, call, access) : null)
-        ?? (call.ForwardingPath.Count > 0 && !access.IsSiteRight ? policy.CheckForwarding(call.ForwardingPath, client, access) : null);
+        ?? (call.ForwardingPath.Count > 0 && !access.AppliesToCallingSite
+            ? policy.CheckAdminForwarding(call.ForwardingPath, client, access)
+            : null);
 
     /// <summary>Checks the rights and placement of each site that a relayed call passed through before the calling site.</summary>
     private static ServerError? CheckRelayedSites(AccessPolicy policy, Call call, RequiredAccess access) => call.ForwardingPath.SkipLast(1)
-        .Select(site => (access.IsSiteRight ? policy.CheckAccess(site, access) : null)
+        .Select(site => (access.AppliesToCallingSite ? policy.CheckAccess(site, access) : null)
             ?? AccessPolicy.CheckPlacement(policy.FindPlacement(site), access))
         .FirstOrDefault(static error => error is not null);
 
@@ -230,14 +233,14 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
         if (isAdmin || (audit.IncludesWrites && required.Any(static access => access.Right == AccessRights.Write)))
         {
             AuditEntry entry = CreateAuditEntry(call, required, subject);
-            bool isSiteCall = required.All(static access => access.IsSiteRight);
-            bool isTrusted = IsTrusted(call, isSiteCall);
+            bool isSiteCall = required.All(static access => access.AppliesToCallingSite);
+            bool isTrusted = IsPrivilegedCaller(call, isSiteCall);
             call.AuditCallback = error =>
             {
                 AuditEntry finalEntry = (error is null ? entry : entry.WithError(error)) with { Detail = call.AuditDetail };
                 if (isTrusted || !isSiteCall)
                     return audit.AddAsync(finalEntry, waitForWrite: isAdmin, isTrusted);
-                audit.AddRoutine(finalEntry, call.CallingSite?.Name);
+                audit.AddThrottled(finalEntry, call.CallingSite?.Name);
                 return Task.CompletedTask;
             };
         }
@@ -245,7 +248,7 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
 
     /// <summary>False if there are rules, and the call is anonymous or involves a site without the right <c>promote</c>.</summary>
     /// <remarks>A direct call of an administrator of all tables is trusted, even with a site's certificate.</remarks>
-    private bool IsTrusted(Call call, bool isSiteCall)
+    private bool IsPrivilegedCaller(Call call, bool isSiteCall)
     {
         AccessPolicy policy = control.Policy;
         return policy.IsUnrestricted || (call.IsFromSite
@@ -262,7 +265,8 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
         // A site states the names of the client and of earlier sites in headers. They count only if it may forward calls.
         int forwarderCount = call.ForwardingPath.Reverse().TakeWhile(CanForward).Count();
         bool hasClient =
-            !call.IsFromSite || (forwarderCount == call.ForwardingPath.Count && required.Any(static access => !access.IsSiteRight));
+            !call.IsFromSite || (forwarderCount == call.ForwardingPath.Count
+                && required.Any(static access => !access.AppliesToCallingSite));
         return new AuditEntry(
             time.GetUtcNow(), options.EffectiveNodeName, hasClient ? GetCaller(call).Name : "", call.PeerAddress, call.MethodName,
             required.Select(static access => access.Table).FirstOrDefault(""), Result: "OK", Reason: null, subject)

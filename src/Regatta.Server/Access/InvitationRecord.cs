@@ -22,19 +22,20 @@ internal sealed record InvitationRecord(
     : AccessRecord(Format, Who)
 {
     // The mark is part of KeyHash, so that the hash matches no key, even at a node of a version that does not know the mark.
-    private const string RestoredPrefix = "restored:";
+    private const string RestoredKeyHashPrefix = "restored:";
 
     /// <summary>Whether the key comes from a backup. It is refused until an operator admits it, as it might have been revoked.</summary>
     [JsonIgnore]
-    public bool AwaitsAdmission => KeyHash.StartsWith(RestoredPrefix, StringComparison.Ordinal);
+    public bool IsRestoredAndUnadmitted => KeyHash.StartsWith(RestoredKeyHashPrefix, StringComparison.Ordinal);
 
     /// <summary>The record that a restore installs. It voids an unused token, which might have been used since the backup.</summary>
     public InvitationRecord AsRestored() =>
-        new(Format, Who, Hosts, Upstream, Expires, Recovery: -1, KeyHash.Length == 0 || AwaitsAdmission
+        new(Format, Who, Hosts, Upstream, Expires, Recovery: -1, KeyHash.Length == 0 || IsRestoredAndUnadmitted
             ? KeyHash
-            : RestoredPrefix + KeyHash);
+            : RestoredKeyHashPrefix + KeyHash);
 
-    public InvitationRecord AsAdmitted() => AwaitsAdmission ? this with { KeyHash = KeyHash[RestoredPrefix.Length..] } : this;
+    public InvitationRecord AsAdmittedAfterRestore() =>
+        IsRestoredAndUnadmitted ? this with { KeyHash = KeyHash[RestoredKeyHashPrefix.Length..] } : this;
 
     public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"the join token of {Who} until {Expires:u}");
 }

@@ -18,7 +18,7 @@ internal sealed class LeaseAuthorizer(Authorizer access)
             await AuthorizeAsync(call, table, AccessRights.Write, [revoke.Id], deadline);
         if (command is not TxnCommand txn || CoversTable(call, table, AccessRights.Write))
             return;
-        long[] leases = [.. txn.Operations.OfType<TxnOp.Put>().Select(static put => put.Lease).Where(static id => id != 0).Distinct()];
+        long[] leases = [.. txn.Operations.OfType<TxnOp.Put>().Select(static put => put.LeaseId).Where(static id => id != 0).Distinct()];
         await AuthorizeAsync(call, table, AccessRights.Write, leases, deadline);
     }
 
@@ -49,7 +49,7 @@ internal sealed class LeaseAuthorizer(Authorizer access)
 
     /// <summary>Checks access again, because more keys might have been attached since the call was authorized.</summary>
     /// <exception cref="ServerException">The caller is not allowed to read all of the keys.</exception>
-    public IReadOnlyList<ReadOnlyMemory<byte>> GetReadableKeys(Call call, ServedTable table, TableLease lease)
+    public IReadOnlyList<ReadOnlyMemory<byte>> AuthorizeAndGetKeys(Call call, ServedTable table, TableLease lease)
     {
         Authorize(call, table, AccessRights.Read, lease.Id, lease.Keys);
         return lease.Keys;

@@ -16,10 +16,10 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
     public long LeaseId { get; init; }
 
     /// <summary>Whether this right is required of the calling site, rather than of the client on whose behalf the site calls.</summary>
-    public bool IsSiteRight => (Right & AccessRights.OfSites) != 0;
+    public bool AppliesToCallingSite => (Right & AccessRights.OfSites) != 0;
 
     /// <param name="right">One of <see cref="AccessRights.OfSites"/>: follow, forward or promote.</param>
-    public static RequiredAccess ForSite(AccessRights right) => new(right, AccessRule.AllTables, AllKeys);
+    public static RequiredAccess OfCallingSite(AccessRights right) => new(right, AccessRule.AllTables, AllKeys);
 
     public static RequiredAccess Replicate(string table) => new(AccessRights.Follow, table, AllKeys);
 
@@ -46,7 +46,7 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
     public static IEnumerable<RequiredAccess> For(string table, Query query) => query switch
     {
         Query.Paged paged => [new RequiredAccess(AccessRights.Read, table, paged.Range.Keys)],
-        Query.Sorted sorted => [new RequiredAccess(AccessRights.Read, table, sorted.Selection.Keys)],
+        Query.Sorted sorted => [new RequiredAccess(AccessRights.Read, table, sorted.EtcdRange.Keys)],
         _ => For(table, ((Query.Transaction)query).Command),
     };
 

@@ -12,7 +12,7 @@ namespace Regatta.Server.Access;
 internal sealed record RestoredAccessRecords(
     ImmutableArray<AccessRule> Rules, ImmutableArray<Placement> Placements, SiteInvitations Invitations)
 {
-    public ImmutableHashSet<string> RevokedKeys { get; private init; } = [];
+    public ImmutableHashSet<string> RevokedKeyHashes { get; private init; } = [];
 
     /// <exception cref="ServerException">A record is invalid.</exception>
     public static RestoredAccessRecords Read(AccessCopy copy)
@@ -25,7 +25,7 @@ internal sealed record RestoredAccessRecords(
                 [.. copy.Rules.Where(AccessRecords.IsPlacement).Concat(copy.Placements).Select(ReadPlacement)],
                 new SiteInvitations(copy.Invitations.Select(static entry => ReadInvitation(entry.Key, entry.Value))))
             {
-                RevokedKeys = [.. copy.Rules.Where(AccessRecords.IsRevokedKey)
+                RevokedKeyHashes = [.. copy.Rules.Where(AccessRecords.IsRevokedKey)
                     .Select(static json => AccessRecords.DecodeRevokedKey(Encoding.UTF8.GetBytes(json)))],
             };
         }
@@ -34,13 +34,13 @@ internal sealed record RestoredAccessRecords(
             // For a backup without rules, INVALID_ARGUMENT tells the command that the node runs 1.0.0-rc.1.
             string message = $"cannot restore the backup's access rules, because one is invalid: {e.Message.TrimEnd('.')}; "
                 + "to skip the rules, restore with --without-access-rules";
-            throw (copy.Rules.Count > 0 ? ServerError.Invalid(message) : ServerError.Precondition(message)).ToException();
+            throw (copy.Rules.Count > 0 ? ServerError.Invalid(message) : ServerError.FailedPrecondition(message)).ToException();
         }
     }
 
     public IEnumerable<TxnOp> SiteChanges(AccessPolicy current) =>
     [
-        .. FindConflictingSites(current).SelectMany(current.Invitations.Revoke),
+        .. FindSitesInheritingRights(current).SelectMany(current.Invitations.Revoke),
         .. Placements.Select(limit => AccessRecords.PutOp(
             current.IsSiteForgotten(limit.SitePattern) && !limit.IsSiteForgotten
                 ? limit with { TablePatterns = [], FormerTables = limit.TablePatterns }
@@ -61,7 +61,7 @@ internal sealed record RestoredAccessRecords(
             yield break;
         }
 
-        if (FindConflictingSites(current).ToArray() is [_, ..] revoked)
+        if (FindSitesInheritingRights(current).ToArray() is [_, ..] revoked)
             yield return $"this site's join tokens for {FormatNames(revoked)} are revoked, because the backup uses these names";
         if (current.PlacementsBySitePattern.Keys.Where(sites => !current.IsSiteForgotten(sites))
             .Except(Placements.Select(static limit => limit.SitePattern)).Order(StringComparer.Ordinal).ToArray() is [_, ..] kept)
@@ -71,7 +71,7 @@ internal sealed record RestoredAccessRecords(
     }
 
     /// <summary>The invited sites that would inherit a name's rights. While there were no rules, anybody could invite any name.</summary>
-    private IEnumerable<string> FindConflictingSites(AccessPolicy current) => current.Invitations.Sites.Where(site =>
+    private IEnumerable<string> FindSitesInheritingRights(AccessPolicy current) => current.Invitations.Sites.Where(site =>
         Invitations.ForSite(site).Any()
             || Rules.Any(rule => rule.Principal != AccessRule.Everybody && rule.AppliesTo(Caller.FromSiteName(site))));
 

@@ -15,7 +15,7 @@ internal static class RevocationReplay
 {
     // The maximum number of revoked tokens and rules to report to a new leader site, so that they fit in one request. If there are more, we
     // send the newest, which that site is most likely to have missed.
-    private const int MaxReportedRevocations = 10_000;
+    private const int MaxRevocationsPerRequest = 10_000;
 
     /// <summary>
     /// Lists the revoked tokens and rights in a catalogue's changelog, so that they can be reported to a new leader site. The list can
@@ -25,7 +25,7 @@ internal static class RevocationReplay
     public static IEnumerable<Revocation> ReadAll(ITableReader catalogue) =>
         DiscardedWriteReader.Read(catalogue, first: 1, catalogue.Revision)
             .Where(static change => change.PreviousModRevision != 0 && AccessRecords.IsRuleOrTokenKey(change.Key.Span))
-            .TakeLast(MaxReportedRevocations)
+            .TakeLast(MaxRevocationsPerRequest)
             .Select(change => FromChange(catalogue, change))
             .OfType<Revocation>()
             .Concat(ReadKeyRevocations(catalogue));
@@ -33,7 +33,7 @@ internal static class RevocationReplay
     /// <summary>
     /// Returns the catalogue writes that apply another site's revocations at the leader site. Skips revocations that are already applied.
     /// </summary>
-    public static TxnOp[] Reapply(IReadOnlyCollection<Revocation> revocations, ITableReader catalogue, AccessPolicy policy)
+    public static TxnOp[] BuildReplayOps(IReadOnlyCollection<Revocation> revocations, ITableReader catalogue, AccessPolicy policy)
     {
         RevokedGrant[] unapplied = [.. revocations.Select(revocation => Find(revocation, catalogue)).OfType<RevokedGrant>()
             .DistinctBy(static revocation => revocation.Key)];
@@ -50,7 +50,7 @@ internal static class RevocationReplay
         return
         [
             .. unapplied.Where(grant => !(IsDeferred(grant) && grant.Record.IsRevocationPending))
-                .Select(grant => IsDeferred(grant) ? grant.MarkPending() : grant.Apply()),
+                .Select(grant => IsDeferred(grant) ? grant.MarkPending() : grant.ToRevokeOp()),
             .. keys.Except(policy.RevokedKeyHashes).Select(AccessRecords.RevokeKeyOp),
         ];
     }
@@ -113,7 +113,7 @@ internal static class RevocationReplay
     private static bool LocksOut(RevokedGrant[] unapplied, AccessPolicy policy) => !policy.Rules.Any(rule => rule.IsFullAdmin
         && !unapplied.Any(grant => grant.Record is RuleRecord revoked && revoked.Rule == rule
             && !grant.RemainingRights.HasFlag(AccessRights.Admin))
-        && (!policy.Tokens.Values.Contains(rule.Principal)
+        && (!policy.OwnersByTokenId.Values.Contains(rule.Principal)
             || unapplied.Count(grant => grant is { Record: TokenRecord, IsExpiringToken: false } && grant.Record.Who == rule.Principal)
                 < policy.PermanentAdminTokens().Count(token => token.Owner.Name == rule.Principal)));
 
@@ -126,7 +126,7 @@ internal static class RevocationReplay
     {
         public bool IsExpiringToken => Record is TokenRecord && !StoredToken.IsPermanent(Key.Span);
 
-        public TxnOp Apply() => Record is RuleRecord rule && RemainingRights != AccessRights.None
+        public TxnOp ToRevokeOp() => Record is RuleRecord rule && RemainingRights != AccessRights.None
             ? Put(rule with { Rights = RemainingRights, IsRevocationPending = false })
             : new TxnOp.DeleteRange(KeyRange.Single(Key.Memory), WantPrevious: false, WantCount: false);
 

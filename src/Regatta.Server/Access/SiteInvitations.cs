@@ -16,9 +16,9 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
     public IEnumerable<string> Sites => _bySite.Select(static site => site.Key).Order(StringComparer.Ordinal);
 
     public IEnumerable<string> SitesAwaitingAdmission =>
-        field ??= [.. Sites.Where(site => ForSite(site).Any(static record => record.AwaitsAdmission))];
+        field ??= [.. Sites.Where(site => ForSite(site).Any(static record => record.IsRestoredAndUnadmitted))];
 
-    private IEnumerable<(string Site, string KeyHash)> Keys => All.Select(static entry => (entry.Record.Who, entry.Record.KeyHash));
+    private IEnumerable<(string Site, string KeyHash)> KeyHashes => All.Select(static entry => (entry.Record.Who, entry.Record.KeyHash));
 
     public static string NotAdmittedMessage(string site) => $"site '{site}' has not been admitted since the leader site was rebuilt from a "
         + $"backup; unless it was revoked after that backup, an administrator can run `regatta site invite {site} --admit`";
@@ -28,8 +28,8 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
     /// <summary>Deleting a site's invitations revokes its join tokens and the certificates issued for them.</summary>
     public IEnumerable<TxnOp> Revoke(string site) => _bySite[site].Select(static entry => TableCatalogue.Delete(entry.Key));
 
-    public IEnumerable<TxnOp> Admit(string site) => _bySite[site].Where(static entry => entry.Record.AwaitsAdmission)
-        .Select(static entry => new TxnOp.Put(entry.Key, AccessRecords.Encode(entry.Record.AsAdmitted()), WantPrevious: false));
+    public IEnumerable<TxnOp> Admit(string site) => _bySite[site].Where(static entry => entry.Record.IsRestoredAndUnadmitted)
+        .Select(static entry => new TxnOp.Put(entry.Key, AccessRecords.Encode(entry.Record.AsAdmittedAfterRestore()), WantPrevious: false));
 
     /// <summary>
     /// Creating a join token reserves the site's name for certificates that were issued for its join tokens. Any other site certificate
@@ -38,7 +38,7 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
     /// <param name="site">See <see cref="Call.CallingSite"/>.</param>
     public ServerError? CheckCertificate(Caller? site) => site is null || Admits(site)
         ? null
-        : ForSite(site.Name).Any(record => record.AsAdmitted().KeyHash == site.JoinedKeyHash)
+        : ForSite(site.Name).Any(record => record.AsAdmittedAfterRestore().KeyHash == site.JoinedKeyHash)
         ? new ServerError(ErrorKind.PermissionDenied, NotAdmittedMessage(site.Name))
         : new ServerError(
             ErrorKind.PermissionDenied,
@@ -48,7 +48,7 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
                     + "if the error persists, ")
             + "get a new join token with `regatta site invite` and restart that node with --join");
 
-    public bool AdmitsSameAs(SiteInvitations other) => Keys.ToHashSet().SetEquals(other.Keys);
+    public bool AdmitsSameAs(SiteInvitations other) => KeyHashes.ToHashSet().SetEquals(other.KeyHashes);
 
     private bool Admits(Caller site) => site.JoinedKeyHash is { } key
         ? _bySite[site.Name].Any(entry => entry.Record.KeyHash == key)

@@ -12,10 +12,10 @@ namespace Regatta.Server.Calls;
 internal sealed class CallDeadline : IDisposable
 {
     // A call expires early, by a margin, so that its error reaches the client before the client's own deadline. This works if a network
-    // round trip takes less than the margin. The margin is a fifth of the remaining time, up to MaxEarlyExpiry, so that even a short
+    // round trip takes less than the margin. The margin is a fifth of the remaining time, up to MaxExpiryMargin, so that even a short
     // deadline leaves most of the time for the work.
     private const int EarlyExpiryDivisor = 5;
-    private static readonly TimeSpan MaxEarlyExpiry = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan MaxExpiryMargin = TimeSpan.FromMilliseconds(500);
     private static readonly TimeSpan MaxTimerDelay = TimeSpan.FromMilliseconds(uint.MaxValue - 1);
 
     // Upper bound on how early a timer can fire.
@@ -101,7 +101,7 @@ internal sealed class CallDeadline : IDisposable
     }
 
     private static TimeSpan SubtractMargin(TimeSpan remaining) =>
-        remaining - (remaining / EarlyExpiryDivisor < MaxEarlyExpiry ? remaining / EarlyExpiryDivisor : MaxEarlyExpiry);
+        remaining - (remaining / EarlyExpiryDivisor < MaxExpiryMargin ? remaining / EarlyExpiryDivisor : MaxExpiryMargin);
 
     private void OnCallerCancelled()
     {

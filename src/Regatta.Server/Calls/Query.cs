@@ -22,9 +22,9 @@ internal abstract record Query
     /// <summary>
     /// A range read with a sort order, as in etcd, in one reply or a stream. A revision that the node does not have is an error.
     /// </summary>
-    public sealed record Sorted(EtcdRangeQuery Selection) : Query
+    public sealed record Sorted(EtcdRangeQuery EtcdRange) : Query
     {
-        public override long Revision => Math.Max(0, Selection.Revision);
+        public override long Revision => Math.Max(0, EtcdRange.Revision);
     }
 
     /// <summary>A transaction that only reads. It has no log entry and takes no revision.</summary>
@@ -48,7 +48,7 @@ internal readonly record struct FreshnessRequirement(ReadConsistency Consistency
     /// The <c>min_revision</c> that the caller sent, or 0. Kept separately because <see cref="MinRevision"/> is raised to the session's
     /// revision.
     /// </summary>
-    public long RequestedRevision { get; init; }
+    public long RequestedMinRevision { get; init; }
 
     /// <summary>The revision that the caller's session has seen, or 0 if it has seen none.</summary>
     public long SessionRevision { get; init; }

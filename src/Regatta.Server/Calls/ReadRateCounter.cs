@@ -8,7 +8,7 @@ internal sealed class ReadRateCounter
 
     /// <param name="now">The current time on a monotonic clock.</param>
     /// <returns>The number of reads in this second, including this one.</returns>
-    public int Add(TimeSpan now)
+    public int RecordRead(TimeSpan now)
     {
         long second = now.Ticks / TimeSpan.TicksPerSecond;
         if (second != _currentSecond)

@@ -16,14 +16,14 @@ internal static class RequestValidation
 
     public static void ThrowIfMalformed(ByteString table, TableCommand command)
     {
-        ThrowIfEmpty(table);
+        ThrowIfTableNameEmpty(table);
         ThrowIfViolated(CommandValidation.CheckKeyNotEmpty(command));
     }
 
     public static void ThrowIfMalformed(ByteString table, in RangeQuery query)
     {
         ThrowIfViolated(CommandValidation.CheckOptions(query));
-        ThrowIfEmpty(table);
+        ThrowIfTableNameEmpty(table);
         ThrowIfViolated(CommandValidation.CheckKeyNotEmpty(query));
     }
 
@@ -33,7 +33,7 @@ internal static class RequestValidation
             "the message that describes this write (--message, or the regatta-message header) is too long; "
             + $"use at most {MaxCommitMessageBytes} bytes").ToException();
 
-    public static void ThrowIfEmpty(ByteString table)
+    public static void ThrowIfTableNameEmpty(ByteString table)
     {
         if (table.IsEmpty)
             throw ServerError.TableMustBeSet.ToException();
@@ -73,7 +73,7 @@ internal static class RequestValidation
         ErrorKind kind = violation switch
         {
             { IsMalformed: false } => ErrorKind.TooLarge,
-            { Kind: ViolationKind.KeyMissing } => ErrorKind.KeyMissing,
+            { Kind: ViolationKind.EmptyKey } => ErrorKind.KeyMissing,
             { Kind: ViolationKind.TooManyOperations } => ErrorKind.TooManyOperations,
             _ => ErrorKind.InvalidArgument,
         };
@@ -126,5 +126,5 @@ internal static class RequestValidation
                 .With("part", part).With("bytes", bytes).With("limit", limit);
     }
 
-    private sealed record TxnPosition(string List, int Index);
+    private sealed record TxnPosition(string ListName, int Index);
 }

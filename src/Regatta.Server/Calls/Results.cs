@@ -22,10 +22,10 @@ internal readonly record struct ReadResult(ReplyHeader Header, RangePage? Page, 
 /// <param name="Site">The name of the site that served the read. Null if it was this site, empty if the name is unknown.</param>
 internal readonly record struct ReadOrigin(TimeSpan? Staleness, string? Site = null);
 
-/// <param name="Ttl">The lease's full TTL in seconds, or 0 if the lease does not exist.</param>
+/// <param name="GrantedTtl">The lease's full TTL in seconds, or 0 if the lease does not exist.</param>
 /// <param name="RemainingTtl">Seconds until the lease expires.</param>
 /// <param name="Keys">The keys attached to the lease, if they were requested.</param>
-internal sealed record LeaseTtlResult(ReplyHeader Header, long Ttl, long RemainingTtl, IReadOnlyList<ReadOnlyMemory<byte>> Keys);
+internal sealed record LeaseTtlResult(ReplyHeader Header, long GrantedTtl, long RemainingTtl, IReadOnlyList<ReadOnlyMemory<byte>> Keys);
 
 /// <param name="Ttls">
 /// The TTL of each lease in seconds, in request order, or 0 for a lease that does not exist. The list is never empty, but it ends early at

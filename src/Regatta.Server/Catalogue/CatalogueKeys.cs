@@ -43,9 +43,9 @@ internal static class CatalogueKeys
 
     public static ReadOnlyMemory<byte> RestoreRangeEnd { get; } = "restore0"u8.ToArray();
 
-    public static ReadOnlyMemory<byte> SitePrefix { get; } = "site/"u8.ToArray();
+    public static ReadOnlyMemory<byte> SiteNodePrefix { get; } = "site/"u8.ToArray();
 
-    public static ReadOnlyMemory<byte> SiteRangeEnd { get; } = "site0"u8.ToArray();
+    public static ReadOnlyMemory<byte> SiteNodeRangeEnd { get; } = "site0"u8.ToArray();
 
     public static ReadOnlyMemory<byte> RecoveryKey { get; } = "recovery"u8.ToArray();
 

@@ -70,7 +70,7 @@ internal sealed record CatalogueState(
     public ImmutableArray<CatalogueTable> TablesIncludingRestores => [.. Tables, .. Restores.Select(static restore => restore.Table)];
 
     /// <summary>Whether clients must not write to a table: it is being imported, or an import is about to replace it.</summary>
-    public bool IsReadOnly(CatalogueTable table) =>
+    public bool IsReadOnlyForImport(CatalogueTable table) =>
         table.IsImporting || Restores.Any(restore => restore.Import is not null && restore.Name == table.Name);
 
     public bool HasTable(string table) => Tables.Any(entry => entry.Name == table);

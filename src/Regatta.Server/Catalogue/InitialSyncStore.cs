@@ -25,17 +25,17 @@ internal sealed class InitialSyncStore
     {
         _path = directory.InitialSyncTargetsPath;
         ArrivalFile stored = MirroredFile.Read(_path) is { } content ? Decode(_path, content) : new ArrivalFile(IsNew: false, []);
-        (_isNewNode, HadCatalogue) = (stored.IsNew, stored.HadCatalogue);
+        (_isNewNode, HadCatalogueBeforeResync) = (stored.IsNew, stored.HadCatalogue);
         _targetsByGroup = stored.Groups.ToDictionary(static group => group.Key, static group => new InitialSyncTarget(group.Value));
     }
 
     /// <summary>
     /// True until this node has finished its initial sync of the catalogue and all tables. Tables created later do not reset it.
     /// </summary>
-    public bool IsNew => _isNewNode;
+    public bool IsInitialSyncPending => _isNewNode;
 
-    /// <summary>Whether the catalogue on this node was complete before <see cref="ExpectResync"/>.</summary>
-    public bool HadCatalogue { get; private set; }
+    /// <summary>Whether the catalogue on this node was complete before <see cref="MarkGroupsNeedResync"/>.</summary>
+    public bool HadCatalogueBeforeResync { get; private set; }
 
     public InitialSyncTarget Get(long groupId)
     {
@@ -47,21 +47,21 @@ internal sealed class InitialSyncStore
     /// Records that this node is new and needs an initial sync of the catalogue. At a follower site, call this before creating the
     /// catalogue's Raft group.
     /// </summary>
-    public void ExpectCatalogue()
+    public void MarkCatalogueNeedsSync()
     {
         lock (_gate)
         {
-            (_isNewNode, HadCatalogue) = (true, false);
+            (_isNewNode, HadCatalogueBeforeResync) = (true, false);
             ExpectGroups([CatalogueKeys.CatalogueGroupId], existingGroupIds: []);
         }
     }
 
     /// <summary>Records that all groups on the disk need another sync, because they lose their latest changes with the Raft log.</summary>
-    public void ExpectResync(long[] existingGroupIds)
+    public void MarkGroupsNeedResync(long[] existingGroupIds)
     {
         lock (_gate)
         {
-            (_isNewNode, HadCatalogue) = (true, HadCatalogue || !_isNewNode);
+            (_isNewNode, HadCatalogueBeforeResync) = (true, HadCatalogueBeforeResync || !_isNewNode);
             ExpectGroups(existingGroupIds, existingGroupIds);
         }
     }
@@ -104,8 +104,8 @@ internal sealed class InitialSyncStore
         }
     }
 
-    /// <summary>Records that the initial sync of all tables has finished, which clears <see cref="IsNew"/>.</summary>
-    public void RecordAllArrived()
+    /// <summary>Records that the initial sync of all tables has finished, which clears <see cref="IsInitialSyncPending"/>.</summary>
+    public void MarkAllTablesSynced()
     {
         lock (_gate)
         {
@@ -134,7 +134,8 @@ internal sealed class InitialSyncStore
         _targetsByGroup.ToDictionary(static group => group.Key, static group => group.Value.TargetRevision);
 
     private void Write(bool isNew, Dictionary<long, long> groups) => MirroredFile.Write(
-        _path, JsonSerializer.SerializeToUtf8Bytes(new ArrivalFile(isNew, groups, HadCatalogue), ArrivalJson.Default.ArrivalFile));
+        _path,
+        JsonSerializer.SerializeToUtf8Bytes(new ArrivalFile(isNew, groups, HadCatalogueBeforeResync), ArrivalJson.Default.ArrivalFile));
 }
 
 /// <summary>The content of <c>arrivals.json</c>, which tracks the initial sync of tables copied from another site.</summary>

@@ -28,7 +28,7 @@ internal sealed class RingAlias(
     public ServedTable GetReadSource(ServedTable table) => Resolve(table)?.RingTable ?? table;
 
     /// <summary>Whether the table's reads could still be redirected to a ring table. False once it has been deleted or replaced.</summary>
-    public bool MayGetRing(ServedTable table) => served.Snapshot.Find(table.Name) == table;
+    public bool MayRedirectToRing(ServedTable table) => served.Snapshot.Find(table.Name) == table;
 
     public bool IsRemovingStaging(ServedTable table) => staged.GetDecision(table)?.Phase == ReleasePhase.Removing;
 
@@ -39,7 +39,7 @@ internal sealed class RingAlias(
     /// <returns>Null if the table is not staged, or if this node has not finished its initial sync of the table.</returns>
     public StagedReadSource? Resolve(ServedTable? table)
     {
-        if (table?.Group.Reader.Staging is not { IsStaged: true, IsRingCopy: false })
+        if (table?.Group.Reader.RevisionScheme is not { IsStaged: true, IsRingCopy: false })
             return null;
         (ServedTableSet, long) version = (served.Snapshot, table.Group.Reader.Revision);
         StagedReadSource? cached = table.CachedRingChoice;
@@ -47,7 +47,7 @@ internal sealed class RingAlias(
             return cached;
         try
         {
-            return table.CachedRingChoice = table.IsInitialSyncDone ? Choose(table, version) : null;
+            return table.CachedRingChoice = table.IsInitialSyncDone ? ChooseReadSource(table, version) : null;
         }
         catch (TableClosedException)
         {
@@ -57,10 +57,10 @@ internal sealed class RingAlias(
     }
 
     /// <summary>Raises <c>ReadSourceChanged</c> until cancelled.</summary>
-    public Task RunAsync(CancellationToken stopping) =>
+    public Task MonitorRedirectsAsync(CancellationToken stopping) =>
         WorkLoop.RunAsync(NotifyIfChangedAsync, [served.TablesPublished], time, logger, stopping);
 
-    private StagedReadSource? Choose(ServedTable table, (ServedTableSet Tables, long Revision) version)
+    private StagedReadSource? ChooseReadSource(ServedTable table, (ServedTableSet Tables, long Revision) version)
     {
         // A staged table that was restored from a backup under another name has no ring tables.
         if (staged.GetDecision(table) is not { } decision || decision.Table != table.Name)
@@ -75,7 +75,7 @@ internal sealed class RingAlias(
             return choice with { CacheKey = version };
         // A restore has replaced this table. Until this node has synced the new table, keep serving the old table's copy for this site's
         // ring.
-        return current is { IsInitialSyncDone: false } && ring?.Group.Reader.Staging.ForkRevision < current.FirstRevision
+        return current is { IsInitialSyncDone: false } && ring?.Group.Reader.RevisionScheme.RingForkRevision < current.FirstRevision
             ? choice
             : choice with { RingTable = null };
     }
@@ -90,7 +90,7 @@ internal sealed class RingAlias(
         ServedTable[] watched = [.. tables.Where(table =>
             StagedTableNames.IsRing(table.Name)
                 ? !table.IsInitialSyncDone
-                : names.Contains(table.Name) || table.Group.Reader.Staging.IsStaged)];
+                : names.Contains(table.Name) || table.Group.Reader.RevisionScheme.IsStaged)];
         Array.ForEach(watched, table => table.SubscribeToInitialSync(waiter));
         (ServedTable, long)[] sources =
             [.. tables.Select(Resolve).OfType<StagedReadSource>().Select(static choice => (choice.Source, choice.PlanRevision))];

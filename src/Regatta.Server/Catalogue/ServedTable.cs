@@ -26,10 +26,10 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     public Limits RequestLimits { get; init; } = Limits.Default;
 
     /// <summary>
-    /// Whether an import blocks writes (<see cref="CatalogueState.IsReadOnly"/>), as last read from the catalogue. Leases do not expire
-    /// while this is true.
+    /// Whether an import blocks writes (<see cref="CatalogueState.IsReadOnlyForImport"/>), as last read from the catalogue. Leases do not
+    /// expire while this is true.
     /// </summary>
-    public bool IsReadOnly { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+    public bool IsReadOnlyForImport { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary>For a staged table, caches which ring's copy serves its reads on this node. Set by <see cref="RingAlias"/>.</summary>
     public StagedReadSource? CachedRingChoice { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }

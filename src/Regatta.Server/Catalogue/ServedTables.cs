@@ -18,8 +18,8 @@ internal sealed class ServedTables
     /// <summary>The revision that this node's copy of the catalogue must reach to finish its initial sync.</summary>
     public InitialSyncTarget CatalogueInitialSync { get; init; } = new(0);
 
-    /// <inheritdoc cref="InitialSyncStore.HadCatalogue"/>
-    public bool HadCatalogue { get; init; }
+    /// <inheritdoc cref="InitialSyncStore.HadCatalogueBeforeResync"/>
+    public bool HadCatalogueBeforeResync { get; init; }
 
     /// <summary>
     /// Whether this node has finished its initial sync of the catalogue and opened the tables listed in it. Until then, the node's list of

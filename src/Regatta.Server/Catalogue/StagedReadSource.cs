@@ -12,14 +12,15 @@ namespace Regatta.Server.Catalogue;
 /// The number assigned to the ring, from 1 to 31. Rings use disjoint sets of revision numbers, and this number selects the set.
 /// </param>
 /// <param name="PlanRevision">The revision at which the release plan was set.</param>
-internal sealed record StagedReadSource(ServedTable Table, ServedTable? RingTable, ByteString RingName, int RevisionSlot, long PlanRevision)
+internal sealed record StagedReadSource(
+    ServedTable Table, ServedTable? RingTable, ByteString RingTableName, int RevisionSlot, long PlanRevision)
 {
     public ServedTable Source => RingTable ?? Table;
 
     /// <summary>
     /// The revision at which staged releases were turned on for the table. All rings start from this revision, with the same content.
     /// </summary>
-    public long StagedSinceRevision => Table.Group.Reader.Staging.StagedSinceRevision;
+    public long StagedSinceRevision => Table.Group.Reader.RevisionScheme.StagedSinceRevision;
 
     /// <summary>The open tables and the staged table's revision. If either changes, this object is out of date.</summary>
     public (ServedTableSet Tables, long Revision) CacheKey { get; init; }
@@ -29,11 +30,11 @@ internal sealed record StagedReadSource(ServedTable Table, ServedTable? RingTabl
     /// its own revision numbers, so the number identifies the ring.
     /// </summary>
     public bool IsAwaitingRing(long revision) =>
-        RingTable is null && Table.Group.Reader.Staging is var staging && !staging.OwnsRevision(revision)
+        RingTable is null && Table.Group.Reader.RevisionScheme is var staging && !staging.OwnsRevision(revision)
         && (staging with { RingSlot = RevisionSlot }).OwnsRevision(revision);
 
-    public bool IsFromOtherRing(long revision) => !Source.Group.Reader.Staging.OwnsRevision(revision) && !IsAwaitingRing(revision);
+    public bool IsFromOtherRing(long revision) => !Source.Group.Reader.RevisionScheme.OwnsRevision(revision) && !IsAwaitingRing(revision);
 
     /// <inheritdoc cref="StagedRevisionScheme.ToClientRevision"/>
-    public long ToClientRevision(long revision) => Source.Group.Reader.Staging.ToClientRevision(revision);
+    public long ToClientRevision(long revision) => Source.Group.Reader.RevisionScheme.ToClientRevision(revision);
 }

@@ -11,7 +11,7 @@ internal sealed class StagedTables(ServedTables served)
     /// <summary>All staged tables that this node has finished syncing, excluding their ring tables.</summary>
     public IEnumerable<ServedTable> All =>
         served.Snapshot.Tables.Where(
-            static table => table.Group.Reader.Staging is { IsStaged: true, IsRingCopy: false } && table.IsInitialSyncDone);
+            static table => table.Group.Reader.RevisionScheme is { IsStaged: true, IsRingCopy: false } && table.IsInitialSyncDone);
 
     public static StagedView OpenView(ServedTable table) => new(table.Group.Reader, table.Incarnation);
 
@@ -62,8 +62,9 @@ internal sealed class StagedTables(ServedTables served)
     /// finished its initial sync, and must not be left over from an earlier release plan or from before a restore.
     /// </summary>
     public static bool CanServe(ServedTable ring, ServedTable table, RingTarget target) =>
-        ring.IsInitialSyncDone && ring.Group.Reader.Staging is var staging && staging.RingSlot == target.Slot
-            && staging.StagedSinceRevision == table.Group.Reader.Staging.StagedSinceRevision && staging.ForkRevision >= table.FirstRevision;
+        ring.IsInitialSyncDone && ring.Group.Reader.RevisionScheme is var staging && staging.RingSlot == target.Slot
+            && staging.StagedSinceRevision == table.Group.Reader.RevisionScheme.StagedSinceRevision
+            && staging.RingForkRevision >= table.FirstRevision;
 
     public ServedTable? FindRing(ServedTable table, RingTarget target) =>
         served.Snapshot.Find(StagedTableNames.RingOf(table.Name, target.Name)) is { } ring && CanServe(ring, table, target) ? ring : null;

@@ -26,7 +26,7 @@ internal sealed class StagedView(ITableReader table, Incarnation incarnation) : 
 
     public long HistoryBreakRevision { get; } = table.Break.Revision;
 
-    public StagedRevisionScheme Staging { get; } = table.Staging;
+    public StagedRevisionScheme Staging { get; } = table.RevisionScheme;
 
     public static HiddenRecord ToStateRecord(IMessage? state) => new(StateRecordId, state?.ToByteArray());
 

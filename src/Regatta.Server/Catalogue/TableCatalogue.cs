@@ -96,12 +96,13 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     }
 
     /// <summary>
-    /// Removes a table from the catalogue without deleting its data, like <see cref="CreateForgetCommand"/>. If the catalogue has changed
-    /// since revision <c>expectedRevision</c>, nothing is removed and the result's <c>IsApplied</c> is false.
+    /// Removes a table from the catalogue without deleting its data, like <see cref="CreateRemoveKeepingDataCommand"/>. If the catalogue
+    /// has changed since revision <c>expectedRevision</c>, nothing is removed and the result's <c>IsApplied</c> is false.
     /// </summary>
-    public ValueTask<ProposalOutcome> ForgetShardAsync(long expectedRevision, CatalogueTable table, CancellationToken cancellationToken) =>
+    public ValueTask<ProposalOutcome> RemoveTableKeepingDataAsync(
+        long expectedRevision, CatalogueTable table, CancellationToken cancellationToken) =>
         Group.ProposeAsync(
-            new ReplicatedBatch(Incarnation, expectedRevision, [CreateForgetCommand(table, revision: 0)]), cancellationToken);
+            new ReplicatedBatch(Incarnation, expectedRevision, [CreateRemoveKeepingDataCommand(table, revision: 0)]), cancellationToken);
 
     /// <summary>
     /// Returns the highest revision that a deleted table with this name is known to have reached. Returns null only if no such table can
@@ -122,8 +123,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     /// Whether a table with this name was deleted, but the client has seen a revision far above that table's last one. Such a jump means
     /// that the table has since been recreated, or that a disaster recovery has undone the deletion.
     /// </summary>
-    public bool IsAfterDeletion(string name, long seenRevision) =>
-        WasDeleted(name) && HistoryBreak.HasBreakBetween(FindDeletedTableRevision(name) ?? 0, seenRevision);
+    public bool IsRecreatedSinceDeletion(string name, long seenRevision) =>
+        WasDeleted(name) && HistoryBreak.GapImpliesBreak(FindDeletedTableRevision(name) ?? 0, seenRevision);
 
     /// <summary>The revision is derived from the current time, and is greater than <c>highestRevision</c>.</summary>
     public long NextBreakRevision(long highestRevision) =>
@@ -173,7 +174,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     /// removed, because one of those tables might be the last full copy of the data.
     /// </remarks>
     /// <param name="revision">The table's highest known revision.</param>
-    public TxnCommand CreateForgetCommand(CatalogueTable table, long revision)
+    public TxnCommand CreateRemoveKeepingDataCommand(CatalogueTable table, long revision)
     {
         List<long> lineage = [table.GroupId];
         // Collect the table that this one replaced, then its predecessor, and so on. One pass in descending order finds them all, because a
@@ -327,14 +328,14 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     }
 
     /// <summary>The nodes of all sites that have registered a replication address, from the local copy of the catalogue.</summary>
-    public ImmutableArray<SiteNodeRecord> SiteNodes() => GetParsedSiteNodes().WithAddress;
+    public ImmutableArray<SiteNodeRecord> ReadNodesOfAllSites() => GetParsedSiteNodes().WithAddress;
 
     /// <summary>Includes nodes without an address. Returns the same array until the catalogue changes.</summary>
     public ImmutableArray<SiteNodeRecord> AllSiteNodes() => GetParsedSiteNodes().All;
 
     public string GetSiteName(Guid site) => AllSiteNodes().FirstOrDefault(node => node.Site == site)?.Name ?? site.ToString("N");
 
-    public static ImmutableArray<SiteNodeRecord> SiteNodes(ITableView view) => AllSiteNodes(view).RemoveAll(LacksAddress);
+    public static ImmutableArray<SiteNodeRecord> AddressableSiteNodes(ITableView view) => AllSiteNodes(view).RemoveAll(LacksAddress);
 
     private static bool AddsTable(TableCommand command) =>
         command is TxnCommand { Success: [TxnOp.Put { Key: var key }] }
@@ -344,7 +345,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
 
     private static ImmutableArray<SiteNodeRecord> AllSiteNodes(ITableView view)
     {
-        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.SitePrefix, CatalogueKeys.SiteRangeEnd));
+        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.SiteNodePrefix, CatalogueKeys.SiteNodeRangeEnd));
         ImmutableArray<SiteNodeRecord>.Builder nodes = ImmutableArray.CreateBuilder<SiteNodeRecord>();
         while (cursor.MoveNext())
         {
@@ -363,7 +364,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
         (long Revision, ChainHash) state = Group.Reader.Revision is var revision && revision > 0
             ? (revision, Group.Reader.ReadChainHash(revision).Chain)
             : default;
-        return _siteNodeCache is { } cached && cached.State == state
+        return _siteNodeCache is { } cached && cached.CataloguePosition == state
             ? cached
             : _siteNodeCache = new CachedSiteNodes(state, Read(AllSiteNodes));
     }
@@ -398,7 +399,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
 
     private sealed record CachedBreakFloors(CatalogueVersion Version, BreakFloors? Floors, long RecoveryRevision);
 
-    private sealed record CachedSiteNodes((long Revision, ChainHash Chain) State, ImmutableArray<SiteNodeRecord> All)
+    private sealed record CachedSiteNodes((long Revision, ChainHash Chain) CataloguePosition, ImmutableArray<SiteNodeRecord> All)
     {
         public ImmutableArray<SiteNodeRecord> WithAddress { get; } = All.RemoveAll(LacksAddress);
     }

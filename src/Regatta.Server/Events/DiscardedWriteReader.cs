@@ -14,7 +14,7 @@ internal static class DiscardedWriteReader
     public static long FirstRetainedRevision(ITableReader table, long first)
     {
         ArgumentNullException.ThrowIfNull(table);
-        return table.OpenChanges(first, ChangeParts.RemovedKeys).Read(PageBytes) is ChangelogRead.Compacted compacted
+        return table.OpenChanges(first, ChangeParts.WithRemovedKeys).Read(PageBytes) is ChangelogRead.Compacted compacted
             ? compacted.OldestRevision
             : first;
     }
@@ -46,7 +46,7 @@ internal static class DiscardedWriteReader
     public static IEnumerable<WatchEvent> Read(ITableReader table, long first, long last)
     {
         ArgumentNullException.ThrowIfNull(table);
-        IChangeReader changes = table.OpenChanges(first, ChangeParts.RemovedKeys);
+        IChangeReader changes = table.OpenChanges(first, ChangeParts.WithRemovedKeys);
         RevisionEventDecoder decoder = new(null);
         List<WatchEvent> events = [];
         while (true)
@@ -54,7 +54,7 @@ internal static class DiscardedWriteReader
             switch (changes.Read(PageBytes))
             {
                 case ChangelogRead.Compacted compacted:
-                    changes = table.OpenChanges(compacted.OldestRevision, ChangeParts.RemovedKeys);
+                    changes = table.OpenChanges(compacted.OldestRevision, ChangeParts.WithRemovedKeys);
                     break;
                 case ChangelogRead.Records { Items: var records }:
                     foreach (StoredChange record in records.Where(record => record.Revision <= last))

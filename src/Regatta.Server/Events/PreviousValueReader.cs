@@ -43,7 +43,7 @@ internal sealed class PreviousValueReader(Func<long, ChangeParts, IChangeReader>
         {
             if (index < _cachedChanges.Length && _cachedChanges[index] is Change.Put put && put.Key.Span.SequenceEqual(change.Key.Span))
                 return new KeyRecord(
-                    put.Key, new RecordHeader(put.CreateRevision, change.PreviousModRevision, put.Version) { Lease = put.Lease },
+                    put.Key, new RecordHeader(put.CreateRevision, change.PreviousModRevision, put.Version) { LeaseId = put.Lease },
                     put.Value);
         }
 
@@ -66,7 +66,7 @@ internal sealed class PreviousValueReader(Func<long, ChangeParts, IChangeReader>
     {
         if (revision == _cachedRevision)
             return true;
-        if (openChanges(revision, ChangeParts.Effects).Read(1) is not ChangelogRead.Records { Items: [var record, ..] })
+        if (openChanges(revision, ChangeParts.ChangesAndOrigin).Read(1) is not ChangelogRead.Records { Items: [var record, ..] })
             return false;
         _cachedChanges = ChangeCodec.Read(record.Record).Changes;
         _cachedRevision = revision;

@@ -64,7 +64,7 @@ internal sealed class RevisionEventDecoder(ChainHash? initialChain)
     private void DecodeRemovedKeys(in StoredChange record, List<WatchEvent> events)
     {
         RemovedKeys removed = ChangeCodec.ReadRemovedKeys(record.Record);
-        if (IsRevisionComplete || record.Revision != Revision || removed.Position != _changeIndex
+        if (IsRevisionComplete || record.Revision != Revision || removed.ChangeIndex != _changeIndex
             || removed.Keys.Length > _remainingKeyCount)
             throw new InvalidDataException(
                 $"Part {record.Part} of the changelog's revision {record.Revision} lists removed keys that none of its changes deletes.");

@@ -22,7 +22,7 @@ internal readonly record struct WatchEvent(
     public bool IsDelete => Version == 0;
 
     /// <summary>The key's record after the change. For a delete, only the key and the mod revision are set.</summary>
-    public KeyRecord Record => new(Key, new RecordHeader(CreateRevision, Revision, Version) { Lease = Lease }, Value);
+    public KeyRecord Record => new(Key, new RecordHeader(CreateRevision, Revision, Version) { LeaseId = Lease }, Value);
 
     /// <summary>
     /// The key's record before the change, or null if it was not requested or the key did not exist. If the record was compacted, only its

@@ -18,7 +18,7 @@ internal sealed class HotKeyTracker(TimeProvider time)
     private const int CallsPerSample = 32;
 
     private const int MaxReportedEntries = 100;
-    private const int MaxKeyBytes = 1024;
+    private const int MaxTrackedKeyBytes = 1024;
     private const int MaxTrackedTables = 10_000;
 
     private static readonly TimeSpan SamplingPeriod = TimeSpan.FromSeconds(5);
@@ -79,7 +79,7 @@ internal sealed class HotKeyTracker(TimeProvider time)
     private static ReadOnlyMemory<byte>? FirstKey(Query query) => query switch
     {
         Query.Paged paged => paged.Range.Keys.Start,
-        Query.Sorted sorted => sorted.Selection.Keys.Start,
+        Query.Sorted sorted => sorted.EtcdRange.Keys.Start,
         _ => FirstKey(((Query.Transaction)query).Command),
     };
 
@@ -95,7 +95,7 @@ internal sealed class HotKeyTracker(TimeProvider time)
     private void Add(ByteString table, ReadOnlyMemory<byte> key, bool isWrite)
     {
         // Calls are counted before they are validated, so skip overlong table names and keys, which would only waste memory.
-        if (table.Length > TableName.MaxLength || key.Length > MaxKeyBytes)
+        if (table.Length > TableName.MaxLength || key.Length > MaxTrackedKeyBytes)
             return;
         lock (_gate)
         {

@@ -11,8 +11,8 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
     /// <summary>Costs only two volatile reads if the table is writable.</summary>
     /// <exception cref="ServerException">The table is read-only.</exception>
     public ValueTask ThrowIfReadOnlyAsync(ServedTable table, CallDeadline deadline) =>
-        table.IsReadOnly ? ThrowIfImportingAsync(table, deadline)
-        : table.Group.Reader.Staging.IsStaged ? ThrowIfStagedAsync(table, deadline)
+        table.IsReadOnlyForImport ? ThrowIfImportingAsync(table, deadline)
+        : table.Group.Reader.RevisionScheme.IsStaged ? ThrowIfStagedAsync(table, deadline)
         : ValueTask.CompletedTask;
 
     /// <summary>
@@ -20,7 +20,7 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
     /// release remove</c> might have missed the write and would then discard it.
     /// </summary>
     /// <exception cref="ServerException">The write must not be acknowledged.</exception>
-    public async Task ConfirmDraftAsync(ServedTable draft, CallDeadline deadline)
+    public async Task ThrowIfDraftRemovedAsync(ServedTable draft, CallDeadline deadline)
     {
         try
         {
@@ -51,12 +51,12 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
     /// Reading the local catalogue is enough, because <see cref="DeletionAwareGroup"/> has already run a read barrier on it.
     /// </remarks>
     /// <exception cref="ServerException">The write must not be acknowledged.</exception>
-    public void ConfirmNoImport(ServedTable table)
+    public void ThrowIfImportMayReplace(ServedTable table)
     {
         try
         {
             CatalogueState state = catalogue.Read();
-            if (state.Tables.Any(entry => entry.GroupId == table.Group.GroupId && !state.IsReadOnly(entry)))
+            if (state.Tables.Any(entry => entry.GroupId == table.Group.GroupId && !state.IsReadOnlyForImport(entry)))
                 return;
         }
         catch (TableClosedException)
@@ -72,7 +72,7 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
     private static async ValueTask ThrowIfStagedAsync(ServedTable table, CallDeadline deadline)
     {
         await table.Group.BarrierBeforeWriteAsync(deadline);
-        if (table.Group.Reader.Staging.IsStaged && StagedTableNames.TableOf(table.Name) is var name)
+        if (table.Group.Reader.RevisionScheme.IsStaged && StagedTableNames.TableOf(table.Name) is var name)
         {
             throw new ServerException(
                 ErrorKind.TableStaged,
@@ -85,11 +85,11 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
     private async ValueTask ThrowIfImportingAsync(ServedTable table, CallDeadline deadline)
     {
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
-        await reconciler.WaitAsync(catalogue.Group.Reader.Revision, deadline.Token)
+        await reconciler.WaitForCatalogueRevisionAsync(catalogue.Group.Reader.Revision, deadline.Token)
             .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        if (table.IsReadOnly)
+        if (table.IsReadOnlyForImport)
         {
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"table '{table.Name}' is being imported, and accepts no writes or lease requests until you run `regatta migrate finish`")
                 .ToException();
         }

@@ -9,8 +9,8 @@ namespace Regatta.Server.Kv;
 
 /// <summary>
 /// Fails calls and streams that set <see cref="Call.RequiresLeader"/> while their table has no Raft leader in this site, so that the client
-/// can try another node. With <see cref="EtcdOptions.NeedsLeaderSite"/>, a follower site also fails them while its copy is too stale.
-/// Thread-safe.
+/// can try another node. With <see cref="EtcdOptions.RequireLeaderIncludesLeaderSite"/>, a follower site also fails them while its copy is
+/// too stale. Thread-safe.
 /// </summary>
 /// <param name="electionTimeout">The shortest time after which a node starts an election.</param>
 internal sealed class RequireLeaderCheck(
@@ -63,7 +63,7 @@ internal sealed class RequireLeaderCheck(
     }
 
     private bool HasUsableLeader(ServedTable table) => table.Group.LeaderNodeId != 0 && progress.GetStallError(table) is null
-        && (!options.Etcd.NeedsLeaderSite || leadership.IsLeaderSite || !freshness.IsStalenessMeasurable
+        && (!options.Etcd.RequireLeaderIncludesLeaderSite || leadership.IsLeaderSite || !freshness.IsStalenessMeasurable
             || freshness.Staleness(table) <= MaxStaleness);
 
     private async Task WaitForLeaderLossAsync(ByteString table, CancellationToken cancellationToken)

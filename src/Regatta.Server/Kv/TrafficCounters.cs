@@ -16,7 +16,7 @@ internal sealed class TrafficCounters(TimeProvider time)
 
     public void RecordRead() => Interlocked.Increment(ref _readCount);
 
-    public long StartWrite() => time.GetTimestamp();
+    public long GetWriteStartTimestamp() => time.GetTimestamp();
 
     public void RecordWrite(long startedAt)
     {

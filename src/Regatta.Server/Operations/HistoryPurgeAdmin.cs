@@ -24,7 +24,7 @@ internal sealed class HistoryPurgeAdmin(
     WriteGate gate, SiteHealthQueries reports, RevisionPropagationCheck revisions, CallDeadlinePool deadlines)
 {
     private static readonly ServerError NotLeaderSiteError =
-        ServerError.Precondition(
+        ServerError.FailedPrecondition(
             "a purge cannot be started at a follower site; use a node of the leader site, which purges the table's history at all sites");
 
     public async Task<PurgeResponse> PurgeAsync(Call call, PurgeRequest request)
@@ -67,16 +67,16 @@ internal sealed class HistoryPurgeAdmin(
         ServedTable? table = !state.HasTable(name) && catalogue.WasDeleted(name) ? null : served.Get(ByteString.CopyFromUtf8(name));
         if (table is not null)
             await gate.GetWritable(table).Group.BarrierBeforeWriteAsync(deadline);
-        if (table is { Group.Reader.Staging.IsStaged: true }
+        if (table is { Group.Reader.RevisionScheme.IsStaged: true }
             || state.TablesIncludingRestores.Any(other => other.FinalName != name && StagedTableNames.TableOf(other.FinalName) == name))
         {
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"cannot purge table '{name}': it uses staged releases, which keep old values for rollbacks; "
                 + $"first turn off staged releases with `regatta release remove {StagedTableNames.TableOf(name)}`").ToException();
         }
 
-        if (table is { IsReadOnly: true } || state.Restores.Any(restore => restore.Name == name))
-            throw ServerError.Precondition(
+        if (table is { IsReadOnlyForImport: true } || state.Restores.Any(restore => restore.Name == name))
+            throw ServerError.FailedPrecondition(
                 $"cannot purge table '{name}' while it is being restored or imported; try again when that has finished").ToException();
         return table is not null && ValidateRevision(table, request) is { } error ? throw ServerError.Invalid(error).ToException() : table;
     }
@@ -97,7 +97,8 @@ internal sealed class HistoryPurgeAdmin(
 
     private async Task<bool> TryWriteAsync(TxnCommand order, CallDeadline deadline)
     {
-        ProposalOutcome outcome = await gate.ConfirmLeaseAsync(catalogue.Group.ProposeAsync(order, deadline.Token), deadline);
+        ProposalOutcome outcome =
+            await gate.AwaitAndConfirmWitnessLeaseAsync(catalogue.Group.ProposeAsync(order, deadline.Token), deadline);
         return outcome.Result is TxnResult result ? result.Succeeded : throw RaftErrors.FromProposal(outcome, deadline);
     }
 
@@ -125,7 +126,7 @@ internal sealed class HistoryPurgeAdmin(
         // Also list sites that are in the catalogue but not in the health reports. The reports omit a site once it has stopped reporting
         // and another site uses its name, but its disks might still hold the data.
         foreach (SiteNodeRecord formerNode in catalogue.AllSiteNodes()
-            .ExceptBy(siteReports.Select(static site => CommandMessages.Id(site.Id)), static node => node.Site))
+            .ExceptBy(siteReports.Select(static site => CommandProtoMapper.Id(site.Id)), static node => node.Site))
         {
             string remedy =
                 $"`regatta site forget {formerNode.Site:N} --force` and `regatta limit set site-tables {formerNode.Site:N} unlimited`";
@@ -139,7 +140,7 @@ internal sealed class HistoryPurgeAdmin(
 
         foreach (SiteReport site in siteReports)
         {
-            Remnant[] reported = [.. PurgeReports.RemnantsAt(site, order.Table, CommandMessages.Id(latestOrderId))];
+            Remnant[] reported = [.. PurgeReports.RemnantsAt(site, order.Table, CommandProtoMapper.Id(latestOrderId))];
             foreach (Remnant remnant in reported.Any(static remnant => !remnant.NeedsOperator)
                 ? reported
                 : reported.Concat(unconfirmed[site.Id]))

@@ -23,7 +23,7 @@ internal sealed class PeerRequestHandler(
     NodeAdminClient nodes, NodeAddresses addresses, ServedTables tables, TableHashing hashing, SiteFollower follower,
     ReplicationAdmin following, WatermarkRefresher probes, Lessor lessor, HotKeyTracker hotKeys, InitialSyncTracker arrivals,
     GoWriteForwarder goWrites, WitnessNodeVoter voter, TableRevisionInventory inventory,
-    NodeHealthCheck check, PeerReportSync peerReports, ReplicationCycleDetector cycles, TableRetirement retirement,
+    NodeHealthCheck check, PeerReportSync peerReports, ReplicationCycleDetector cycles, TableDeletionFence retirement,
     NodeStallDetector progress, ServerOptions options)
 {
     private readonly InFlightPeerRequests _inFlightRequests = new();
@@ -47,22 +47,24 @@ internal sealed class PeerRequestHandler(
         { Chain: { } chain } => await HashAsync(request.Id, chain, hashing.GetChainHashAsync, token),
         { HasWithdrawn: true } => CancelRequest(request.Withdrawn),
         { Following: not null } => new() { Following = following.GetLocalStatus() },
-        { Catalogue: not null } => new() { Catalogue = follower.PauseGate.GetVerdict() },
+        { Catalogue: not null } => new() { Catalogue = follower.PauseGate.GetPauseVerdict() },
         { Adopt: { } adopt } =>
-            following.AdoptLocally(tables.GetEvenIfSyncing(adopt.Table)) is { } error ? throw error.ToException() : new() { Adopt = new() },
+            following.StartAdoptingLeaderSiteCopy(tables.GetEvenIfSyncing(adopt.Table)) is { } error
+                ? throw error.ToException()
+                : new() { Adopt = new() },
         { Reach: { } reach } => new() { Reach = new() { Reaches = await CanPullAsync(reach.Table.ToStringUtf8(), token) } },
         { Trace: { } trace } => new() { Trace = await cycles.ForwardUpstreamAsync(trace, token) },
         { TableLimit: not null } => new() { TableLimit = new() { Most = options.OpenFiles.MaxTables } },
         { RevisionAt: { } at } => new() { RevisionAt = new() { Revision = (ulong)RevisionAt(at) } },
-        { Probe: not null } => new() { Probe = await probes.GetWatermarksAsync() },
+        { Probe: not null } => new() { Probe = await probes.GetWatermarksForPeersAsync() },
         { EtcdUrl: { } url } => new() { EtcdUrl = new() { Url = addresses.EtcdUrlOf(url.Table.ToStringUtf8()) } },
         { ReplicationUrl: not null } => new() { ReplicationUrl = nodes.ReplicationUrl },
         { LeaseTime: { } leases } => new() { LeaseTime = await GetLeaseTimeAsync(leases, token) },
         { Reports: { } query } => new() { Reports = peerReports.Handle(query) },
         { Health: not null } => new() { Health = check.Run() },
         { HotKeys: not null } => new() { HotKeys = hotKeys.GetReport() },
-        { Arrivals: { } groups } => new() { Arrivals = arrivals.Handle(groups) },
-        { HoldWrites: { } hold } => SetWritesHeld(hold.Holds),
+        { Arrivals: { } groups } => new() { Arrivals = arrivals.GetSyncTargets(groups) },
+        { HoldWrites: { } hold } => SetGoForwardingPaused(hold.Holds),
         { Retire: { } retire } => await retirement.HandleAsync(retire, token),
         { Vote: { } vote } => RespondIfOpen(() => new() { Vote = voter.Vote(vote) }),
         { Inventory: not null } => RespondIfOpen(() => new() { Inventory = inventory.GetLocal() }),
@@ -87,7 +89,7 @@ internal sealed class PeerRequestHandler(
 
     private async Task<LeaseTimeResponse> GetLeaseTimeAsync(LeaseTimeRequest request, CancellationToken token)
     {
-        TimeSpan[] remaining = await lessor.GetRemainingAsync(tables.Get(request.Table), request.Ids, request.Renews, token)
+        TimeSpan[] remaining = await lessor.GetRemainingTtlsAsync(tables.Get(request.Table), request.Ids, request.Renews, token)
             ?? throw ServerError.NoLeader.ToException();
         return new() { LeftMs = { remaining.Select(static ttl => (long)Math.Ceiling(ttl.TotalMilliseconds)) } };
     }
@@ -101,7 +103,7 @@ internal sealed class PeerRequestHandler(
         return respond();
     }
 
-    private NodeResponse SetWritesHeld(bool isHeld)
+    private NodeResponse SetGoForwardingPaused(bool isHeld)
     {
         goWrites.SetPaused(isHeld);
         return new NodeResponse();

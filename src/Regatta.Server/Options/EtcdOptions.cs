@@ -12,12 +12,12 @@ public sealed record EtcdOptions
     /// <summary>
     /// If true, linearizable reads through the etcd API do not contact the leader site, and so are linearizable only within this site.
     /// </summary>
-    public bool ReadsSite { get; init; }
+    public bool UsesSiteLocalReads { get; init; }
 
     /// <summary>
     /// Whether a follower site with a stale table returns a "no leader" error to clients that set etcd's require-leader flag.
     /// </summary>
-    public bool NeedsLeaderSite { get; init; }
+    public bool RequireLeaderIncludesLeaderSite { get; init; }
 
     /// <summary>Maximum number of compares in a transaction, and of operations in each branch.</summary>
     public long MaxTxnOperations { get; init; } = 128;
@@ -29,5 +29,5 @@ public sealed record EtcdOptions
     public long MaxKeyBytes { get; init; } = 1536 << 10;
 
     /// <summary>The consistency level for etcd reads that do not set the <c>serializable</c> flag.</summary>
-    internal ReadConsistency Linearizable => ReadsSite ? ReadConsistency.Site : ReadConsistency.Global;
+    internal ReadConsistency LinearizableReadConsistency => UsesSiteLocalReads ? ReadConsistency.Site : ReadConsistency.Global;
 }

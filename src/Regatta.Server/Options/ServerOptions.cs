@@ -50,13 +50,13 @@ public record ServerOptions
     public long MaxDeletedKeys => Math.Min(1_000_000, HeapBytes / 1024);
 
     /// <summary>How many keys a table may have when its releases become staged. Not configurable.</summary>
-    public long MaxStagedKeys { get; init; } = 2_000_000;
+    public long MaxKeysToEnableStaging { get; init; } = 2_000_000;
 
     /// <summary>
     /// The maximum total size of replicated changes in flight to this node, across all tables. It is a small fraction of the heap, because
     /// up to eight copies of a change can be in memory at once.
     /// </summary>
-    public long ReplicationBudgetBytes => Math.Min(64 << 20, HeapBytes / 128);
+    public long MaxReplicationBytesInFlight => Math.Min(64 << 20, HeapBytes / 128);
 
     public long ReplicationMaxSnapshots { get; init; } = 8;
 
@@ -82,7 +82,7 @@ public record ServerOptions
     /// At startup, a leader site blocks writes until the other sites confirm that none of them has been promoted in the meantime. This is
     /// the longest that it waits for sites that do not respond.
     /// </summary>
-    public TimeSpan ReplicationStartWait { get; init; } = TimeSpan.FromSeconds(10);
+    public TimeSpan PromotionCheckTimeout { get; init; } = TimeSpan.FromSeconds(10);
 
     /// <summary>How often the node checks how up to date its tables are. The staleness of reads is calculated from the result.</summary>
     public TimeSpan ReplicationProbeInterval { get; init; } = TimeSpan.FromMilliseconds(200);
@@ -101,7 +101,7 @@ public record ServerOptions
     public string TablesToken { get; init; } = "";
 
     /// <summary>Whether changes of access and promotions need an administrator's client certificate, so that no token suffices.</summary>
-    public bool RequiresAdminCertificate { get; init; }
+    public bool AccessChangesRequireCertificate { get; init; }
 
     /// <summary>The directory of webhook signing secrets, with one file per staged table. Empty if not configured.</summary>
     public string WebhookSecretsDir { get; init; } = "";
@@ -116,7 +116,7 @@ public record ServerOptions
 
     public long MaxTxnOperations { get; init; } = 10_000;
 
-    public long MaxIterations { get; init; } = 64;
+    public long MaxOpenIterations { get; init; } = 64;
 
     public long MaxWatches { get; init; } = 10_000;
 

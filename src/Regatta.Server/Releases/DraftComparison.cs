@@ -33,7 +33,7 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
     private SemaphoreSlim CompareLock { get; } = new(1);
 
     /// <summary>Creates a comparison with a turn and a child process of its own, whose calls do not delay this one's.</summary>
-    public DraftComparison CreateIndependent() => new(served, scheduler, evaluator);
+    public DraftComparison CreateWithOwnWorker() => new(served, scheduler, evaluator);
 
     /// <param name="bytes">The total size of the changed keys and their old and new values.</param>
     /// <exception cref="ServerException">The changes are too many or too large for one release.</exception>
@@ -44,7 +44,8 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
             string excess = keyCount > MaxReleaseKeys
                 ? $"it changes more than {MaxReleaseKeys} keys"
                 : $"its keys and their old and new values exceed {MaxReleaseBytes >> 20} MiB";
-            throw ServerError.Precondition($"the release is too large: {excess}; split the changes into several releases").ToException();
+            throw ServerError.FailedPrecondition($"the release is too large: {excess}; split the changes into several releases")
+                .ToException();
         }
     }
 
@@ -59,7 +60,7 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
     /// <param name="decision">The release state that was read from <paramref name="table"/>.</param>
     public async Task<DraftChanges> CompareAsync(StagedView table, Decision decision, CallDeadline deadline)
     {
-        ServedTable draft = FindDraft(decision.Table) ?? throw ServerError.Precondition(
+        ServedTable draft = FindDraft(decision.Table) ?? throw ServerError.FailedPrecondition(
             $"the draft table '{StagedTableNames.DraftOf(decision.Table)}' does not exist; "
             + $"restore it from a backup, or create a new draft with `regatta release init {decision.Table} --plan FILE`").ToException();
         await draft.Group.BarrierBeforeWriteAsync(deadline);
@@ -81,7 +82,7 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
         long bytes = 0;
         using ViewComparison comparison = new(table.KeyView, view, (before, after) =>
         {
-            changes.Add(ContentChanges.FromRecords(before, after));
+            changes.Add(ReleaseValueChanges.FromRecords(before, after));
             ThrowIfTooLarge(changes.Count, bytes += changes[^1].CalculateSize());
         });
         await scheduler.RunAsync(_ => comparison.Advance(ScanStepBytes), isLarge: false, deadline.Token);

@@ -28,7 +28,7 @@ internal sealed class DraftReview(
     private TableFeedback[] FirstRingFeedback => field ??=
         [.. SitesOf(decision.Rings[0]).SelectMany(static site => site.Feedback).Where(report => report.Served?.Table == decision.Table)];
 
-    private IEnumerable<ReadRange> ReadRanges => ReleaseFeedbackMerger.Sum(FirstRingFeedback).ReadRanges;
+    private IEnumerable<ReadRange> RangesReadByClients => ReleaseFeedbackMerger.Sum(FirstRingFeedback).ReadRanges;
 
     /// <summary>
     /// Captures the situation at the start of a release, for judging the release later: which sites have already stopped reporting, which
@@ -40,8 +40,8 @@ internal sealed class DraftReview(
         return new KeptEvidence
         {
             SilentSites = { SilentSites },
-            ReadRanges = { ReadRanges },
-            Suspects = { KeySpan.KeysOutside(ReadRanges, suspects).Union(suspects).Take(MaxSuspectKeys) },
+            ReadRanges = { RangesReadByClients },
+            Suspects = { KeySpan.KeysOutside(RangesReadByClients, suspects).Union(suspects).Take(MaxSuspectKeys) },
         };
     }
 
@@ -56,10 +56,11 @@ internal sealed class DraftReview(
         if (UnreadKeys() is [_, ..] unread)
             yield return $"nobody in ring '{decision.Rings[0].Name}' watches or polls {FormatKeys(unread)}";
         if (SilentSites is [_, ..] silent)
-            yield return $"the release skips these silent sites, unless that leaves an early ring empty: {ShortText.FormatList(silent)}";
+            yield return $"the release skips these silent sites, unless that leaves an early ring empty: "
+                + $"{SafeDisplayText.FormatList(silent)}";
     }
 
-    private static string FormatKeys(IEnumerable<ByteString> keys) => ShortText.FormatList([.. keys.Select(TextExcerpt.Quoted)]);
+    private static string FormatKeys(IEnumerable<ByteString> keys) => SafeDisplayText.FormatList([.. keys.Select(TextExcerpt.Quoted)]);
 
     private SiteReport[] SitesOf(RingTarget ring) => RingSites.GetReports(decision.Plan, ring.Name, reports, hasTable);
 
@@ -68,5 +69,5 @@ internal sealed class DraftReview(
     /// init</c>.
     /// </summary>
     private ByteString[] UnreadKeys() =>
-        FirstRingFeedback.Length == 0 ? [] : KeySpan.KeysOutside(ReadRanges, draft.Changes.Select(static change => change.Key));
+        FirstRingFeedback.Length == 0 ? [] : KeySpan.KeysOutside(RangesReadByClients, draft.Changes.Select(static change => change.Key));
 }

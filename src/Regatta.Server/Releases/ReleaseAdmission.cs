@@ -26,12 +26,12 @@ internal sealed class ReleaseAdmission(
     public async Task AdmitPlanAsync(string table, ReleasePlan plan, CallDeadline deadline)
     {
         ThrowIfDiskIsLow();
-        if (served.Snapshot.Find(table)?.Group.Reader is { Staging.IsStaged: false } reader
-            && await cost.ExceedsKeyLimitAsync(reader, [KeyRange.From(default)], options.MaxStagedKeys, deadline))
+        if (served.Snapshot.Find(table)?.Group.Reader is { RevisionScheme.IsStaged: false } reader
+            && await cost.ExceedsKeyLimitAsync(reader, [KeyRange.From(default)], options.MaxKeysToEnableStaging, deadline))
         {
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"table '{table}' is too large for staged releases, which copy it for each ring and read it for each release: the limit "
-                + $"is {options.MaxStagedKeys} keys, and fewer if they are large. Load each version into a table of its own, "
+                + $"is {options.MaxKeysToEnableStaging} keys, and fewer if they are large. Load each version into a table of its own, "
                 + "and stage a small table that names the current one").ToException();
         }
         if (plan.Webhook is not null)
@@ -42,7 +42,7 @@ internal sealed class ReleaseAdmission(
             other => StagedTableNames.IsDraftOrRing(other.Name) && StagedTableNames.TableOf(other.Name) == table);
         int neededCount = plan.Rings.Count + 1 - existingCount;
         if (neededCount > 0 && await tables.CheckCapacityAsync(neededCount, deadline.Token) is { } shortage)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"the release plan needs {neededCount} more table(s) for its draft and rings, "
                 + $"which would exceed the limit on tables: {shortage}").ToException();
 

@@ -50,7 +50,7 @@ internal sealed class ReleaseAuthorizer(Authorizer access)
                 check.Prometheus = UrlCredentials.Redact(check.Prometheus);
         }
 
-        redacted.Plan.Webhook?.Url = UrlCredentials.RedactWithPath(redacted.Plan.Webhook.Url);
+        redacted.Plan.Webhook?.Url = UrlCredentials.RedactToOrigin(redacted.Plan.Webhook.Url);
         if (CanReadValues(call, status.Table))
             return redacted;
         redacted.Hotfixes.Clear();

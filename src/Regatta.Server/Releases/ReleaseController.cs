@@ -31,11 +31,11 @@ internal sealed partial class ReleaseController(
 
     public async Task RunAsync(CancellationToken stopping)
     {
-        await WorkLoop.RunAsync(SuperviseAsync, [served.TablesPublished], time, logger, stopping);
+        await WorkLoop.RunAsync(SuperviseControlLoopsAsync, [served.TablesPublished], time, logger, stopping);
         await Task.WhenAll(_controlLoops.Values).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
-    private async Task<TimeSpan> SuperviseAsync(CancellationToken stopping)
+    private async Task<TimeSpan> SuperviseControlLoopsAsync(CancellationToken stopping)
     {
         KeyValuePair<ServedTable, Task>[] ended = [.. _controlLoops.Where(static loop => loop.Value.IsCompleted)];
         foreach ((ServedTable table, _) in ended)
@@ -64,7 +64,7 @@ internal sealed partial class ReleaseController(
         await rings.TryUpdateOverdueAsync(table, decision, limit.Token);
     }
 
-    private bool IsLeaderOf(ServedTable table) => served.Snapshot.Find(table.Name) == table && table.Group.Reader.Staging.IsStaged
+    private bool IsLeaderOf(ServedTable table) => served.Snapshot.Find(table.Name) == table && table.Group.Reader.RevisionScheme.IsStaged
         && table.Group.LeaderNodeId == options.RaftNodeId && gate.CanWrite(table);
 
     /// <summary>
@@ -101,26 +101,26 @@ internal sealed partial class ReleaseController(
         using TimeLimit limit = new(StepTimeout, time, stopping);
         using CallDeadline deadline = deadlines.StartUnlimited(limit.Token);
         if (staged.GetDecision(table)?.NeedsRecovery(table.Group.Reader) == true)
-            await decisions.RecoverAsync(table, deadline);
+            await decisions.RefreshReleaseStateAsync(table, deadline);
         if (staged.GetDecision(table) is not { } decision || RingTableReconciler.IsBeingRemoved(table, decision))
             return;
         if (decision.IsOverdue(time.GetUtcNow()) && !decision.IsReportedStuck)
             decision =
-                await CommitAsync(table, decision, BakeTimer.ReasonOf(decision.Judgement), static next => next.ReportStuck(), deadline);
+                await CommitStepAsync(table, decision, BakeTimer.ReasonOf(decision.Judgement), static next => next.ReportStuck(), deadline);
         if ((decision.Ring.Length > 0 || (decision.Phase == ReleasePhase.Interrupted && ReleaseVerdictRules.ReachedRings(decision).Any()))
-            && await evaluator.EvaluateAsync(decision, stopping) is { Step: not BakeAction.None } bake
-            && (bake.Step != BakeAction.Pass
+            && await evaluator.EvaluateAsync(decision, stopping) is { NextAction: not BakeAction.None } bake
+            && (bake.NextAction != BakeAction.Pass
                 || rings.IsUpToDate(table, decision, decision.Rings.First(ring => ring.Name == decision.Ring))))
         {
-            decision = await CommitAsync(table, decision, BakeTimer.ReasonOf(bake.Judgement), bake.ApplyTo, deadline);
-            if (bake.Step is BakeAction.Pass or BakeAction.Abort)
+            decision = await CommitStepAsync(table, decision, BakeTimer.ReasonOf(bake.Judgement), bake.ApplyTo, deadline);
+            if (bake.NextAction is BakeAction.Pass or BakeAction.Abort)
                 await rings.TryUpdateAllAsync(table, decision, deadline.Token);
         }
 
         await rings.TryUpdateOverdueAsync(table, decision, deadline.Token);
     }
 
-    private Task<Decision> CommitAsync(
+    private Task<Decision> CommitStepAsync(
         ServedTable table, Decision expected, string reason, Action<ReleaseStateMachine> step, CallDeadline deadline)
     {
         return decisions.CommitAsync(table, new ReleaseStepAuthor(Name: null, reason, time.GetUtcNow()), TakeStepAsync, deadline);

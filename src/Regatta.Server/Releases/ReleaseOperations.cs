@@ -33,23 +33,25 @@ internal sealed class ReleaseOperations(
         authorizer.AuthorizeTableChange(call, request.Table);
         return ReleasePlanValidator.Validate(request.Table, request.Plan) is { } problem
             ? throw problem.ToException()
-            : router.RunAsync(call, request.Table, request, (table, deadline) => InitLocallyAsync(call, table, request.Plan, deadline));
+            : router.RunAtLeaderSiteAsync(
+                call, request.Table, request, (table, deadline) => EnableStagingLocallyAsync(call, table, request.Plan, deadline));
     }
 
     public Task<RemoveReleasesResponse> DisableStagingAsync(Call call, RemoveReleasesRequest request)
     {
         authorizer.AuthorizeTableChange(call, request.Table);
-        return router.RunAsync(call, request.Table, request, async (table, deadline) =>
+        return router.RunAtLeaderSiteAsync(call, request.Table, request, async (table, deadline) =>
         {
             await decisions.CommitAsync(table, ActorOf(call), BeginAsync, deadline);
-            await WaitForTablesAsync(() => !table.Group.Reader.Staging.IsStaged && !staged.GetRingTables(table).Any(), table, deadline);
+            await WaitForTablesAsync(
+                () => !table.Group.Reader.RevisionScheme.IsStaged && !staged.GetRingTables(table).Any(), table, deadline);
             // Catch up with the catalogue, because this node might not have seen the draft's deletion yet.
             if (!(await catalogue.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
                 throw deadline.ExpiredError(
                     "staged releases are turned off, but the draft may still exist; check with "
                     + "`regatta table list`", WriteOutcome.Applied);
             return request.DiscardDraft || catalogue.Find(StagedTableNames.DraftOf(table.Name)) is not { } keptDraft
-                || table.Group.Reader.Staging.IsStaged
+                || table.Group.Reader.RevisionScheme.IsStaged
                 ? new RemoveReleasesResponse()
                 : throw new ServerException(
                     ErrorKind.DraftExists,
@@ -66,7 +68,7 @@ internal sealed class ReleaseOperations(
                 DraftChanges draft = await drafts.CompareAsync(next.Table, next.Decision, deadline);
                 next.Decision.RemovableDraft = draft.Revision;
                 if (draft.Changes.Count > 0)
-                    throw ServerError.Precondition(
+                    throw ServerError.FailedPrecondition(
                         "cannot turn off staged releases: the draft has unreleased changes; "
                         + "release them, or use --discard-draft to lose them").ToException();
             }
@@ -80,9 +82,9 @@ internal sealed class ReleaseOperations(
             admission.ThrowIfDiskIsLow();
             DraftChanges draft = await drafts.CompareAsync(next.Table, next.Decision, deadline);
             if (request.DraftRevision != 0 && request.DraftRevision != draft.Revision)
-                throw Conflict("the draft has changed since you reviewed it; nothing was released");
+                throw ConflictError("the draft has changed since you reviewed it; nothing was released");
             if (draft.Changes.Count == 0)
-                throw ServerError.Precondition(
+                throw ServerError.FailedPrecondition(
                     $"nothing to release: the draft has no changes; write to '{StagedTableNames.DraftOf(request.Table)}' first")
                     .ToException();
             if (draft.GuardViolations.Count > 0 && !request.OverrideGuards)
@@ -109,7 +111,7 @@ internal sealed class ReleaseOperations(
     public Task<ReleaseStatus> RollbackAsync(Call call, RollbackRequest request) =>
         CommitStepAsync(call, request.Table, request, (_, next, _) =>
         {
-            (long target, List<ValueChange> changes) = ContentChanges.ForRollback(next.Table, next.Decision, request.To);
+            (long target, List<ValueChange> changes) = ReleaseValueChanges.ForRollback(next.Table, next.Decision, request.To);
             DraftComparison.ThrowIfTooLarge(changes.Count, changes.Sum(static change => (long)change.CalculateSize()));
             next.RollBack(target, changes, request.Now);
             return Task.CompletedTask;
@@ -121,7 +123,7 @@ internal sealed class ReleaseOperations(
         // approval would accidentally approve the next ring too.
         if (request.Ring.Length == 0 && next.Decision is { Phase: ReleasePhase.Baking or ReleasePhase.Paused, IsApproved: false } current
             && current.Log.Any(entry => entry.Kind == ReleaseEvent.Types.Kind.Approved && entry.Release == current.Release))
-            throw Conflict(
+            throw ConflictError(
                 $"the release was already approved, and is now in ring '{current.Ring}'; to approve the next ring too, "
                 + $"add --from {current.Ring}");
         next.Approve();
@@ -140,7 +142,7 @@ internal sealed class ReleaseOperations(
                         + "try again").ToException();
             }
 
-            next.PassRing();
+            next.AdvancePastRing();
         });
 
     public Task<ReleaseStatus> PauseAsync(Call call, ReleaseStepRequest request) => StepAsync(call, request, static next => next.Pause());
@@ -153,7 +155,7 @@ internal sealed class ReleaseOperations(
         // rollback that has replaced it.
         if (request.Release == 0 && next.Decision.IsRollingBack())
         {
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 "nothing was aborted: the release in progress is a rollback, "
                 + "and aborting it would bring back the changes being rolled back; "
                 + $"to abort it anyway, add --release {next.Decision.Release}").ToException();
@@ -177,16 +179,17 @@ internal sealed class ReleaseOperations(
             next.ThrowIfHotfixesTooLarge(request.Keys);
             await ReleaseGuardChecks.CheckHotfixAsync(next.Decision.Plan, request.Keys, _schemaGuard, deadline.Token);
             // Write to the draft first, so that every release that starts after the hotfix contains it.
-            (long revision, bool isMissed) = await WriteDraftAsync(next.Decision, write with { Origin = ActorOf(call).Origin }, deadline);
+            (long revision, bool isMissed) =
+                await WriteHotfixToDraftAsync(next.Decision, write with { Origin = ActorOf(call).Origin }, deadline);
             next.ApplyHotfix(request.Keys.Select(fix => new Hotfix(fix) { MissedDraft = isMissed }), revision);
         });
 
-    private static ServerException Conflict(string message) => new(ErrorKind.Aborted, message, WriteOutcome.NotApplied);
+    private static ServerException ConflictError(string message) => new(ErrorKind.Aborted, message, WriteOutcome.NotApplied);
 
-    private async Task<ReleaseStatus> InitLocallyAsync(Call call, ServedTable table, ReleasePlan plan, CallDeadline deadline)
+    private async Task<ReleaseStatus> EnableStagingLocallyAsync(Call call, ServedTable table, ReleasePlan plan, CallDeadline deadline)
     {
         if (plan.SecondPerson && access.GetCallerName(call).Length == 0)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 "you must be authenticated to set a release plan that requires a second person's approval; "
                 + "set up access rules and use a certificate or token, or remove 'second-person' from the plan").ToException();
         await _schemaGuard.ThrowIfInvalidAsync(plan, deadline.Token);
@@ -223,7 +226,7 @@ internal sealed class ReleaseOperations(
     /// </remarks>
     private async Task<Decision?> FindSamePlanAsync(ServedTable table, ReleasePlan plan, CallDeadline deadline)
     {
-        await decisions.RecoverAsync(table, deadline);
+        await decisions.RefreshReleaseStateAsync(table, deadline);
         return staged.GetDecision(table) is { Phase: ReleasePhase.Idle } current && current.Planned > table.FirstRevision
             && current.Plan.Equals(plan)
             ? current
@@ -234,14 +237,14 @@ internal sealed class ReleaseOperations(
     /// Writes a hotfix to the draft. If the disk is full or there is no draft, sets <c>IsMissed</c> in the result instead of failing. The
     /// hotfix still takes effect in the rings, and a later release is refused if it would undo the hotfix.
     /// </summary>
-    private async Task<(long Revision, bool IsMissed)> WriteDraftAsync(Decision decision, TxnCommand write, CallDeadline deadline)
+    private async Task<(long Revision, bool IsMissed)> WriteHotfixToDraftAsync(Decision decision, TxnCommand write, CallDeadline deadline)
     {
         // A draft key that is newer than the returned revision counts as edited after the hotfix. If there is no draft, return the hotfix's
         // own revision: a draft that is copied or restored later starts with only older keys.
         if (drafts.FindDraft(decision.Table) is not { } draft)
             return (decision.Mark, true);
         ProposalOutcome outcome =
-            await gate.ConfirmLeaseAsync(gate.GetWritable(draft).Group.ProposeAsync(write, deadline.Token), deadline);
+            await gate.AwaitAndConfirmWitnessLeaseAsync(gate.GetWritable(draft).Group.ProposeAsync(write, deadline.Token), deadline);
         if (outcome.Failure != GroupFailure.DiskFull)
             return outcome.Result is TxnResult result ? (result.Revision, false) : throw RaftErrors.FromProposal(outcome, deadline);
         await draft.Group.BarrierBeforeWriteAsync(deadline);
@@ -264,15 +267,15 @@ internal sealed class ReleaseOperations(
     private static void ThrowIfOutdated(ReleaseStepRequest request, Decision decision)
     {
         if ((request.Release != 0 && request.Release != decision.Release) || (request.Ring.Length > 0 && request.Ring != decision.Ring))
-            throw Conflict(
+            throw ConflictError(
                 "the current release or ring is not the one that you named; nothing was changed; "
                     + $"see `regatta release status {decision.Table}`");
     }
 
     private ServerError? CheckCanStage(ServedTable table) =>
-        table.IsReadOnly ? ServerError.Precondition(
+        table.IsReadOnlyForImport ? ServerError.FailedPrecondition(
             $"cannot turn on staged releases while table '{table.Name}' is being imported; run `regatta migrate finish` first")
-        : table.Group.Reader.ReadLeases(withKeys: false).Count > 0 ? ServerError.Precondition(
+        : table.Group.Reader.ReadLeases(withKeys: false).Count > 0 ? ServerError.FailedPrecondition(
             $"cannot turn on staged releases: table '{table.Name}' has leases, which staged tables do not support; "
             + "move locks and expiring keys to another table, then revoke the leases or let them expire")
         : drafts.FindDraft(table.Name) is { } draft
@@ -298,7 +301,7 @@ internal sealed class ReleaseOperations(
             access.AuthorizeHotfix(call, hotfix);
         else
             access.AuthorizeStep(call, name);
-        return router.RunAsync(call, name, request, async (table, deadline) =>
+        return router.RunAtLeaderSiteAsync(call, name, request, async (table, deadline) =>
         {
             ReleaseStepAuthor actor = ActorOf(call) with { CanReadValues = access.CanReadValues(call, name) };
             Decision decision = await decisions.CommitAsync(table, actor, ApplyStepAsync, deadline);

@@ -21,13 +21,13 @@ internal sealed class ReleaseQueries(
     private const int PageBytes = 1 << 20;
 
     // Callers who may not release take turns among themselves, so that their dry runs cannot delay a release.
-    private readonly DraftComparison _unprivilegedComparison = drafts.CreateIndependent();
+    private readonly DraftComparison _unprivilegedComparison = drafts.CreateWithOwnWorker();
 
     public async Task<ReleaseStatus> GetStatusAsync(Call call, string name)
     {
         access.AuthorizeStatus(call, name);
         using CallDeadline deadline = deadlines.Start(call);
-        ServedTable table = await OpenAsync(name, deadline);
+        ServedTable table = await GetTableAfterBarrierAsync(name, deadline);
         await reports.FetchAsync(call.Cancellation);
         return access.Redact(call, GetStatus(table, staged.GetDecision(table) ?? throw StagedTables.NotStagedError(name).ToException()));
     }
@@ -67,7 +67,7 @@ internal sealed class ReleaseQueries(
         // Compute previews at the leader site. A user reviews the diff before starting a release or a rollback, so it must not be based on
         // stale data.
         if (!request.HasRelease)
-            return await router.RunAsync(call, request.Table, request, (_, routed) => DiffLocallyAsync(call, request, routed));
+            return await router.RunAtLeaderSiteAsync(call, request.Table, request, (_, routed) => DiffLocallyAsync(call, request, routed));
         using CallDeadline deadline = deadlines.Start(call);
         return await DiffLocallyAsync(call, request, deadline);
     }
@@ -77,11 +77,11 @@ internal sealed class ReleaseQueries(
 
     private async Task<ReleaseDiff> DiffLocallyAsync(Call call, ReleaseDiffRequest request, CallDeadline deadline)
     {
-        using StagedView view = StagedTables.OpenView(await OpenAsync(request.Table, deadline));
+        using StagedView view = StagedTables.OpenView(await GetTableAfterBarrierAsync(request.Table, deadline));
         Decision decision = view.ReadDecision() ?? throw StagedTables.NotStagedError(request.Table).ToException();
         if (request.HasRollbackTo)
         {
-            (long target, List<ValueChange> changes) = ContentChanges.ForRollback(view, decision, request.RollbackTo);
+            (long target, List<ValueChange> changes) = ReleaseValueChanges.ForRollback(view, decision, request.RollbackTo);
             return new ReleaseDiff(ToPage(changes, request)) { RollbackTo = target };
         }
 
@@ -130,7 +130,7 @@ internal sealed class ReleaseQueries(
         return page;
     }
 
-    private async Task<ServedTable> OpenAsync(string name, CallDeadline deadline)
+    private async Task<ServedTable> GetTableAfterBarrierAsync(string name, CallDeadline deadline)
     {
         ServedTable table = served.Get(ByteString.CopyFromUtf8(name));
         await table.Group.ReadBarrierOrThrowAsync(deadline);

@@ -16,14 +16,14 @@ internal sealed class ReleaseRouter(
     // because the leader site has already committed the change.
     private static readonly TimeSpan ReplicationTimeout = TimeSpan.FromSeconds(5);
 
-    public async Task<T> RunAsync<T>(Call call, string name, IMessage request, Func<ServedTable, CallDeadline, Task<T>> run)
+    public async Task<T> RunAtLeaderSiteAsync<T>(Call call, string name, IMessage request, Func<ServedTable, CallDeadline, Task<T>> run)
         where T : IMessage
     {
         ByteString table = ByteString.CopyFromUtf8(name);
-        RequestValidation.ThrowIfEmpty(table);
+        RequestValidation.ThrowIfTableNameEmpty(table);
         // If another site forwarded the call, use its session token to check that its history of the table matches ours.
         if (call.IsFromSite)
-            await sessions.BeginAsync(call, table);
+            await sessions.WaitForSessionTableAsync(call, table);
         return await router.RunAsync(call, table, RunLocallyAsync, ForwardAsync);
 
         async ValueTask<T> RunLocallyAsync(CallDeadline deadline)
@@ -42,7 +42,7 @@ internal sealed class ReleaseRouter(
         {
             ForwardedCall forwarded = router.PrepareAdmin(call, table, comparesHistory: true);
             if (forwarded.IsToGoRegatta)
-                throw ServerError.Precondition(
+                throw ServerError.FailedPrecondition(
                     "the leader site runs Go Regatta, which does not support staged releases; "
                     + "to use them, first make this site the leader site with `regatta site promote`").ToException();
             IMessage reply = await leaderSite.ForwardReleaseCallAsync(forwarded, request, deadline);
@@ -62,7 +62,7 @@ internal sealed class ReleaseRouter(
                 ReleaseStatus status => table is not null && staged.GetDecision(table) is { } decision && decision.Mark >= status.Revision
                     && decision.Rings.All(ring => rings.IsUpToDate(table, decision, ring))
                     && served.Snapshot.Find(StagedTableNames.DraftOf(name)) is not { IsInitialSyncDone: false },
-                RemoveReleasesResponse => table is not { Group.Reader.Staging.IsStaged: true },
+                RemoveReleasesResponse => table is not { Group.Reader.RevisionScheme.IsStaged: true },
                 _ => true,
             };
         }

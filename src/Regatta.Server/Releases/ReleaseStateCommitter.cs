@@ -29,13 +29,13 @@ internal sealed partial class ReleaseStateCommitter(
     {
         while (true)
         {
-            await RecoverAsync(table, deadline);
+            await RefreshReleaseStateAsync(table, deadline);
             using StagedView view = StagedTables.OpenView(table);
             ReleaseStateMachine next = new(view, actor);
             if (!next.IsStaged && (!enablesStaging || StagedTableNames.IsDraftOrRing(table.Name)))
                 throw StagedTables.NotStagedError(table.Name).ToException();
             if (next.IsStaged && RingTableReconciler.IsBeingRemoved(table, next.Decision))
-                throw ServerError.Precondition(
+                throw ServerError.FailedPrecondition(
                     $"staged releases are being turned off for table '{table.Name}', so it accepts no release commands; "
                     + "wait for `regatta release remove` to finish").ToException();
             if (next.NeedsRecovery)
@@ -50,7 +50,7 @@ internal sealed partial class ReleaseStateCommitter(
     /// Brings the staged table's release state up to date on this node. Normally this only waits for a read barrier. After a restore or
     /// promotion, it also merges in the ring tables' state, which can be newer, and commits the result.
     /// </summary>
-    public async Task RecoverAsync(ServedTable table, CallDeadline deadline)
+    public async Task RefreshReleaseStateAsync(ServedTable table, CallDeadline deadline)
     {
         await gate.GetWritable(table).Group.BarrierBeforeWriteAsync(deadline);
         while (staged.GetDecision(table) is { } decision && decision.NeedsRecovery(table.Group.Reader)
@@ -61,7 +61,7 @@ internal sealed partial class ReleaseStateCommitter(
                 new(view, new ReleaseStepAuthor(Name: null, "the table was restored, or a site was promoted", time.GetUtcNow()));
             if (next.NeedsRecovery)
             {
-                await MergeRingsAsync(table, next, deadline);
+                await MergeRingStatesAsync(table, next, deadline);
                 await TryCommitAsync(table, next, deadline);
             }
         }
@@ -77,7 +77,7 @@ internal sealed partial class ReleaseStateCommitter(
         return rings;
     }
 
-    private async Task MergeRingsAsync(ServedTable table, ReleaseStateMachine next, CallDeadline deadline)
+    private async Task MergeRingStatesAsync(ServedTable table, ReleaseStateMachine next, CallDeadline deadline)
     {
         ServedTable[] ringTables = await CatchUpOnRingsAsync(table, deadline);
         Dictionary<string, StagedView> rings = [];
@@ -98,7 +98,7 @@ internal sealed partial class ReleaseStateCommitter(
             }
 
             IEnumerable<long> aborted = ringTables
-                .Where(ring => ring.Group.Reader.Staging.StagedSinceRevision == next.Table.Staging.StagedSinceRevision)
+                .Where(ring => ring.Group.Reader.RevisionScheme.StagedSinceRevision == next.Table.Staging.StagedSinceRevision)
                 .SelectMany(static ring => StagedTables.ReadRingState(ring).Aborted);
             next.Recover(rings, aborted, ringTables.Append(table).Max(static member => member.Group.Reader.Revision));
         }
@@ -112,7 +112,8 @@ internal sealed partial class ReleaseStateCommitter(
     private async Task<bool> TryCommitAsync(ServedTable table, ReleaseStateMachine next, CallDeadline deadline)
     {
         ProposalOutcome outcome =
-            await gate.ConfirmLeaseAsync(gate.GetWritable(table).Group.ProposeAsync(next.ToCommand(), deadline.Token), deadline);
+            await gate.AwaitAndConfirmWitnessLeaseAsync(
+                gate.GetWritable(table).Group.ProposeAsync(next.ToCommand(), deadline.Token), deadline);
         if (outcome.Result is not ReplicatedResult result)
             throw RaftErrors.FromProposal(outcome, deadline);
         if (!result.IsApplied)

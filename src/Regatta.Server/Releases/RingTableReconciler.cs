@@ -22,7 +22,7 @@ namespace Regatta.Server.Releases;
 internal sealed partial class RingTableReconciler(
     StagedTables staged, ServedTables served, ReleaseStateCommitter decisions, TableCatalogue catalogue, PrefilledTableCreator hiddenTables,
     IGroupHost groups, HistoryBreakProposer breaks, WriteGate gate, CallDeadlinePool deadlines, ServerOptions options, TimeProvider time,
-    TableRetirement retirement, ILogger<RingTableReconciler> logger)
+    TableDeletionFence retirement, ILogger<RingTableReconciler> logger)
 {
     private static readonly TimeSpan ReconcileInterval = TimeSpan.FromSeconds(1);
 
@@ -48,7 +48,7 @@ internal sealed partial class RingTableReconciler(
                     // Refresh this node's view of the ring tables first, and of the release plan second. In the other order, a newly
                     // created ring table could be missing from the plan that we see, and would be deleted as obsolete.
                     await decisions.CatchUpOnRingsAsync(table, deadline);
-                    await decisions.RecoverAsync(table, deadline);
+                    await decisions.RefreshReleaseStateAsync(table, deadline);
                     await (NextTask(table, deadline)?.Invoke() ?? Task.CompletedTask);
                 }
             }
@@ -77,9 +77,9 @@ internal sealed partial class RingTableReconciler(
         // Create the draft if it is missing. Skip this if the table's release plan was restored from a backup, because the draft is then
         // expected to be restored too. If that never happens, the next `release init` creates the draft.
         if (decision?.Planned > table.FirstRevision && catalogue.Find(StagedTableNames.DraftOf(table.Name)) is null)
-            return () => CopyAsync(table, StagedTableNames.DraftSuffix, slot: 0, deadline.Token);
+            return () => CreateDraftOrRingTableAsync(table, StagedTableNames.DraftSuffix, slot: 0, deadline.Token);
         return decision?.Rings.FirstOrDefault(ring => catalogue.Find(StagedTableNames.RingOf(table.Name, ring.Name)) is null) is { } missing
-            ? () => CopyAsync(table, missing.Name, missing.Slot, deadline.Token)
+            ? () => CreateDraftOrRingTableAsync(table, missing.Name, missing.Slot, deadline.Token)
             : null;
 
         bool IsPlanned(ServedTable ring) => decision?.Rings.Any(target => staged.FindRing(table, target) == ring) == true;
@@ -89,13 +89,13 @@ internal sealed partial class RingTableReconciler(
     /// <param name="slot">
     /// 0 for the draft, or 1 to 31 for a ring table. Each slot uses different revision numbers, so that the rings' revisions never collide.
     /// </param>
-    private async Task CopyAsync(ServedTable table, string ring, int slot, CancellationToken cancellationToken)
+    private async Task CreateDraftOrRingTableAsync(ServedTable table, string ring, int slot, CancellationToken cancellationToken)
     {
         string name = StagedTableNames.RingOf(table.Name, ring);
         await using ISnapshotFileSet copy =
             await groups.CheckpointTableAsync(table.Group.GroupId, table.Group.Reader.Revision, cancellationToken);
         AppliedState copied = copy.Manifest.Applied;
-        long firstRevision = (table.Group.Reader.Staging with { RingSlot = slot }).NextRevision(copied.Revision);
+        long firstRevision = (table.Group.Reader.RevisionScheme with { RingSlot = slot }).NextRevision(copied.Revision);
         await hiddenTables.CreateAsync(
             new PrefilledTableSpec(
                 name, firstRevision, Import: null, FillAsync, existing => Task.FromResult(existing is null ? null : AlreadyExistsError())),
@@ -139,12 +139,12 @@ internal sealed partial class RingTableReconciler(
     {
         if (catalogue.Find(table.Name) is not { } entry || entry.IncarnationNumber != table.Incarnation.Number)
             return;
-        await retirement.RetireAsync(entry, deadline.Token);
+        await retirement.AnnounceDeletionAsync(entry, deadline.Token);
         if (expectedRevision is not null)
         {
             // Keep the draft if a client has written to it since revision expectedRevision. A write that commits after this check is
-            // deleted with the draft, but is never acknowledged. RetireAsync has marked the draft for deletion, so
-            // ReadOnlyCheck.ConfirmDraftAsync fails that write.
+            // deleted with the draft, but is never acknowledged. AnnounceDeletionAsync has marked the draft for deletion, so
+            // ReadOnlyCheck.ThrowIfDraftRemovedAsync fails that write.
             await table.Group.BarrierBeforeWriteAsync(deadline);
             if (table.Group.Reader.Revision != expectedRevision)
                 return;

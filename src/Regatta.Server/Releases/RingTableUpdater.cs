@@ -94,7 +94,7 @@ internal sealed class RingTableUpdater(StagedTables staged, WriteGate gate, Time
     {
         try
         {
-            return Prepare(table, name) is ({ } ring, { } command)
+            return PrepareRingCommand(table, name) is ({ } ring, { } command)
                 && (await ring.Group.ProposeAsync(command, cancellationToken)).Result is ReplicatedResult { IsApplied: true };
         }
         catch (TableClosedException)
@@ -104,7 +104,7 @@ internal sealed class RingTableUpdater(StagedTables staged, WriteGate gate, Time
         }
     }
 
-    private (ServedTable? Ring, ReleaseCommand? Command) Prepare(ServedTable table, string name)
+    private (ServedTable? Ring, ReleaseCommand? Command) PrepareRingCommand(ServedTable table, string name)
     {
         using StagedView view = StagedTables.OpenView(table);
         if (view.ReadDecision() is not { } decision || decision.Rings.FirstOrDefault(candidate => candidate.Name == name) is not { } target

@@ -29,12 +29,12 @@ internal sealed class StagedTableRestoreGuard(
     {
         if (existing is null)
             return null;
-        await reconciler.WaitAsync(existing.ModRevision, cancellationToken);
+        await reconciler.WaitForCatalogueRevisionAsync(existing.ModRevision, cancellationToken);
         ServedTable? table = served.Snapshot.Find(existing.Name);
         bool hasCompanions = catalogue.Read().Tables
             .Any(other => StagedTableNames.IsDraftOrRing(other.Name) && StagedTableNames.TableOf(other.Name) == existing.Name);
         // Skip the read barrier for an ordinary table. The table might be damaged and have no quorum, and restoring it must still work.
-        if (!hasCompanions && table?.Group.Reader.Staging.IsStaged != true)
+        if (!hasCompanions && table?.Group.Reader.RevisionScheme.IsStaged != true)
             return null;
         if (table is not { IsInitialSyncDone: true })
         {
@@ -42,7 +42,7 @@ internal sealed class StagedTableRestoreGuard(
             string lastResort = table is null
                 ? $". If no node can open it, discard its keys, plan and hotfixes with `regatta table delete {existing.Name}`, then restore"
                 : "";
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"cannot restore staged table '{existing.Name}': "
                     + $"the restore must read the existing table to keep its release plan and hotfixes, but {cause}; "
                     + $"nothing was changed. Try another node{lastResort}").ToException();
@@ -63,7 +63,7 @@ internal sealed class StagedTableRestoreGuard(
         if (await FindDecisionAsync(existing, cancellationToken) is not { Table: var name } current
             || string.Join(" and ", DescribeLosses(current, backup)) is not { Length: > 0 } losses)
             return null;
-        return ServerError.Precondition(
+        return ServerError.FailedPrecondition(
             $"restoring table '{name}' would {losses}; nothing was changed. To roll out the backup's data as a staged release instead, "
             + $"repeat `regatta backup restore` with `--tables {name} --as TEMP_TABLE`, "
             + $"then run `regatta table revert {StagedTableNames.DraftOf(name)} --like TEMP_TABLE` and `regatta release start {name}`. "
@@ -111,6 +111,6 @@ internal sealed class StagedTableRestoreGuard(
         string[] keys = [.. current.Hotfixes.Where(static fix => !fix.IsLifted).Except(backup?.Hotfixes ?? [])
             .Select(static fix => TextExcerpt.Quoted(fix.Key))];
         if (keys.Length > 0)
-            yield return $"undo the hotfix of {ShortText.FormatList(keys)}";
+            yield return $"undo the hotfix of {SafeDisplayText.FormatList(keys)}";
     }
 }

@@ -39,7 +39,7 @@ internal sealed class WebhookDelivery(
             {
                 if (AreRingsBeingCopied(decision))
                     return;
-                decision = await CommitAsync(initial, cursor, stopping);
+                decision = await CommitCursorAsync(initial, cursor, stopping);
             }
 
             if (cursor.Problem.Length == 0)
@@ -51,7 +51,7 @@ internal sealed class WebhookDelivery(
 
         // Skip the backoff if the plan has changed, because the new plan might correct the URL.
         bool isDue = _attemptedPlanRevision != decision.Planned || _retryGate.CanRetry(time);
-        if (_inFlightDelivery is null && isDue && WebhookQueue.Pending(decision).Any())
+        if (_inFlightDelivery is null && isDue && WebhookQueue.UndeliveredEvents(decision).Any())
             _inFlightDelivery = (decision, Task.Run(() => client.SendAsync(decision, _cancellation.Token), CancellationToken.None));
     }
 
@@ -68,18 +68,18 @@ internal sealed class WebhookDelivery(
     /// </summary>
     /// <param name="initial">The release state at the start of the delivery.</param>
     private bool CanRecordResult(Decision decision, Decision initial) =>
-        initial.Webhook.Equals(decision.Webhook) && initial.Mark >= table.Group.Reader.Staging.StagedSinceRevision;
+        initial.Webhook.Equals(decision.Webhook) && initial.Mark >= table.Group.Reader.RevisionScheme.StagedSinceRevision;
 
     /// <summary>Whether some sites are still fetching their ring's copy of the table after the first <c>release init</c>.</summary>
     /// <remarks>
     /// Until that copy arrives, their clients watch the staged table itself, and a write to it would end those watches. Saving the result
     /// of a delivery is such a write, so it must wait. See docs/design/decisions/0051.
     /// </remarks>
-    private bool AreRingsBeingCopied(Decision decision) => decision.Mark == table.Group.Reader.Staging.StagedSinceRevision
+    private bool AreRingsBeingCopied(Decision decision) => decision.Mark == table.Group.Reader.RevisionScheme.StagedSinceRevision
         && queries.GetStatus(table, decision).Rings.SelectMany(static ring => ring.Sites).Any(static site => !site.IsCurrent
             && !site.IsSilent);
 
-    private async Task<Decision> CommitAsync(Decision initial, WebhookCursor cursor, CancellationToken stopping)
+    private async Task<Decision> CommitCursorAsync(Decision initial, WebhookCursor cursor, CancellationToken stopping)
     {
         using TimeLimit limit = new(CommitTimeout, time, stopping);
         using CallDeadline deadline = deadlines.StartUnlimited(limit.Token);

@@ -19,7 +19,7 @@ internal sealed partial class EpochAnnouncementStore(NodeDirectory directory, IL
 
     private readonly Lock _gate = new();
 
-    public Meeting? Stored { get; private set; } = Read(directory.AnnouncedEpochPath);
+    public Meeting? StoredAnnouncement { get; private set; } = Read(directory.AnnouncedEpochPath);
 
     /// <summary>Returns the part of a message that a node keeps and passes on. Any site can pad what the signature leaves out.</summary>
     /// <exception cref="InvalidDataException">The announcement is too large.</exception>
@@ -28,7 +28,7 @@ internal sealed partial class EpochAnnouncementStore(NodeDirectory directory, IL
         Meeting announcement = new()
         {
             HistoryId = message.HistoryId,
-            Epoch = CommandMessages.ToProto(CommandMessages.FromProto(message.Epoch)),
+            Epoch = CommandProtoMapper.ToProto(CommandProtoMapper.FromProto(message.Epoch)),
             LeaderAddresses = { message.LeaderAddresses },
             Signer = message.Signer,
             Signature = message.Signature,
@@ -42,7 +42,7 @@ internal sealed partial class EpochAnnouncementStore(NodeDirectory directory, IL
 
     /// <summary>The announcement must already have been verified.</summary>
     public static SiteEvent.EpochAnnounced ToEvent(Meeting announcement) => new(
-        CommandMessages.FromProto(announcement.Epoch),
+        CommandProtoMapper.FromProto(announcement.Epoch),
         [.. announcement.LeaderAddresses.Select(static text => SiteAddress.TryParse(text, out Uri? url) ? url : null).OfType<Uri>()]);
 
     /// <summary>
@@ -53,13 +53,13 @@ internal sealed partial class EpochAnnouncementStore(NodeDirectory directory, IL
     {
         lock (_gate)
         {
-            if (Stored is { } stored && !Supersedes(announcement, stored))
+            if (StoredAnnouncement is { } stored && !Supersedes(announcement, stored))
                 return;
             Meeting copy = new(announcement) { Node = null };
             try
             {
                 MirroredFile.Write(directory.AnnouncedEpochPath, Encoding.UTF8.GetBytes(JsonFormatter.Default.Format(copy)));
-                Stored = copy;
+                StoredAnnouncement = copy;
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
@@ -86,7 +86,7 @@ internal sealed partial class EpochAnnouncementStore(NodeDirectory directory, IL
     }
 
     private static bool Supersedes(Meeting announcement, Meeting stored) =>
-        CommandMessages.FromProto(announcement.Epoch).CompareTo(CommandMessages.FromProto(stored.Epoch)) switch
+        CommandProtoMapper.FromProto(announcement.Epoch).CompareTo(CommandProtoMapper.FromProto(stored.Epoch)) switch
         {
             0 when announcement.Signature.IsEmpty != stored.Signature.IsEmpty => stored.Signature.IsEmpty,
             0 => announcement.LeaderAddresses.Count > 0 && !announcement.LeaderAddresses.Equals(stored.LeaderAddresses),

@@ -26,7 +26,7 @@ namespace Regatta.Server.Sites;
 internal sealed partial class EpochGossip(
     SiteLeadership leadership, TableCatalogue catalogue, IRemoteSiteClient sites, NodeAddresses localAddresses, ServerOptions options,
     TimeProvider time, PromotionRights rights, EpochAnnouncementStore announcements, RoundTripTracker trips, WitnessLease lease,
-    EpochConflicts conflicts, ILogger<EpochGossip> logger)
+    EpochConflictTracker conflicts, ILogger<EpochGossip> logger)
 {
     // This node asks the leader site to record its address in the catalogue. If the record is still missing after this many answered
     // requests, the node assumes a refusal and retries less often.
@@ -46,8 +46,8 @@ internal sealed partial class EpochGossip(
     private readonly NodeRegistrationQuota _registrationQuota = new(catalogue.AllSiteNodes);
 
     private volatile VerifiedAnnouncement? _verifiedAnnouncement =
-        announcements.Stored is { Signature.IsEmpty: false } stored
-            ? new(CommandMessages.FromProto(stored.Epoch), stored, VerifiedAt: null)
+        announcements.StoredAnnouncement is { Signature.IsEmpty: false } stored
+            ? new(CommandProtoMapper.FromProto(stored.Epoch), stored, VerifiedAt: null)
             : null;
 
     private volatile RejectedAnnouncement? _rejectedAnnouncement;
@@ -74,7 +74,7 @@ internal sealed partial class EpochGossip(
 
     public SiteNode Self => new()
     {
-        Site = CommandMessages.Id(leadership.SiteId),
+        Site = CommandProtoMapper.Id(leadership.SiteId),
         NodeId = (ulong)options.RaftNodeId,
         SiteName = options.ClusterName,
         Address = localAddresses.ReplicationUrl is { } address ? FormatAddress(address) : "",
@@ -83,8 +83,8 @@ internal sealed partial class EpochGossip(
     /// <exception cref="ServerException">Other sites would not accept this site as the leader site.</exception>
     public void ThrowUnlessMayLead()
     {
-        if (rights.GetLeadError(rights.LocalIdentity) is { } error)
-            throw ServerError.Precondition(
+        if (rights.CheckPromoteRight(rights.LocalIdentity) is { } error)
+            throw ServerError.FailedPrecondition(
                 $"this site cannot be promoted, because other sites would reject it as the leader site: {error.Message}").ToException();
     }
 
@@ -100,14 +100,14 @@ internal sealed partial class EpochGossip(
                 + $"{rejected.Reason}. Unless an administrator has promoted that site, treat it as compromised: see `regatta site forget`";
         }
 
-        if (_pendingRegistration is { ResponseCount: >= RegistrationAttemptsBeforeBackoff } && !leadership.IsLeaderSite)
+        if (_pendingRegistration is { AnsweredAttemptCount: >= RegistrationAttemptsBeforeBackoff } && !leadership.IsLeaderSite)
         {
             yield return "the leader site has not recorded this node's address: check that its certificate names the site, that no other "
                 + "site has the address, that no second machine runs as this node, that site-name is printable, "
                 + "and that each relay on the way has all tables and the right 'forward' ('promote' for a standby)";
         }
 
-        if (leadership.Upstream.Relay is { } relay && rights.LocalIdentity is { } self && rights.GetLeadError(self) is null
+        if (leadership.Upstream.Relay is { } relay && rights.LocalIdentity is { } self && rights.CheckPromoteRight(self) is null
             && AddressableNodes().Any(node => node.Site == relay.Id && !rights.MayLead(node)))
         {
             yield return $"this site has the right 'promote', but follows the relay '{relay.Name}', "
@@ -119,7 +119,7 @@ internal sealed partial class EpochGossip(
             yield break;
         if (!followers.Any(rights.MayLead))
             yield return "no follower site may be promoted if this site is lost: grant 'promote' to a follower site that you fully trust";
-        if (rights.GetLeadError(rights.LocalIdentity) is { } error)
+        if (rights.CheckPromoteRight(rights.LocalIdentity) is { } error)
             yield return $"other sites would not follow this one after `regatta site recover`: {error.Message}";
     }
 
@@ -140,7 +140,7 @@ internal sealed partial class EpochGossip(
         if (response is { NeedsWitnesses: true, Witnesses: { } witnesses } && lease.Witnesses is null
             && AddressableNodes().Any(record => record.Address == FormatAddress(node) && rights.MayLead(record)))
             lease.RecordRemoteWitnesses(witnesses);
-        return Receive(response);
+        return AdoptAnnouncedEpoch(response);
     }
 
     /// <summary>
@@ -159,7 +159,7 @@ internal sealed partial class EpochGossip(
         SiteEpoch epoch = catalogue.Epoch;
         Meeting?[] responses = await Task.WhenAll(nodes.Select(node => trips.CallAsync(
             node, trips.GetTimeout(node, AnnouncementTimeout, trips: 4), token => ExchangeWithAsync(node, token), cancellationToken)));
-        return nodes.Where((_, index) => responses[index] is not { } response || CommandMessages.FromProto(response.Epoch) < epoch)
+        return nodes.Where((_, index) => responses[index] is not { } response || CommandProtoMapper.FromProto(response.Epoch) < epoch)
             .Select(FormatAddress);
     }
 
@@ -172,10 +172,10 @@ internal sealed partial class EpochGossip(
     {
         (ImmutableArray<SiteNodeRecord> nodes, SiteNode self) = (RegisteredNodes(), Self);
         SiteNodeRecord? record = nodes.FirstOrDefault(node => node.Site == leadership.SiteId && node.NodeId == options.RaftNodeId);
-        if (!localAddresses.AreBound
+        if (!localAddresses.ArePortsBound
             || (record?.Address == self.Address && record.SiteName == self.SiteName && (!checksIdentity || HasLocalIdentity(record))))
             _pendingRegistration = null;
-        else if (!leadership.IsLeaderSite && !sites.LeaderAddresses.IsEmpty)
+        else if (!leadership.IsLeaderSite && !sites.LeaderSiteAddresses.IsEmpty)
             await RequestRegistrationAsync(cancellationToken);
         // A node of the leader site adds itself to the catalogue only after another site has registered.
         else if (leadership.IsLeaderSite && nodes.Any(node => node.Site != leadership.SiteId))
@@ -192,17 +192,17 @@ internal sealed partial class EpochGossip(
     /// <exception cref="InvalidDataException">The message is malformed.</exception>
     public async Task<Meeting> HandleAsync(Meeting remote, IReadOnlyList<Caller> path, CancellationToken cancellationToken)
     {
-        if (CommandMessages.Id(remote.HistoryId) != catalogue.HistoryId)
+        if (CommandProtoMapper.Id(remote.HistoryId) != catalogue.HistoryId)
         {
             _foreignContactAt = new(time.GetTimestamp());
             return new Meeting();
         }
 
-        Receive(remote);
+        AdoptAnnouncedEpoch(remote);
         Caller? identity = path is [var first, ..] ? first : null;
         // Registering publishes the sender's address to all sites, and a relay could forge the sender's identity. So if that identity has
         // the right to be promoted, require every relay on the path to have that right too.
-        bool isPathTrusted = rights.GetLeadError(identity) is not null || path.All(site => rights.GetLeadError(site) is null);
+        bool isPathTrusted = rights.CheckPromoteRight(identity) is not null || path.All(site => rights.CheckPromoteRight(site) is null);
         if (leadership.IsLeaderSite && isPathTrusted && remote.Node is { } node)
             await RegisterAsync(node, identity, rights.FindUntrustedRelay(remote, path), cancellationToken);
         return CreateMessage();
@@ -215,11 +215,11 @@ internal sealed partial class EpochGossip(
     /// <returns>Null if the caller belongs to another deployment.</returns>
     public Meeting? HandleUnauthorized(Meeting remote)
     {
-        if (remote.HistoryId != CommandMessages.Id(catalogue.HistoryId))
+        if (remote.HistoryId != CommandProtoMapper.Id(catalogue.HistoryId))
             return null;
-        Receive(remote);
+        AdoptAnnouncedEpoch(remote);
         Meeting local = CreateMessage();
-        return CommandMessages.FromProto(local.Epoch) > CommandMessages.FromProto(remote.Epoch)
+        return CommandProtoMapper.FromProto(local.Epoch) > CommandProtoMapper.FromProto(remote.Epoch)
             ? new Meeting(local) { Node = null }
             : new Meeting
             {
@@ -236,19 +236,19 @@ internal sealed partial class EpochGossip(
     /// <exception cref="InvalidDataException">The node's site id is malformed.</exception>
     public async Task RegisterAsync(SiteNode node, Caller? identity, string? claimedBy, CancellationToken cancellationToken)
     {
-        Guid site = CommandMessages.Id(node.Site);
+        Guid site = CommandProtoMapper.Id(node.Site);
         // Register this node first, so that any catalogue that lists a follower site also has the leader site's address.
         await RegisterSelfAsync(cancellationToken);
         // Other sites connect to the registered addresses. So a site that has no right to be promoted must not overwrite the address of a
         // site that has that right.
-        if (rights.GetLeadError(identity) is null || (site != leadership.SiteId
+        if (rights.CheckPromoteRight(identity) is null || (site != leadership.SiteId
             && !RegisteredNodes().Any(record => record.Site == site && record.NodeId == (long)node.NodeId && rights.MayLead(record))))
             await StoreAsync(node, identity, claimedBy, cancellationToken);
     }
 
     public ImmutableArray<Uri> AddressesOf(Guid site)
     {
-        SiteNodeRecord[] nodes = [.. catalogue.SiteNodes().Where(node => node.Site == site)];
+        SiteNodeRecord[] nodes = [.. catalogue.ReadNodesOfAllSites().Where(node => node.Site == site)];
         // Prefer nodes whose identity has the right to be promoted. Other entries might be forged, because any site can register a node
         // under another site's id.
         return [.. (nodes.Any(rights.MayLead) ? nodes.Where(rights.MayLead) : nodes).Select(static node => new Uri(node.Address))];
@@ -256,33 +256,33 @@ internal sealed partial class EpochGossip(
 
     /// <summary>Whether a site has recently answered this node's gossip at one of its advertised addresses.</summary>
     public bool HasResponded(Guid site, TimeSpan within) => AddressesOf(site).Any(address =>
-        _lastResponses.TryGetValue(address, out var last) && last.Site == CommandMessages.Id(site)
+        _lastResponses.TryGetValue(address, out var last) && last.Site == CommandProtoMapper.Id(site)
             && time.GetElapsedTime(last.At) < within);
 
     public bool IsLocalSiteAddress(Uri address) => AddressesOf(leadership.SiteId).Contains(address);
 
     /// <summary>Returns the replication URLs of the leader site, followed by those of other sites that have the right to lead.</summary>
-    public IEnumerable<Uri> TrustedAddresses() => sites.LeaderAddresses.Union(
+    public IEnumerable<Uri> PromotableSiteAddresses() => sites.LeaderSiteAddresses.Union(
         AddressableNodes().Where(node => node.Site != leadership.SiteId && rights.MayLead(node))
             .Select(static node => new Uri(node.Address)));
 
     private static string FormatAddress(Uri address) => address.GetLeftPart(UriPartial.Authority);
 
-    public ImmutableArray<SiteNodeRecord> AddressableNodes() => catalogue.SiteNodes();
+    public ImmutableArray<SiteNodeRecord> AddressableNodes() => catalogue.ReadNodesOfAllSites();
 
     public ImmutableArray<SiteNodeRecord> RegisteredNodes() => catalogue.AllSiteNodes();
 
     private async Task RequestRegistrationAsync(CancellationToken cancellationToken)
     {
         if (catalogue.FollowsGoRegatta
-            || (_pendingRegistration is { ResponseCount: >= RegistrationAttemptsBeforeBackoff } last
+            || (_pendingRegistration is { AnsweredAttemptCount: >= RegistrationAttemptsBeforeBackoff } last
                 && time.GetElapsedTime(last.LastResponseAt) < RegistrationBackoff))
             return;
         using TimeLimit limit = new(RoundTripTracker.MaxTimeout, time, cancellationToken);
         try
         {
-            Receive(await sites.RegisterAsync(rights.SignRegistration(CreateMessage()), limit.Token));
-            _pendingRegistration = new PendingRegistration((_pendingRegistration?.ResponseCount ?? 0) + 1, time.GetTimestamp());
+            AdoptAnnouncedEpoch(await sites.RegisterAsync(rights.SignRegistration(CreateMessage()), limit.Token));
+            _pendingRegistration = new PendingRegistration((_pendingRegistration?.AnsweredAttemptCount ?? 0) + 1, time.GetTimestamp());
         }
         catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException)
         {
@@ -292,14 +292,14 @@ internal sealed partial class EpochGossip(
     }
 
     private Task RegisterSelfAsync(CancellationToken cancellationToken) =>
-        localAddresses.AreBound ? StoreAsync(Self, rights.LocalIdentity, claimedBy: null, cancellationToken) : Task.CompletedTask;
+        localAddresses.ArePortsBound ? StoreAsync(Self, rights.LocalIdentity, claimedBy: null, cancellationToken) : Task.CompletedTask;
 
     private Task StoreAsync(SiteNode node, Caller? identity, string? claimedBy, CancellationToken cancellationToken)
     {
         if (!SiteAddress.TryParse(node.Address, out Uri? address) && node.Address.Length > 0)
             return Task.CompletedTask;
         SiteNodeRecord record = new(
-            CatalogueRecordCodec.CurrentFormat, CommandMessages.Id(node.Site), (long)node.NodeId, node.SiteName,
+            CatalogueRecordCodec.CurrentFormat, CommandProtoMapper.Id(node.Site), (long)node.NodeId, node.SiteName,
             address is null ? "" : FormatAddress(address), identity?.Name, identity?.Groups.ToArray())
         { ClaimedBy = claimedBy, IsChecked = identity is not null };
         return rights.MayLead(record) ? catalogue.RegisterNodeAsync(
@@ -315,16 +315,16 @@ internal sealed partial class EpochGossip(
 
     /// <summary>Verifies the epoch that another node has announced, and adopts it unless it is invalid or outdated.</summary>
     /// <returns>The message that was passed in, whether or not its epoch was accepted.</returns>
-    private Meeting Receive(Meeting remote)
+    private Meeting AdoptAnnouncedEpoch(Meeting remote)
     {
-        SiteEpoch epoch = CommandMessages.FromProto(remote.Epoch);
+        SiteEpoch epoch = CommandProtoMapper.FromProto(remote.Epoch);
         if (!SiteState.IsAnnounceable(epoch) || epoch < leadership.LatestEpoch
-            || CommandMessages.Id(remote.HistoryId) != catalogue.HistoryId
+            || CommandProtoMapper.Id(remote.HistoryId) != catalogue.HistoryId
             || (_verifiedAnnouncement is { VerifiedAt: { } at } verified && verified.Epoch == epoch
                 && verified.Message.LeaderAddresses.Equals(remote.LeaderAddresses) && time.GetElapsedTime(at) < VerificationCacheTtl))
             return remote;
         Meeting announcement = EpochAnnouncementStore.ExtractAnnouncement(remote);
-        if ((rights.VerifyAnnouncement(announcement) ?? CheckWitnesses(epoch, remote)) is { } problem)
+        if ((rights.VerifyAnnouncement(announcement) ?? CheckWitnessBypass(epoch, remote)) is { } problem)
         {
             RecordRejection(epoch, problem);
             return remote;
@@ -342,9 +342,9 @@ internal sealed partial class EpochGossip(
     /// witness set, even if it removes all witnesses. So an epoch that comes with an older version than ours must be rejected.
     /// </summary>
     /// <returns>The reason to reject the epoch, or null if there is none.</returns>
-    private string? CheckWitnesses(SiteEpoch epoch, Meeting remote)
+    private string? CheckWitnessBypass(SiteEpoch epoch, Meeting remote)
     {
-        const string Reason = $"was promoted without knowing of the witnesses. To make it follow, {EpochConflicts.Advice}";
+        const string Reason = $"was promoted without knowing of the witnesses. To make it follow, {EpochConflictTracker.Advice}";
         if (epoch <= leadership.LatestEpoch || !lease.IsEnforced || !(remote.Witnesses ?? new()).IsOlderThan(lease.StoredWitnesses.Set))
             return null;
         conflicts.Record($"site {catalogue.GetSiteName(epoch.Site)} {Reason}", epoch.Number);
@@ -366,20 +366,22 @@ internal sealed partial class EpochGossip(
         Uri? address = localAddresses.ReplicationUrl;
         Meeting message = new()
         {
-            HistoryId = CommandMessages.Id(catalogue.HistoryId),
-            Epoch = CommandMessages.ToProto(latest),
+            HistoryId = CommandProtoMapper.Id(catalogue.HistoryId),
+            Epoch = CommandProtoMapper.ToProto(latest),
             // Do not describe this node until its port is bound. Its address would be empty, and the leader site would erase the address
             // that it has stored.
-            Node = localAddresses.AreBound ? new SiteNode(Self) { ProcessId = ProcessInstanceId } : null,
+            Node = localAddresses.ArePortsBound ? new SiteNode(Self) { ProcessId = ProcessInstanceId } : null,
         };
-        bool shouldSign = latest.Number > 0 && latest == catalogue.Epoch && rights.GetLeadError(rights.LocalIdentity) is null;
+        bool shouldSign = latest.Number > 0 && latest == catalogue.Epoch && rights.CheckPromoteRight(rights.LocalIdentity) is null;
         if (!shouldSign && _verifiedAnnouncement is { } verified && verified.Epoch == latest)
             return new Meeting(verified.Message) { Node = message.Node };
         ImmutableArray<Uri> addresses = AddressesOf(latest.Site);
         if (addresses.IsEmpty)
-            addresses = latest.Site == leadership.SiteId && address is not null ? [address] : leadership.Current.AnnouncedAddresses;
+            addresses = latest.Site == leadership.SiteId && address is not null
+                ? [address]
+                : leadership.Current.AnnouncedLeaderSiteAddresses;
         message.LeaderAddresses.AddRange(addresses.Select(FormatAddress));
-        (message.Witnesses, message.NeedsWitnesses) = latest != catalogue.Epoch ? (announcements.Stored?.Witnesses, false)
+        (message.Witnesses, message.NeedsWitnesses) = latest != catalogue.Epoch ? (announcements.StoredAnnouncement?.Witnesses, false)
             : lease.StoredWitnesses.Set is { Epoch: not null } set
                 ? (new WitnessSet { Epoch = set.Epoch, Version = set.Version }, lease.IsEnforced)
             : default;
@@ -398,5 +400,5 @@ internal sealed partial class EpochGossip(
 
     private sealed record RejectedAnnouncement(SiteEpoch Epoch, string Reason, long RejectedAt);
 
-    private sealed record PendingRegistration(int ResponseCount, long LastResponseAt);
+    private sealed record PendingRegistration(int AnsweredAttemptCount, long LastResponseAt);
 }

@@ -12,15 +12,15 @@ namespace Regatta.Server.Sites;
 /// </summary>
 /// <remarks>See docs/design/decisions/0034.</remarks>
 internal sealed partial class HistoryBreakProposer(
-    TableCatalogue catalogue, ServedTables served, WriteGate gate, EpochConflicts conflicts, TimeProvider time,
+    TableCatalogue catalogue, ServedTables served, WriteGate gate, EpochConflictTracker conflicts, TimeProvider time,
     ILogger<HistoryBreakProposer> logger)
 {
     private const ulong MaxRevisionBump = 10_000_000_000_000;
 
-    private static readonly ServerError UntrustedSiteError = ServerError.Precondition(
+    private static readonly ServerError UntrustedSiteError = ServerError.FailedPrecondition(
         "the follower site must discard revisions that the leader site does not have. This needs a history break, "
             + "which the follower site cannot request without the 'promote' right. If you trust the follower site, "
-            + $"cause the break yourself: {EpochConflicts.Advice}, "
+            + $"cause the break yourself: {EpochConflictTracker.Advice}, "
             + "even though it already leads. The break ends watches and locks");
 
     /// <summary>Returns the revision to which a history break should jump in order to get past a known revision.</summary>
@@ -59,7 +59,7 @@ internal sealed partial class HistoryBreakProposer(
     {
         if (bump == 0 && time.GetUtcNow() is var now && !RevisionClock.IsInRange(now))
         {
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"this node's clock shows the year {now.Year}, which must be wrong. "
                     + "A recovery computes the next revision from the time, so that lost revision numbers are not reused; "
                     + "set the clock, or promote or restore with --bump-revision COUNT, above every revision that clients have seen")
@@ -86,7 +86,8 @@ internal sealed partial class HistoryBreakProposer(
             gate.ThrowUnlessWritable(table);
             if (!mayBreak)
             {
-                conflicts.Record($"a site without the right 'promote' asks for a history break; if you trust it, {EpochConflicts.Advice}");
+                conflicts.Record(
+                    $"a site without the right 'promote' asks for a history break; if you trust it, {EpochConflictTracker.Advice}");
                 throw UntrustedSiteError.ToException();
             }
 
@@ -103,11 +104,11 @@ internal sealed partial class HistoryBreakProposer(
         string table, ITableGroup group, BreakCommand command, CancellationToken cancellationToken)
     {
         await Task.Delay(
-            HistoryBreak.GetProposalDelay(command.Revision, time.GetUtcNow(), catalogue.TotalRevisionBump), time, cancellationToken)
+            HistoryBreak.GetProposalDelay(command.TargetRevision, time.GetUtcNow(), catalogue.TotalRevisionBump), time, cancellationToken)
             .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         ProposalOutcome outcome = await group.ProposeAsync(command, cancellationToken);
         if (outcome.Result is ReplicatedResult { IsApplied: true })
-            LogBreak(table, command.Revision);
+            LogBreak(table, command.TargetRevision);
         return outcome;
     }
 

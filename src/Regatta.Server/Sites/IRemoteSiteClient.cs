@@ -11,7 +11,7 @@ namespace Regatta.Server.Sites;
 /// </summary>
 internal interface IRemoteSiteClient : ILeaderSiteClient
 {
-    ImmutableArray<Uri> LeaderAddresses { get; }
+    ImmutableArray<Uri> LeaderSiteAddresses { get; }
 
     /// <summary>
     /// The replication URLs of the upstream's nodes, or empty if unknown. The upstream is the site from which this node gets changes,
@@ -33,7 +33,7 @@ internal interface IRemoteSiteClient : ILeaderSiteClient
     void RedirectUpstream(ImmutableArray<Uri> addresses, int firstIndex);
 
     /// <summary>Opens the connection over which this node would replicate from an address. Never fails.</summary>
-    Task PrepareUpstreamAsync(Uri node, CancellationToken cancellationToken);
+    Task PreconnectUpstreamAsync(Uri node, CancellationToken cancellationToken);
 
     /// <summary>Asks a node of any site which tables it could send as an upstream, and how stale they are.</summary>
     Task<OfferResponse> GetOfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken);

@@ -23,7 +23,7 @@ internal sealed class PromotionRights(CertificateStore certificates, Func<Caller
 
     /// <summary>Returns the reason why a site is not allowed to lead, or null if it is allowed.</summary>
     /// <param name="site">The site's identity, or null if the connection does not use TLS.</param>
-    public ServerError? GetLeadError(Caller? site) => site is null ? null : checkRight(site);
+    public ServerError? CheckPromoteRight(Caller? site) => site is null ? null : checkRight(site);
 
     public bool MayLead(SiteNodeRecord node) => certificates.Current.Certificate is null || checkRight(node.ProvenIdentity) is null;
 

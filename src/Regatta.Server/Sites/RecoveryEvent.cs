@@ -25,7 +25,7 @@ internal sealed record StartupFacts(SiteState Site)
     public bool HasLiveLeaderSite { get; init; }
 
     /// <summary>Whether this site has begun the latest epoch, but its catalogue or a table here has not entered it.</summary>
-    public bool IsHandingOver { get; init; }
+    public bool IsEnteringOwnEpoch { get; init; }
 
     public WriteBlockReason.RefusedBySite? Refusal { get; init; }
 
@@ -39,5 +39,5 @@ internal sealed record StartupFacts(SiteState Site)
 
     public bool PeerAcceptsWrites { get; init; }
 
-    public bool PeerKnowsNewerData { get; init; }
+    public bool SiblingNodeKnowsNewerData { get; init; }
 }

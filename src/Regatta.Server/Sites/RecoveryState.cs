@@ -22,11 +22,11 @@ namespace Regatta.Server.Sites;
 //        OldData                        CommitFloors
 //   3. The commit writes one RecoveryRecord to the catalogue, together with the new epoch, if any (ChooseEpoch).
 //   4. Each table applies its part of that record as an entry of its own Raft log (MarkerFor).
-//   5. A table accepts writes only once it has done so (SiteBlock, TableBlock).
+//   5. A table accepts writes only once it has done so (SiteBlock, GetTableWriteBlock).
 //
 // Before the commit, a crash loses only time: the operator repeats the command, or the node finds the same cause at its next start.
 // After it, any node finishes the recovery from the record. Other sites hear of a new epoch, quarantine the writes that its leader site
-// lacks, and follow it. RecoveryDriver and TableMarkers do the I/O. The model is tla/SiteRecovery.tla.
+// lacks, and follow it. RecoveryDriver and TableMarkerProposer do the I/O. The model is tla/SiteRecovery.tla.
 
 internal enum RecoveryCause
 {
@@ -140,7 +140,8 @@ internal sealed record RecoveryState
         if (!site.ClaimsLeadership)
         {
             // Disks from before this site's own promotion or handover look like a follower site's, until it pulls that epoch again.
-            bool mightWrite = site.LatestEpoch.Site == site.SiteId || (facts.IsCopy && (!facts.HasLiveLeaderSite || facts.IsHandingOver));
+            bool mightWrite = site.LatestEpoch.Site == site.SiteId
+                || (facts.IsCopy && (!facts.HasLiveLeaderSite || facts.IsEnteringOwnEpoch));
             return mightWrite ? this : this with { StartupBlock = null };
         }
 
@@ -159,7 +160,7 @@ internal sealed record RecoveryState
         { SilentSites.Count: > 0, HasTimedOut: false } => new AskingSites(facts.SilentSites),
         // A rebuilt site expects to lack writes, and catches up.
         { SitesAhead.Count: > 0, Site.IsLeaderSite: true } => new NewerDataElsewhere(facts.SitesAhead),
-        { PeerKnowsNewerData: true } => new PeerHoldsWrites(),
+        { SiblingNodeKnowsNewerData: true } => new PeerHoldsWrites(),
         _ => null,
     };
 
@@ -200,7 +201,7 @@ internal sealed record RecoveryState
             RecoveryCause.GoTakeover => 1,
             RecoveryCause.RebuiltSite => next,
             // The seconds since 2026, so that an operator's promotion also outranks those that this site has never heard of.
-            _ => Math.Max(next, Math.Min(RevisionClock.At(now) / RevisionClock.RevisionsPerSecond, MaxClockEpoch)),
+            _ => Math.Max(next, Math.Min(RevisionClock.RevisionAt(now) / RevisionClock.RevisionsPerSecond, MaxClockEpoch)),
         };
         return new SiteEpoch(number, site.SiteId, PromotedBy: site.SiteId);
     }
@@ -211,9 +212,9 @@ internal sealed record RecoveryState
         if (StartupBlock is not null && Phase != RecoveryPhase.CommitFloors)
             return TableMarker.None;
         if (!site.MustEnterEpoch(table))
-            return site.IsLeaderSite && TableBlock(site, table) is AwaitingBreak ? TableMarker.Break : TableMarker.None;
+            return site.IsLeaderSite && GetTableWriteBlock(site, table) is AwaitingBreak ? TableMarker.Break : TableMarker.None;
         // A new table might look unused only because its writes were lost.
-        bool mightLackWrites = site.IsNewInEpoch(table) ? table.PredatesRecovery : site.AppliedEpoch.IsForced;
+        bool mightLackWrites = site.IsNewInEpoch(table) ? table.IsCreatedBeforeRecovery : site.AppliedEpoch.IsForced;
         return mightLackWrites ? TableMarker.EpochAndBreak : TableMarker.Epoch;
     }
 
@@ -221,11 +222,11 @@ internal sealed record RecoveryState
     /// <param name="hasLease">Whether the witnesses currently confirm this site's epoch. True if there are none.</param>
     public WriteBlockReason? SiteBlock(SiteState site, bool hasLease, bool hasMissedWitnesses) =>
         !site.IsLeaderSite ? new NotLeaderSite()
-        : StartupBlock ?? (hasMissedWitnesses ? new MissedWitnesses() : hasLease ? null : new NoLease());
+        : StartupBlock ?? (hasMissedWitnesses ? new MissedWitnessSetup() : hasLease ? null : new NoLease());
 
     /// <summary>Why one table of the leader site accepts no writes, or null. It checks its epoch again when it applies a write.</summary>
-    public static WriteBlockReason? TableBlock(SiteState site, TableEpochState table) =>
+    public static WriteBlockReason? GetTableWriteBlock(SiteState site, TableEpochState table) =>
         !site.HasEnteredEpoch(table) ? new AwaitingEpoch(site.IsNewInEpoch(table))
-        : table.LastBreak < table.BreakFloor ? new AwaitingBreak()
+        : table.LastBreakRevision < table.BreakFloor ? new AwaitingBreak()
         : null;
 }

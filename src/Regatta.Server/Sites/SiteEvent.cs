@@ -15,13 +15,13 @@ internal abstract record SiteEvent
     public sealed record Restart(SiteEpoch AppliedEpoch) : SiteEvent;
 
     /// <summary>The catalogue has applied a new epoch in which this site hands the leadership over to another site.</summary>
-    public sealed record Appoint(SiteEpoch AppliedEpoch) : SiteEvent;
+    public sealed record HandoverApplied(SiteEpoch AppliedEpoch) : SiteEvent;
 
     /// <summary>The catalogue has applied a new epoch that makes this site the leader site by forced promotion.</summary>
-    public sealed record Promote(SiteEpoch AppliedEpoch) : SiteEvent;
+    public sealed record ForcedPromotionApplied(SiteEpoch AppliedEpoch) : SiteEvent;
 
     /// <summary>The catalogue has replicated a new epoch that was started by another site.</summary>
-    public sealed record PullCatalogue(SiteEpoch AppliedEpoch) : SiteEvent;
+    public sealed record CatalogueEpochReplicated(SiteEpoch AppliedEpoch) : SiteEvent;
 
     /// <summary>Another node has announced an epoch, and this node has accepted the announcement.</summary>
     /// <param name="Addresses">Replication URLs of that epoch's leader site. Empty if unknown.</param>
@@ -31,18 +31,19 @@ internal abstract record SiteEvent
     public sealed record UpstreamChosen(NamedSite? Relay) : SiteEvent;
 
     /// <summary>The node has dropped its upstream, and pulls no changes until it has chosen a new one.</summary>
-    public sealed record UpstreamDropped : SiteEvent;
+    public sealed record UpstreamDeselected : SiteEvent;
 
     /// <summary>
-    /// The node now follows the given epoch. <c>KnowsLeaderSite</c> is true if it knows the addresses of that epoch's leader site, and has
-    /// redirected its connections to them.
+    /// The node now follows the given epoch. <c>KnowsLeaderSiteAddresses</c> is true if it knows the addresses of that epoch's leader site,
+    /// and has redirected its connections to them.
     /// </summary>
-    public sealed record EpochFollowed(SiteEpoch Epoch, bool KnowsLeaderSite, bool MayUseRelays) : SiteEvent;
+    public sealed record EpochFollowed(SiteEpoch Epoch, bool KnowsLeaderSiteAddresses, bool MayUseRelays) : SiteEvent;
 
     /// <summary>
-    /// The node, which pulls from a relay, has tried to contact the leader site directly. <c>IsDirect</c> is true if it succeeded.
+    /// The node, which pulls from a relay, has tried to contact the leader site directly. <c>CanReachLeaderSite</c> is true if it
+    /// succeeded.
     /// </summary>
-    public sealed record ReachabilityChanged(bool IsDirect) : SiteEvent;
+    public sealed record ReachabilityChanged(bool CanReachLeaderSite) : SiteEvent;
 
     /// <summary>The node has checked for a replication cycle. <c>Cycle</c> describes the cycle, or is null if none was found.</summary>
     public sealed record CycleChecked(string? Cycle) : SiteEvent;
@@ -63,5 +64,5 @@ internal enum SiteEffects
     Reconnect = 4,
 
     /// <summary>Check whether this node can reach the leader site without a relay.</summary>
-    CheckReachability = 8,
+    CheckDirectRoute = 8,
 }

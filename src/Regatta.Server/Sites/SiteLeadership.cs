@@ -24,7 +24,7 @@ internal sealed partial class SiteLeadership
     {
         (_state, _catalogue, _announcements, _time, _logger) = (initial, catalogue, announcements, time, logger);
         Step(new SiteEvent.Restart(catalogue.Epoch));
-        if (announcements.Stored is { } stored)
+        if (announcements.StoredAnnouncement is { } stored)
             Step(EpochAnnouncementStore.ToEvent(stored));
     }
 
@@ -45,7 +45,7 @@ internal sealed partial class SiteLeadership
     /// <summary>
     /// Raised after a failed call or a route change, to trigger a check of whether the leader site is directly reachable.
     /// </summary>
-    public WakeAllSignal ReachabilityCheckRequested { get; } = new();
+    public WakeAllSignal DirectRouteCheckRequested { get; } = new();
 
     public Guid SiteId => _state.SiteId;
 
@@ -60,10 +60,10 @@ internal sealed partial class SiteLeadership
     /// <inheritdoc cref="SiteState.LatestEpoch"/>
     public SiteEpoch LatestEpoch => Current.LatestEpoch;
 
-    public UpstreamState Upstream => _state.Upstream;
+    public UpstreamChoice Upstream => _state.UpstreamChoice;
 
     /// <inheritdoc cref="SiteState.HasEnteredEpoch"/>
-    public bool HasEnteredEpoch(ServedTable table) => Current.HasEnteredEpoch(ProgressOf(table));
+    public bool HasEnteredEpoch(ServedTable table) => Current.HasEnteredEpoch(EpochStateOf(table));
 
     /// <summary>
     /// Whether the table is fully fetched and has entered the catalogue's epoch. If not, the caller can wait on <paramref name="next"/> for
@@ -73,7 +73,7 @@ internal sealed partial class SiteLeadership
         HasEnteredEpoch(table) || HasEnteredEpoch(table.SubscribeToInitialSync(next));
 
     /// <inheritdoc cref="SiteState.IsNewInEpoch"/>
-    public bool IsNewInEpoch(ServedTable table) => Current.IsNewInEpoch(ProgressOf(table));
+    public bool IsNewInEpoch(ServedTable table) => Current.IsNewInEpoch(EpochStateOf(table));
 
     /// <summary>
     /// Whether the table is in the latest known epoch (<see cref="LatestEpoch"/>). Until it is, it might contain writes that the new leader
@@ -101,7 +101,7 @@ internal sealed partial class SiteLeadership
         }
     }
 
-    public static TableEpochState ProgressOf(ServedTable table) =>
+    public static TableEpochState EpochStateOf(ServedTable table) =>
         new(table.Group.Reader.Epoch, table.IsInitialSyncDone, CatalogueKeys.EpochOf(table.Incarnation.Number));
 
     private SiteState SyncWithCatalogue()
@@ -134,8 +134,8 @@ internal sealed partial class SiteLeadership
             Changed.Raise();
         if (effects.HasFlag(SiteEffects.Reconnect))
             UpstreamChanged.Raise();
-        if (effects.HasFlag(SiteEffects.CheckReachability))
-            ReachabilityCheckRequested.Raise();
+        if (effects.HasFlag(SiteEffects.CheckDirectRoute))
+            DirectRouteCheckRequested.Raise();
     }
 
     [LoggerMessage(

@@ -75,14 +75,14 @@ internal sealed class SitePlacements(
     /// </remarks>
     public Func<Guid, string, bool> ReportableSites(Call call)
     {
-        if (call.CallingSite is not { } caller || IsTrusted(caller))
+        if (call.CallingSite is not { } caller || IsPromotable(caller))
             return static (_, _) => true;
         (AccessPolicy policy, NodeIndex index, Func<string, Caller> identityOf) = (control.Policy, GetIndex(), CreateIdentityLookup());
         bool isRelay = IsRelay(caller);
         Placement? limit = policy.FindPlacement(caller);
-        return (id, name) => index.ById[id].Select(static node => node.SiteName).Append(name).All(MayReportFor);
+        return (id, name) => index.BySiteId[id].Select(static node => node.SiteName).Append(name).All(MayReportFor);
 
-        bool MayReportFor(string site) => MayUseName(caller, site) || (isRelay && !IsTrusted(identityOf(site))
+        bool MayReportFor(string site) => MayUseName(caller, site) || (isRelay && !IsPromotable(identityOf(site))
             && (limit is null || (policy.FindPlacement(identityOf(site)) is { } siteLimit && limit.Includes(siteLimit))));
     }
 
@@ -90,14 +90,14 @@ internal sealed class SitePlacements(
     /// <exception cref="InvalidDataException">The claimed node's site id is malformed.</exception>
     public bool MayRegisterAs(Call call, SiteNode claimed)
     {
-        (Guid id, string name) = (CommandMessages.Id(claimed.Site), claimed.SiteName);
+        (Guid id, string name) = (CommandProtoMapper.Id(claimed.Site), claimed.SiteName);
         if (!UntrustedText.IsSafeName(name) || !UntrustedText.IsSafeName(claimed.Address)
             || IsForgotten(id, name) || !call.ForwardingPath.Skip(1).All(MayVouch))
             return false;
-        if (call.ForwardingPath is not [var origin, ..] || IsTrusted(origin))
+        if (call.ForwardingPath is not [var origin, ..] || IsPromotable(origin))
             return true;
         NodeIndex index = GetIndex();
-        return MayUseName(origin, name) && id != leadership.SiteId && index.ById[id].All(BelongsToCaller)
+        return MayUseName(origin, name) && id != leadership.SiteId && index.BySiteId[id].All(BelongsToCaller)
             && index.ByName[name].Count(node => IsOtherNode(node) && (origin.HasName(name) || node.Who == origin.Name)) < MaxNodesPerSite
             && (!SiteAddress.TryParse(claimed.Address, out Uri? address)
                 || CertifiedNodesAt(address).Where(IsOtherNode).All(BelongsToCaller));
@@ -112,7 +112,8 @@ internal sealed class SitePlacements(
     /// caller must be allowed to use all the given site names, and every name that is registered for that id.
     /// </summary>
     public bool MayActFor(Caller site, Guid id, string[] names) =>
-        IsTrusted(site) || GetIndex().ById[id].Select(static node => node.SiteName).Concat(names).All(name => MayUseName(site, name));
+        IsPromotable(site)
+        || GetIndex().BySiteId[id].Select(static node => node.SiteName).Concat(names).All(name => MayUseName(site, name));
 
     /// <summary>Whether the caller can use the given site name. The names in its certificate are always allowed.</summary>
     /// <remarks>
@@ -123,7 +124,7 @@ internal sealed class SitePlacements(
         || (control.Policy.FindPlacement(site) is null
             && !site.Groups.Append(site.Name).Append(name).Any(GetIndex().CertifiedNames.Contains));
 
-    public bool IsTrusted(Caller site) => rights.GetLeadError(site) is null;
+    public bool IsPromotable(Caller site) => rights.CheckPromoteRight(site) is null;
 
     public bool IsRelay(Caller site) =>
         control.Policy is var policy && (policy.IsUnrestricted || policy.Grants(site, AccessRights.Forward));
@@ -139,14 +140,14 @@ internal sealed class SitePlacements(
 
     /// <summary>Whether a relay is trusted to vouch for the identity of the site whose call it forwards.</summary>
     private bool MayVouch(Caller relay) => control.Policy is var policy && policy.FindPlacement(relay) is null
-        && policy.CheckAccess(relay, RequiredAccess.ForSite(AccessRights.Forward)) is null;
+        && policy.CheckAccess(relay, RequiredAccess.OfCallingSite(AccessRights.Forward)) is null;
 
     private sealed record NodeIndex(ImmutableArray<SiteNodeRecord> Nodes)
     {
         public ILookup<string, SiteNodeRecord> ByName { get; } =
             Nodes.OrderBy(static node => node.ClaimedBy is not null).ToLookup(static node => node.SiteName);
 
-        public ILookup<Guid, SiteNodeRecord> ById { get; } = Nodes.ToLookup(static node => node.Site);
+        public ILookup<Guid, SiteNodeRecord> BySiteId { get; } = Nodes.ToLookup(static node => node.Site);
 
         /// <summary>The site names that are confirmed by the certificate of one of the site's nodes.</summary>
         public HashSet<string> CertifiedNames { get; } =

@@ -47,7 +47,7 @@ internal sealed record SiteState(Guid SiteId, bool IsFirstLeaderSite, SiteEpoch?
     /// <summary>The later of <see cref="AppliedEpoch"/> and the epoch that other sites have announced.</summary>
     public SiteEpoch LatestEpoch { get; private init; }
 
-    public UpstreamState Upstream { get; private init; } = new();
+    public UpstreamChoice UpstreamChoice { get; private init; } = new();
 
     public bool IsLeaderSite => Role == SiteRole.Leader;
 
@@ -59,14 +59,16 @@ internal sealed record SiteState(Guid SiteId, bool IsFirstLeaderSite, SiteEpoch?
     /// site, it is the former leader site, whose last writes this site needs. Null before the first promotion, when the source is the
     /// original leader site.
     /// </summary>
-    public Guid? SourceSite => LatestEpoch.Number == 0 ? null : LatestEpoch.Site == SiteId ? LatestEpoch.PromotedBy : LatestEpoch.Site;
+    public Guid? WriteOriginSiteId =>
+        LatestEpoch.Number == 0 ? null : LatestEpoch.Site == SiteId ? LatestEpoch.PromotedBy : LatestEpoch.Site;
 
     /// <summary>The addresses that other sites have announced for the leader site of <see cref="LatestEpoch"/>.</summary>
-    public ImmutableArray<Uri> AnnouncedAddresses => LastAnnouncement.Epoch == LatestEpoch ? LastAnnouncement.Addresses : [];
+    public ImmutableArray<Uri> AnnouncedLeaderSiteAddresses => LastAnnouncement.Epoch == LatestEpoch ? LastAnnouncement.Addresses : [];
 
     /// <summary>Whether this node pulls directly from a leader site that has just handed the leadership to another site.</summary>
     public bool HasUpstreamHandedOver =>
-        Upstream is { IsChosen: true, Relay: null } && LatestEpoch != Upstream.Epoch && LatestEpoch.PromotedBy == Upstream.Epoch.Site;
+        UpstreamChoice is { IsChosen: true, Relay: null } && LatestEpoch != UpstreamChoice.Epoch
+        && LatestEpoch.PromotedBy == UpstreamChoice.Epoch.Site;
 
     private SiteEvent.EpochAnnounced LastAnnouncement { get; init; } = new(default, []);
 
@@ -100,9 +102,9 @@ internal sealed record SiteState(Guid SiteId, bool IsFirstLeaderSite, SiteEpoch?
     public SiteEpoch NextHandoverEpoch(Guid successor) => new(AppliedEpoch.Number + 1, successor, SiteId);
 
     public SiteEvent EventOf(SiteEpoch applied) =>
-        applied.PromotedBy != SiteId ? new SiteEvent.PullCatalogue(applied)
-        : applied.IsForced ? new SiteEvent.Promote(applied)
-        : new SiteEvent.Appoint(applied);
+        applied.PromotedBy != SiteId ? new SiteEvent.CatalogueEpochReplicated(applied)
+        : applied.IsForced ? new SiteEvent.ForcedPromotionApplied(applied)
+        : new SiteEvent.HandoverApplied(applied);
 
     /// <summary>
     /// Applies an event, and returns the new state and its side effects. The first event must be <see cref="SiteEvent.Restart"/>.
@@ -110,17 +112,17 @@ internal sealed record SiteState(Guid SiteId, bool IsFirstLeaderSite, SiteEpoch?
     public (SiteState State, SiteEffects Effects) Step(SiteEvent siteEvent) => siteEvent switch
     {
         SiteEvent.Restart(var applied) => new SiteState(SiteId, IsFirstLeaderSite, RecoveredFromEpoch).EnterEpoch(applied),
-        SiteEvent.Appoint(var applied) => EnterEpoch(applied),
-        SiteEvent.Promote(var applied) => EnterEpoch(applied),
-        SiteEvent.PullCatalogue(var applied) => EnterEpoch(applied),
+        SiteEvent.HandoverApplied(var applied) => EnterEpoch(applied),
+        SiteEvent.ForcedPromotionApplied(var applied) => EnterEpoch(applied),
+        SiteEvent.CatalogueEpochReplicated(var applied) => EnterEpoch(applied),
         SiteEvent.EpochAnnounced announcement => OnEpochAnnounced(announcement),
 
         SiteEvent.UpstreamChosen(var relay) =>
-            WithUpstream(Upstream with { IsChosen = true, Relay = relay }, SiteEffects.Reconnect | SiteEffects.CheckReachability),
-        SiteEvent.UpstreamDropped => WithUpstream(Upstream with { IsChosen = false, Relay = null }, SiteEffects.Reconnect),
+            WithUpstream(UpstreamChoice with { IsChosen = true, Relay = relay }, SiteEffects.Reconnect | SiteEffects.CheckDirectRoute),
+        SiteEvent.UpstreamDeselected => WithUpstream(UpstreamChoice with { IsChosen = false, Relay = null }, SiteEffects.Reconnect),
         SiteEvent.EpochFollowed follow => OnEpochFollowed(follow),
-        SiteEvent.ReachabilityChanged(var isDirect) => WithUpstream(Upstream with { ForwardsViaRelay = !isDirect }, SiteEffects.None),
-        SiteEvent.CycleChecked(var cycle) => WithUpstream(Upstream with { CycleWarning = cycle }, SiteEffects.None),
+        SiteEvent.ReachabilityChanged(var isDirect) => WithUpstream(UpstreamChoice with { ForwardsViaRelay = !isDirect }, SiteEffects.None),
+        SiteEvent.CycleChecked(var cycle) => WithUpstream(UpstreamChoice with { CycleWarning = cycle }, SiteEffects.None),
         _ => throw new ArgumentOutOfRangeException(nameof(siteEvent)),
     };
 
@@ -142,30 +144,31 @@ internal sealed record SiteState(Guid SiteId, bool IsFirstLeaderSite, SiteEpoch?
             return (this, SiteEffects.None);
         if (announcement.Epoch > LatestEpoch)
             return (this with { LastAnnouncement = announcement }).EnterEpoch(AppliedEpoch);
-        bool hasNewAddresses = !announcement.Addresses.IsEmpty && !announcement.Addresses.SequenceEqual(AnnouncedAddresses);
+        bool hasNewAddresses = !announcement.Addresses.IsEmpty && !announcement.Addresses.SequenceEqual(AnnouncedLeaderSiteAddresses);
         return hasNewAddresses ? (this with { LastAnnouncement = announcement }, SiteEffects.NotifyChanged) : (this, SiteEffects.None);
     }
 
     private (SiteState, SiteEffects) OnEpochFollowed(SiteEvent.EpochFollowed follow)
     {
         // If our relay has been promoted to leader site, keep treating it as a relay until we know the leader site's addresses.
-        bool keepsRelay = follow.MayUseRelays && !(Upstream.Relay?.Id == follow.Epoch.Site && follow.KnowsLeaderSite);
-        return WithUpstream(Upstream with { Epoch = follow.Epoch, Relay = keepsRelay ? Upstream.Relay : null }, SiteEffects.None);
+        bool keepsRelay = follow.MayUseRelays && !(UpstreamChoice.Relay?.Id == follow.Epoch.Site && follow.KnowsLeaderSiteAddresses);
+        return WithUpstream(
+            UpstreamChoice with { Epoch = follow.Epoch, Relay = keepsRelay ? UpstreamChoice.Relay : null }, SiteEffects.None);
     }
 
-    private (SiteState, SiteEffects) WithUpstream(UpstreamState upstream, SiteEffects effects) =>
-        (this with { Upstream = upstream }, effects);
+    private (SiteState, SiteEffects) WithUpstream(UpstreamChoice upstream, SiteEffects effects) =>
+        (this with { UpstreamChoice = upstream }, effects);
 }
 
 /// <param name="Epoch">The latest epoch that the table has entered.</param>
 internal readonly record struct TableEpochState(SiteEpoch Epoch, bool IsInitialSyncDone, long CreatedInEpoch, bool IsErased = false)
 {
     /// <summary>Whether the table was created before the latest recovery.</summary>
-    public bool PredatesRecovery { get; init; }
+    public bool IsCreatedBeforeRecovery { get; init; }
 
-    /// <summary>The revision that the latest recovery requires <see cref="LastBreak"/> to reach, or 0.</summary>
+    /// <summary>The revision that the latest recovery requires <see cref="LastBreakRevision"/> to reach, or 0.</summary>
     public long BreakFloor { get; init; }
 
     /// <summary>The revision of the table's latest history break, or 0.</summary>
-    public long LastBreak { get; init; }
+    public long LastBreakRevision { get; init; }
 }

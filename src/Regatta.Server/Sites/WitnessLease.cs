@@ -13,7 +13,7 @@ namespace Regatta.Server.Sites;
 /// <remarks>See docs/design/decisions/0063.</remarks>
 internal sealed class WitnessLease(TableCatalogue catalogue, TimeProvider time)
 {
-    public const string MissedWitnessesMessage =
+    public const string MissedWitnessSetupMessage =
         "this site is out of date: it never received the change that set up witnesses, and may also lack recent writes. "
             + "To keep those writes, run `regatta site promote --force` at a site that has them. "
             + "To discard them, promote this site with `regatta site promote --force --without-witnesses`";
@@ -25,7 +25,7 @@ internal sealed class WitnessLease(TableCatalogue catalogue, TimeProvider time)
 
     private volatile CachedWitnesses? _cachedWitnesses;
     private volatile LeaseGrant? _grant;
-    private volatile WitnessSet? _reportedWitnesses;
+    private volatile WitnessSet? _remoteWitnessSet;
 
     /// <summary>
     /// The sites that grant the leader site its lease. Null if there are none, so that no lease is needed. Do not modify the result.
@@ -53,13 +53,14 @@ internal sealed class WitnessLease(TableCatalogue catalogue, TimeProvider time)
     /// Whether this site's catalogue lists no witnesses, although a trusted site has reported a newer witness configuration. This happens
     /// if this site was cut off or its disks are outdated.
     /// </summary>
-    public bool HasMissedWitnesses => _reportedWitnesses is { } reported && Witnesses is null && StoredWitnesses.Set.IsOlderThan(reported);
+    public bool HasMissedWitnessConfig =>
+        _remoteWitnessSet is { } reported && Witnesses is null && StoredWitnesses.Set.IsOlderThan(reported);
 
     /// <summary>
     /// Whether this node holds an unexpired lease, or needs none because there are no witnesses. While it holds a lease, the witnesses will
     /// not approve a forced promotion of another site.
     /// </summary>
-    public bool IsValid => Witnesses is null ? !HasMissedWitnesses : IsUnexpired(_grant);
+    public bool IsValid => Witnesses is null ? !HasMissedWitnessConfig : IsUnexpired(_grant);
 
     /// <summary>Like <see cref="IsValid"/>, but uses the cached set of witnesses. Use this when the catalogue is closed.</summary>
     public bool IsValidCached => _cachedWitnesses is { StoredWitnesses: ({ Sites: [], Former: [] }, _) } || IsUnexpired(_grant);
@@ -68,14 +69,14 @@ internal sealed class WitnessLease(TableCatalogue catalogue, TimeProvider time)
 
     /// <summary>Like <see cref="IsValid"/>, but also requires that the lease was granted for the given epoch.</summary>
     public bool IsValidFor(SiteEpoch epoch) =>
-        Witnesses is null ? !HasMissedWitnesses : _grant is { } grant && grant.Epoch == epoch && IsUnexpired(grant);
+        Witnesses is null ? !HasMissedWitnessConfig : _grant is { } grant && grant.Epoch == epoch && IsUnexpired(grant);
 
     /// <summary>Records the set of witnesses that a trusted site uses, if it is newer than this site's.</summary>
     /// <exception cref="InvalidDataException">The set's epoch is malformed.</exception>
     public void RecordRemoteWitnesses(WitnessSet remote)
     {
         if (StoredWitnesses.Set.IsOlderThan(remote))
-            _reportedWitnesses = remote;
+            _remoteWitnessSet = remote;
     }
 
     /// <summary>Calls must not overlap.</summary>

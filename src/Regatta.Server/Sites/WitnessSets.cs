@@ -15,7 +15,7 @@ internal static class WitnessSets
     /// <summary>Compares the epochs first, then the versions.</summary>
     /// <exception cref="InvalidDataException">An epoch is malformed.</exception>
     public static bool IsOlderThan(this WitnessSet set, WitnessSet other) =>
-        (CommandMessages.FromProto(set.Epoch), set.Version).CompareTo((CommandMessages.FromProto(other.Epoch), other.Version)) < 0;
+        (CommandProtoMapper.FromProto(set.Epoch), set.Version).CompareTo((CommandProtoMapper.FromProto(other.Epoch), other.Version)) < 0;
 
     /// <summary>
     /// Whether a majority of the witness sites agrees. While the set is changing, a majority of the old set must agree too.

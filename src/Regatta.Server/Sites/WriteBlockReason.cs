@@ -20,7 +20,7 @@ internal abstract record WriteBlockReason
 
     public sealed record Recovering(RecoveryCause Cause, string? LastError) : WriteBlockReason;
 
-    public sealed record MissedWitnesses : WriteBlockReason;
+    public sealed record MissedWitnessSetup : WriteBlockReason;
 
     public sealed record NoLease : WriteBlockReason;
 
@@ -34,16 +34,16 @@ internal abstract record WriteBlockReason
         AskingSites([]) => "asking other sites whether one of them was promoted",
         AskingSites(var sites) => $"asking {string.Join(", ", sites)} whether another site was promoted",
         RefusedBySite(var site, var detail) => $"holding writes, because site {site} may have been promoted: {detail}. "
-            + $"To accept writes anyway, run {Override([site])}",
+            + $"To accept writes anyway, run {ForcePromoteCommand([site])}",
         NewerDataElsewhere(var sites) => $"holding writes, because it has started from old disks, and site {sites[0]} has newer data. "
             + $"To keep those writes, run `regatta site promote --force` at site {sites[0]}. "
-            + $"To discard them, run {Override(sites)} at this site",
+            + $"To discard them, run {ForcePromoteCommand(sites)} at this site",
         PeerHoldsWrites => "holding writes, because another of its nodes has found newer data elsewhere. "
             + "To catch up and accept writes, run `regatta site promote --force`",
-        Recovering(RecoveryCause.RebuiltSite, var error) => "being promoted, because this site was recovered" + Suffix(error),
+        Recovering(RecoveryCause.RebuiltSite, var error) => "being promoted, because this site was recovered" + FormatErrorSuffix(error),
         Recovering(_, var error) => "holding writes until it has recorded a history break, because it has started from older data"
-            + Suffix(error),
-        MissedWitnesses => $"holding writes, because {WitnessLease.MissedWitnessesMessage}",
+            + FormatErrorSuffix(error),
+        MissedWitnessSetup => $"holding writes, because {WitnessLease.MissedWitnessSetupMessage}",
         NoLease => "waiting for a majority of its witnesses (see `regatta status`)",
         AwaitingEpoch(IsNewTable: true) => "opening new tables",
         AwaitingEpoch => "waiting for the last writes of the former leader site; "
@@ -52,8 +52,8 @@ internal abstract record WriteBlockReason
         _ => "following another site",
     };
 
-    private static string Suffix(string? error) => error is null ? "" : $": {error}";
+    private static string FormatErrorSuffix(string? error) => error is null ? "" : $": {error}";
 
-    private static string Override(IEnumerable<string> sites) =>
+    private static string ForcePromoteCommand(IEnumerable<string> sites) =>
         $"`regatta site promote --force --skip-sites {string.Join(',', sites.Select(UntrustedText.ShellArgument))}`";
 }

@@ -25,10 +25,10 @@ internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalo
     /// <summary>What this node's startup check is waiting for. Null at a follower site, where it holds nothing.</summary>
     public WriteBlockReason? StartupBlock => leadership.Current.ClaimsLeadership ? _recovery.StartupBlock : null;
 
-    public WriteBlockReason? SiteBlock => FindSiteBlock(_recovery, leadership.Current);
+    public WriteBlockReason? SiteWideBlockReason => FindSiteBlock(_recovery, leadership.Current);
 
     /// <summary>Whether this is the leader site, but this node accepts no writes at all.</summary>
-    public bool IsHoldingWrites => IsLeaderSite && SiteBlock is not null;
+    public bool IsLeaderSiteWriteBlocked => IsLeaderSite && SiteWideBlockReason is not null;
 
     public bool CanWrite(ServedTable table) => IsLeaderSite && FindBlock(table) is null;
 
@@ -47,10 +47,10 @@ internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalo
     }
 
     /// <summary>Call this before changing the catalogue for a client.</summary>
-    /// <exception cref="ServerException">See <see cref="IsHoldingWrites"/>.</exception>
+    /// <exception cref="ServerException">See <see cref="IsLeaderSiteWriteBlocked"/>.</exception>
     public void ThrowIfHoldingWrites()
     {
-        if (IsLeaderSite && SiteBlock is { } reason)
+        if (IsLeaderSite && SiteWideBlockReason is { } reason)
             throw ToException(reason, "the leader site");
     }
 
@@ -63,15 +63,15 @@ internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalo
             leadership.Changed.Raise();
     }
 
-    public TableEpochState ProgressOf(ServedTable table)
+    public TableEpochState EpochStateOf(ServedTable table)
     {
         long? floor = catalogue.FindBreakFloor(table.Incarnation);
-        return SiteLeadership.ProgressOf(table) with
+        return SiteLeadership.EpochStateOf(table) with
         {
             IsErased = table.Group.Reader.IsErased,
-            PredatesRecovery = floor is not null,
+            IsCreatedBeforeRecovery = floor is not null,
             BreakFloor = floor ?? 0,
-            LastBreak = table.Group.Reader.Break.Revision,
+            LastBreakRevision = table.Group.Reader.Break.Revision,
         };
     }
 
@@ -80,10 +80,10 @@ internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalo
     /// renewed in time, the outcome is unknown, because another site might have been promoted without the write.
     /// </summary>
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
-    public async ValueTask<ProposalOutcome> ConfirmLeaseAsync(ValueTask<ProposalOutcome> proposal, CallDeadline deadline)
+    public async ValueTask<ProposalOutcome> AwaitAndConfirmWitnessLeaseAsync(ValueTask<ProposalOutcome> proposal, CallDeadline deadline)
     {
         ProposalOutcome outcome = await proposal;
-        return outcome.Result is null or NotLeaderSiteResult || await HoldsLeaseAsync(deadline)
+        return outcome.Result is null or NotLeaderSiteResult || await WaitForWitnessLeaseAsync(deadline)
             ? outcome
             : new ProposalOutcome(Result: null, GroupFailure.Unknown, "the leader site has lost its lease (its witnesses' permission to "
                 + "accept writes)");
@@ -103,7 +103,7 @@ internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalo
             throw RaftErrors.FromProposal(outcome, deadline);
     }
 
-    private async ValueTask<bool> HoldsLeaseAsync(CallDeadline deadline)
+    private async ValueTask<bool> WaitForWitnessLeaseAsync(CallDeadline deadline)
     {
         try
         {
@@ -129,9 +129,9 @@ internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalo
     {
         // Read the recovery first. Its block ends after a change of the role or the catalogue, which the later reads must include.
         (RecoveryState recovery, SiteState site) = (_recovery, leadership.Current);
-        return FindSiteBlock(recovery, site) ?? RecoveryState.TableBlock(site, ProgressOf(table));
+        return FindSiteBlock(recovery, site) ?? RecoveryState.GetTableWriteBlock(site, EpochStateOf(table));
     }
 
     private WriteBlockReason? FindSiteBlock(RecoveryState recovery, SiteState site) =>
-        recovery.SiteBlock(site, lease.IsValidFor(site.AppliedEpoch), lease.HasMissedWitnesses);
+        recovery.SiteBlock(site, lease.IsValidFor(site.AppliedEpoch), lease.HasMissedWitnessConfig);
 }

@@ -31,7 +31,7 @@ public sealed partial class NodeDirectory
         IDisposable directoryLock = AcquireLock(root);
         try
         {
-            DeleteOutdatedMirrors(root);
+            DeleteOutdatedMirrorFiles(root);
             NodeIdentity? stored = ReadIdentity(root);
             NodeIdentity identity = stored ?? Initialize(root, createIdentity(role, nodeId));
             VerifyIdentity(root, identity, role, nodeId, historyId);
@@ -48,14 +48,14 @@ public sealed partial class NodeDirectory
 
     /// <summary>
     /// Opens the directory of a node that learns from its peers which site it belongs to. A new directory belongs to no site until
-    /// <see cref="Join"/> or <see cref="Bootstrap"/> is called. Its random id is written to disk right away, so peers see the same id after
-    /// a restart.
+    /// <see cref="Join"/> or <see cref="BootstrapSingleNodeSite"/> is called. Its random id is written to disk right away, so peers see the
+    /// same id after a restart.
     /// </summary>
     /// <exception cref="StorageRefusedException">The directory is in use, or belongs to another node or role.</exception>
     /// <exception cref="StorageCorruptionException">
     /// <c>node.json</c> is damaged, or is missing although the directory holds data.
     /// </exception>
-    public static NodeDirectory OpenInSite(string path, NodeRole role, long nodeId) =>
+    public static NodeDirectory OpenOrCreate(string path, NodeRole role, long nodeId) =>
         Open(path, role, nodeId, null, static (role, nodeId) =>
             new NodeIdentity(role, nodeId, Guid.Empty, Guid.NewGuid(), NodeState.New, []));
 
@@ -75,7 +75,7 @@ public sealed partial class NodeDirectory
         IDisposable directoryLock = AcquireLock(root);
         try
         {
-            DeleteOutdatedMirrors(root);
+            DeleteOutdatedMirrorFiles(root);
             var directory = new NodeDirectory(root, ReadIdentity(root)!, isNew: false, directoryLock);
             directory.Prepare();
             return directory;
@@ -167,8 +167,8 @@ public sealed partial class NodeDirectory
         if (Directory.Exists(ScratchPath)) Directory.Delete(ScratchPath, recursive: true);
         Directory.CreateDirectory(ScratchPath);
         foreach (string path in (string[])[Root, LogPath, TablesPath, ScratchPath])
-            FileModes.DenyOthers(path);
-        TableDirectory.DeleteLeftovers(Root);
-        TableDirectory.DeleteLeftovers(TablesPath);
+            FileModes.RemoveWorldPermissions(path);
+        AtomicTableDirectory.DeleteLeftovers(Root);
+        AtomicTableDirectory.DeleteLeftovers(TablesPath);
     }
 }

@@ -16,7 +16,7 @@ public sealed partial class NodeDirectory
     public long PromotedEpoch =>
         long.TryParse(MirroredFile.Read(PromotedEpochPath), CultureInfo.InvariantCulture, out long epoch) ? epoch : 0;
 
-    public string LeaderAddressesPath => Path.Combine(Root, "leader-addresses");
+    public string LeaderSiteAddressesPath => Path.Combine(Root, "leader-addresses");
 
     private string PromotedEpochPath => Path.Combine(Root, "promoted");
 
@@ -43,10 +43,10 @@ public sealed partial class NodeDirectory
     {
         IEnumerable<string> extraFiles = ListJoinFiles(Root).Concat(Directory.GetFiles(Root, "issuer-*.json*"))
             .Where(static path => Path.GetExtension(path) != ".tmp")
-            .Select(static path => IsMirror(path) ? path[..^MirroredFile.Suffix.Length] : path).Distinct();
+            .Select(static path => IsMirror(path) ? path[..^MirroredFile.MirrorSuffix.Length] : path).Distinct();
         string[] files =
         [
-            IdentityPath(Root), InitialSyncTargetsPath, AnnouncedEpochPath, OidcKeysPath, LeaderSiteRefusalsPath, WitnessVotePath,
+            IdentityPath(Root), InitialSyncTargetsPath, AnnouncedEpochPath, OidcKeysPath, LeadershipObjectionsPath, WitnessVotePath,
             RestoredMarkerPath, PromotedEpochPath, RepairHistoryPath, RevokedKeysPath, .. extraFiles,
         ];
         string names =
@@ -63,7 +63,7 @@ public sealed partial class NodeDirectory
     /// </summary>
     public void QuarantineLogAndTables()
     {
-        BeginRecovery();
+        ResetStoreIdForRecovery();
         DurableFile.CreateDirectory(DamagedLogPath);
         // The damaged log goes last, so that the next start repeats an interrupted move.
         foreach (string path in (string[])[TablesPath, LogPath])
@@ -71,7 +71,7 @@ public sealed partial class NodeDirectory
             // If a recovery is hit by damage too, keep the first copy. It is the complete one.
             string target = Path.Combine(DamagedLogPath, Path.GetFileName(path));
             if (Directory.Exists(target))
-                TableDirectory.Drop(path);
+                AtomicTableDirectory.Drop(path);
             else
                 DurableFile.MoveDirectory(path, target);
             DurableFile.CreateDirectory(path);
@@ -87,27 +87,27 @@ public sealed partial class NodeDirectory
         {
             string target = Path.Combine(DamagedLogPath, Path.GetFileName(LogPath));
             DurableFile.CreateDirectory(DamagedLogPath);
-            TableDirectory.Drop(target);
+            AtomicTableDirectory.Drop(target);
             DurableFile.MoveDirectory(LogPath, target);
         }
 
-        TableDirectory.Drop(LogPath);
+        AtomicTableDirectory.Drop(LogPath);
         DurableFile.MoveDirectory(rebuiltPath, LogPath);
     }
 
-    private static bool IsMirror(string path) => Path.GetExtension(path) == MirroredFile.Suffix;
+    private static bool IsMirror(string path) => Path.GetExtension(path) == MirroredFile.MirrorSuffix;
 
     private static string[] ListJoinFiles(string root) =>
         Directory.Exists(JoinCredentialsPath(root)) ? Directory.GetFiles(JoinCredentialsPath(root), "*", SearchOption.AllDirectories) : [];
 
     /// <summary>Deletes the mirrors of files that were changed on purpose, by someone who does not know of mirrors.</summary>
-    private static void DeleteOutdatedMirrors(string root)
+    private static void DeleteOutdatedMirrorFiles(string root)
     {
         // Operators delete voter.json from a restored disk image, so that the node becomes a new voter.
         string voterPath = Path.Combine(root, WitnessVoteFileName);
         IEnumerable<string> outdatedMirrors = DirectoryCopyDetector.IsMarkedWithoutMirrors(root)
             ? Directory.GetFiles(root).Concat(ListJoinFiles(root)).Where(IsMirror)
-            : File.Exists(voterPath) ? [] : [voterPath + MirroredFile.Suffix];
+            : File.Exists(voterPath) ? [] : [voterPath + MirroredFile.MirrorSuffix];
         foreach (string mirror in outdatedMirrors.Where(File.Exists))
         {
             File.Delete(mirror);

@@ -67,8 +67,8 @@ public sealed partial class NodeDirectory : IDisposable
     public bool IsCopy { get; }
 
     /// <summary>
-    /// False if the directory is a copy, such as a restored backup, and the node has not yet accepted its data with <c>AcceptCopy</c> or
-    /// wiped it with <c>WipeForRecovery</c>.
+    /// False if the directory is a copy, such as a restored backup, and the node has not yet accepted its data with
+    /// <c>AcceptCopiedDirectory</c> or wiped it with <c>WipeForRecovery</c>.
     /// </summary>
     public bool IsOriginal { get; private set; }
 
@@ -95,7 +95,7 @@ public sealed partial class NodeDirectory : IDisposable
     public string RevokedKeysPath => Path.Combine(Root, "revoked-keys");
 
     /// <summary>The file that lists nodes of other sites that reject this site as the leader site. It might not exist.</summary>
-    public string LeaderSiteRefusalsPath => Path.Combine(Root, "refusals");
+    public string LeadershipObjectionsPath => Path.Combine(Root, "refusals");
 
     /// <summary>The file that stores this node's voting state as a witness. It might not exist.</summary>
     public string WitnessVotePath => Path.Combine(Root, WitnessVoteFileName);
@@ -149,7 +149,7 @@ public sealed partial class NodeDirectory : IDisposable
     /// </param>
     public void CompleteSiteRecover(SiteEpoch? predecessorEpoch, DateTimeOffset now)
     {
-        AcceptCopy();
+        AcceptCopiedDirectory();
         Guid storeId = predecessorEpoch is null ? Guid.NewGuid() : SiteEpoch.RecoveredSiteId(Guid.NewGuid(), now);
         UpdateIdentity(old =>
             new NodeIdentity(old.Role, old.NodeId, old.HistoryId, storeId, NodeState.Member, []) { PredecessorEpoch = predecessorEpoch });
@@ -159,7 +159,7 @@ public sealed partial class NodeDirectory : IDisposable
     public void SetConfiguredAddress(string address) => UpdateIdentity(identity => identity with { ConfiguredAddress = address });
 
     /// <summary>Durably makes this node the only member of a new site. Call once, from one thread, instead of <see cref="Join"/>.</summary>
-    public void Bootstrap(Guid historyId)
+    public void BootstrapSingleNodeSite(Guid historyId)
     {
         UpdateIdentity(identity => ThrowUnlessNew(identity) with { HistoryId = historyId, State = NodeState.Member });
     }
@@ -175,16 +175,16 @@ public sealed partial class NodeDirectory : IDisposable
         {
             HistoryId = historyId,
             Founders = founders,
-            State = founders.Contains(identity.StoreId) ? NodeState.Member : NodeState.Recovering,
+            State = founders.Contains(identity.StoreId) ? NodeState.Member : NodeState.RecoveringLostDisk,
         });
     }
 
     /// <summary>Durably marks a recovering node as a full member of its site. Call this once the node has fetched every table.</summary>
     public void CompleteRecovery()
     {
-        if (Identity.State != NodeState.Recovering)
+        if (Identity.State != NodeState.RecoveringLostDisk)
             return;
-        TableDirectory.Drop(DamagedLogPath);
+        AtomicTableDirectory.Drop(DamagedLogPath);
         UpdateIdentity(static identity => identity with { State = NodeState.Member });
     }
 
@@ -214,7 +214,7 @@ public sealed partial class NodeDirectory : IDisposable
     /// Durably marks a copied data directory, such as a restored backup, as the node's original one. Deletes the votes that the node stored
     /// as a witness. They could be outdated, because the node might have voted again after the copy was made.
     /// </summary>
-    public void AcceptCopy()
+    public void AcceptCopiedDirectory()
     {
         MirroredFile.Delete(WitnessVotePath);
         DurableFile.SyncDirectory(Root);
@@ -229,7 +229,7 @@ public sealed partial class NodeDirectory : IDisposable
     /// <remarks>Close the log and tables first. If the deletion is interrupted, the next start repeats it.</remarks>
     public void WipeForRecovery()
     {
-        BeginRecovery();
+        ResetStoreIdForRecovery();
         foreach (string path in (string[])[LogPath, TablesPath, SnapshotsPath])
         {
             if (Directory.Exists(path))
@@ -237,7 +237,7 @@ public sealed partial class NodeDirectory : IDisposable
         }
 
         Prepare();
-        AcceptCopy();
+        AcceptCopiedDirectory();
     }
 
     /// <summary>Close everything in the directory first.</summary>
@@ -248,9 +248,10 @@ public sealed partial class NodeDirectory : IDisposable
     private string RepairHistoryPath => Path.Combine(Root, "repairs");
 
     // Gives the directory a new id, because the votes and log entries recorded under the old id are about to be removed.
-    private void BeginRecovery() =>
+    private void ResetStoreIdForRecovery() =>
         UpdateIdentity(
-            static identity => identity with { State = NodeState.Recovering, Founders = identity.AllFounders, StoreId = Guid.NewGuid() });
+            static identity =>
+                identity with { State = NodeState.RecoveringLostDisk, Founders = identity.AllFounders, StoreId = Guid.NewGuid() });
 
     private NodeIdentity ThrowUnlessNew(NodeIdentity identity) =>
         identity.State == NodeState.New

@@ -20,7 +20,7 @@ public enum NodeState
     /// The node has lost its disk and rejoined its site with an empty one. It has forgotten its votes and the entries that it acknowledged,
     /// so it takes part in a Raft group only after it has fetched that group's table.
     /// </summary>
-    Recovering = 2,
+    RecoveringLostDisk = 2,
 
     Member = 3,
 

@@ -113,7 +113,7 @@ internal static class NodeIdentityFile
     private static string StateName(NodeState state) => state switch
     {
         NodeState.New => "new",
-        NodeState.Recovering => "recovering",
+        NodeState.RecoveringLostDisk => "recovering",
         NodeState.Detaching => "detaching",
         _ => "member",
     };
@@ -121,7 +121,7 @@ internal static class NodeIdentityFile
     private static NodeState ParseState(string? name) => name switch
     {
         "new" => NodeState.New,
-        "recovering" => NodeState.Recovering,
+        "recovering" => NodeState.RecoveringLostDisk,
         "member" => NodeState.Member,
         "detaching" => NodeState.Detaching,
         _ => throw new FormatException($"the field 'state' has the unknown value '{name}'"),

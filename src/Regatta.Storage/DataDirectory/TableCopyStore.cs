@@ -22,7 +22,7 @@ public sealed class TableCopyStore(string root)
     public static readonly UInt128 InitialCopyId = 0;
 
     public IReadOnlyList<UInt128> CopyIds =>
-        Directory.Exists(root) ? [.. Directory.EnumerateDirectories(root).Select(ParseName).OfType<UInt128>()] : [];
+        Directory.Exists(root) ? [.. Directory.EnumerateDirectories(root).Select(ParseCopyId).OfType<UInt128>()] : [];
 
     /// <summary>Whether a directory name is a content hash, as used for downloaded snapshots, rather than a counter.</summary>
     public static bool IsContentHash(UInt128 name) => name > ulong.MaxValue;
@@ -61,7 +61,7 @@ public sealed class TableCopyStore(string root)
         if (Contains(hash))
         {
             if (TryReadFlushed(PathOf(hash)) is not null) return;
-            TableDirectory.Drop(PathOf(hash));
+            AtomicTableDirectory.Drop(PathOf(hash));
         }
 
         DurableFile.MoveDirectory(directory, PathOf(hash));
@@ -76,7 +76,7 @@ public sealed class TableCopyStore(string root)
     public IReadOnlyList<string> ListObsolete(UInt128 current, Func<AppliedState, bool> isNewer)
     {
         if (!Directory.Exists(root)) return [];
-        TableDirectory.DeleteLeftovers(root);
+        AtomicTableDirectory.DeleteLeftovers(root);
         return [.. CopyIds
             .Where(name => name != current && !(IsContentHash(name) && TryReadFlushed(PathOf(name)) is { } staged && isNewer(staged)))
             .Select(PathOf)];
@@ -92,9 +92,9 @@ public sealed class TableCopyStore(string root)
     /// <summary>
     /// Deletes the table's directory, if it exists, including any snapshots waiting to be installed. Safe to repeat after a crash.
     /// </summary>
-    public void Drop() => TableDirectory.Drop(root);
+    public void Drop() => AtomicTableDirectory.Drop(root);
 
-    private static UInt128? ParseName(string path)
+    private static UInt128? ParseCopyId(string path)
     {
         string text = Path.GetFileName(path);
         bool isNumber = UInt128.TryParse(text, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out UInt128 name);

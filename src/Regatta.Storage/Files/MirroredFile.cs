@@ -9,23 +9,23 @@ namespace Regatta.Storage.Files;
 /// </remarks>
 public static class MirroredFile
 {
-    internal const string Suffix = ".mirror";
+    internal const string MirrorSuffix = ".mirror";
 
     // A repair must not undo a concurrent write.
     private static readonly ConcurrentDictionary<string, Lock> Gates = new();
 
-    public static bool Exists(string path) => File.Exists(path) || File.Exists(path + Suffix);
+    public static bool Exists(string path) => File.Exists(path) || File.Exists(path + MirrorSuffix);
 
     /// <summary>Returns the content, or null if there is none. Changes nothing.</summary>
     public static byte[]? Read(string path) =>
-        ChecksummedFile.TryRead(path + Suffix) ?? (File.Exists(path) ? File.ReadAllBytes(path) : null);
+        ChecksummedFile.TryRead(path + MirrorSuffix) ?? (File.Exists(path) ? File.ReadAllBytes(path) : null);
 
     /// <inheritdoc cref="DurableFile.Replace"/>
     public static void Write(string path, ReadOnlySpan<byte> content)
     {
         lock (GateOf(path))
         {
-            ChecksummedFile.Write(path + Suffix, content);
+            ChecksummedFile.Write(path + MirrorSuffix, content);
             DurableFile.Replace(path, content);
         }
     }
@@ -35,7 +35,7 @@ public static class MirroredFile
     {
         lock (GateOf(path))
         {
-            File.Delete(path + Suffix);
+            File.Delete(path + MirrorSuffix);
             File.Delete(path);
         }
     }
@@ -45,7 +45,7 @@ public static class MirroredFile
     /// <exception cref="StorageCorruptionException">Both are lost.</exception>
     internal static string? Repair(string path)
     {
-        string mirror = path + Suffix;
+        string mirror = path + MirrorSuffix;
         lock (GateOf(path))
         {
             byte[]? fileContent = ChecksummedFile.TryReadBytes(path);

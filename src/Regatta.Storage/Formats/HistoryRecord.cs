@@ -93,7 +93,7 @@ internal static class HistoryRecord
         BinaryPrimitives.WriteInt64LittleEndian(target[1..], header.CreateRevision);
         BinaryPrimitives.WriteInt64LittleEndian(target[9..], header.ModRevision);
         BinaryPrimitives.WriteInt64LittleEndian(target[17..], header.Version);
-        BinaryPrimitives.WriteInt64LittleEndian(target[25..], header.Lease);
+        BinaryPrimitives.WriteInt64LittleEndian(target[25..], header.LeaseId);
         BinaryPrimitives.WriteUInt32LittleEndian(target[33..], Checksum(key, target[..33]));
     }
 
@@ -107,7 +107,7 @@ internal static class HistoryRecord
             BinaryPrimitives.ReadInt64LittleEndian(record[1..]), BinaryPrimitives.ReadInt64LittleEndian(record[9..]),
             BinaryPrimitives.ReadInt64LittleEndian(record[17..]))
         {
-            Lease = BinaryPrimitives.ReadInt64LittleEndian(record[25..]),
+            LeaseId = BinaryPrimitives.ReadInt64LittleEndian(record[25..]),
         };
     }
 

@@ -8,16 +8,16 @@ namespace Regatta.Storage.Formats;
 /// replicated.
 /// </summary>
 /// <param name="Revision">The marked revision. Compacting at this mark deletes this revision and all earlier ones.</param>
-/// <param name="Time">An upper bound on when the revision was written, in Unix milliseconds.</param>
+/// <param name="WrittenAtUnixMs">An upper bound on when the revision was written, in Unix milliseconds.</param>
 /// <param name="Bytes">Total bytes ever written to the changelog, up to and including the revision.</param>
-internal readonly record struct ChangelogMark(long Revision, long Time, long Bytes);
+internal readonly record struct ChangelogMark(long Revision, long WrittenAtUnixMs, long Bytes);
 
 /// <summary>Defines the binary format of a table's bookkeeping records in the meta column family.</summary>
 /// <remarks>
 /// <code>
 /// Last applied Raft entry and revision
 ///   key    01
-///   value  see AppliedRecord
+///   value  see AppliedStateCodec
 /// Floor: the oldest revision that the changelog retains
 ///   key    02
 ///   value  u8 format (1), i64 revision, u32 checksum of the key and the preceding bytes
@@ -69,7 +69,7 @@ internal static class MetaRecord
     internal static void EncodeMark(Span<byte> target, ReadOnlySpan<byte> key, in ChangelogMark mark)
     {
         target[0] = Format;
-        BinaryPrimitives.WriteInt64LittleEndian(target[1..], mark.Time);
+        BinaryPrimitives.WriteInt64LittleEndian(target[1..], mark.WrittenAtUnixMs);
         BinaryPrimitives.WriteInt64LittleEndian(target[9..], mark.Bytes);
         BinaryPrimitives.WriteUInt32LittleEndian(target[17..], Checksum(key, target[..17]));
     }

@@ -20,23 +20,23 @@ namespace Regatta.Storage.Formats;
 /// </remarks>
 internal static class ValueRecord
 {
-    private const byte Format = 1;
+    private const byte UnleasedFormat = 1;
     private const byte LeasedFormat = 2;
     private const int ChecksumOffset = 25;
     private const int LeasedChecksumOffset = ChecksumOffset + sizeof(long);
 
     /// <summary>Returns the size of the encoded header, including the checksum.</summary>
-    internal static int HeaderBytes(in RecordHeader header) => GetChecksumOffset(header.Lease != 0) + sizeof(uint);
+    internal static int HeaderBytes(in RecordHeader header) => GetChecksumOffset(header.LeaseId != 0) + sizeof(uint);
 
     /// <summary><paramref name="target"/> must have room for <see cref="HeaderBytes"/> plus the value's length.</summary>
     internal static void Encode(Span<byte> target, ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value)
     {
-        int checksumOffset = GetChecksumOffset(header.Lease != 0);
-        target[0] = header.Lease == 0 ? Format : LeasedFormat;
+        int checksumOffset = GetChecksumOffset(header.LeaseId != 0);
+        target[0] = header.LeaseId == 0 ? UnleasedFormat : LeasedFormat;
         BinaryPrimitives.WriteInt64LittleEndian(target[1..], header.CreateRevision);
         BinaryPrimitives.WriteInt64LittleEndian(target[9..], header.ModRevision);
         BinaryPrimitives.WriteInt64LittleEndian(target[17..], header.Version);
-        if (header.Lease != 0) BinaryPrimitives.WriteInt64LittleEndian(target[ChecksumOffset..], header.Lease);
+        if (header.LeaseId != 0) BinaryPrimitives.WriteInt64LittleEndian(target[ChecksumOffset..], header.LeaseId);
         BinaryPrimitives.WriteUInt32LittleEndian(target[checksumOffset..], Checksum(key, target[..checksumOffset], value));
         value.CopyTo(target[(checksumOffset + sizeof(uint))..]);
     }
@@ -46,7 +46,7 @@ internal static class ValueRecord
     {
         bool isLeased = record is [LeasedFormat, ..];
         int checksumOffset = GetChecksumOffset(isLeased);
-        if (record.Length < checksumOffset + sizeof(uint) || (record[0] != Format && !isLeased))
+        if (record.Length < checksumOffset + sizeof(uint) || (record[0] != UnleasedFormat && !isLeased))
             throw FormatError.Of(directory, "data", key, "has no known format");
         value = record[(checksumOffset + sizeof(uint))..];
         if (BinaryPrimitives.ReadUInt32LittleEndian(record[checksumOffset..]) != Checksum(key, record[..checksumOffset], value))
@@ -56,7 +56,7 @@ internal static class ValueRecord
             BinaryPrimitives.ReadInt64LittleEndian(record[9..]),
             BinaryPrimitives.ReadInt64LittleEndian(record[17..]))
         {
-            Lease = isLeased ? BinaryPrimitives.ReadInt64LittleEndian(record[ChecksumOffset..]) : 0,
+            LeaseId = isLeased ? BinaryPrimitives.ReadInt64LittleEndian(record[ChecksumOffset..]) : 0,
         };
     }
 

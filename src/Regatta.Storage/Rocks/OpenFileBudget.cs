@@ -11,7 +11,9 @@ internal sealed class OpenFileBudget(OpenFileLimit limit)
     /// <summary>The number of descriptors that RocksDB subtracts from <c>max_open_files</c> for its non-SST files.</summary>
     private const int NonSstFiles = 10;
 
-    /// <summary>Extra descriptors for the SST files that flushes might create before the table's next call to <c>Reserve</c>.</summary>
+    /// <summary>
+    /// Extra descriptors for the SST files that flushes might create before the table's next call to <c>AdjustMaxOpenFiles</c>.
+    /// </summary>
     private const int FlushHeadroomFiles = 6;
 
     private readonly Lock _gate = new();
@@ -23,7 +25,7 @@ internal sealed class OpenFileBudget(OpenFileLimit limit)
     /// The <c>max_open_files</c> to set for the table, which is unlimited if there are enough descriptors for all its files. Keeping all
     /// files open makes reads faster, reveals damaged or missing files at startup, and lets reads continue after the table is dropped.
     /// </returns>
-    internal int Reserve(object table, int files)
+    internal int AdjustMaxOpenFiles(object table, int files)
     {
         int neededFiles = Math.Max(files + FlushHeadroomFiles - limit.DataFilesPerTable, 0);
         lock (_gate)

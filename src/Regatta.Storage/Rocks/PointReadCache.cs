@@ -35,8 +35,8 @@ internal sealed class PointReadCache(long maxBytes)
     /// </param>
     public PointReadResult? Find(AppliedStateBox state, long pendingRevision, ReadOnlySpan<byte> key) =>
         _slots is not null && Volatile.Read(ref SlotOf(state, key)) is { } entry
-            && entry.State == state && entry.Read.Revision == pendingRevision && key.SequenceEqual(entry.Key)
-            ? entry.Read
+            && entry.State == state && entry.Result.Revision == pendingRevision && key.SequenceEqual(entry.Key)
+            ? entry.Result
             : null;
 
     /// <summary>Offers the result of a read to the cache. The cache stores only a sample of the results, and skips large ones.</summary>
@@ -55,5 +55,5 @@ internal sealed class PointReadCache(long maxBytes)
     private ref Entry? SlotOf(AppliedStateBox state, ReadOnlySpan<byte> key) =>
         ref Slots[XxHash3.HashToUInt64(key, state.State.Incarnation.Number) % (uint)Slots.Length];
 
-    private sealed record Entry(AppliedStateBox State, byte[] Key, PointReadResult Read);
+    private sealed record Entry(AppliedStateBox State, byte[] Key, PointReadResult Result);
 }

@@ -42,7 +42,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     {
         _families = new nint[TableDatabaseOptions.FamilyNames.Length];
         _openFiles = shared.OpenFiles;
-        int limit = _openFiles.Reserve(this, create ? 0 : System.IO.Directory.GetFiles(directory, "*.sst").Length);
+        int limit = _openFiles.AdjustMaxOpenFiles(this, create ? 0 : System.IO.Directory.GetFiles(directory, "*.sst").Length);
         _maxOpenFiles = limit < 0 ? limit : Math.Max(limit, MinOpenFileLimitAtOpen);
         using var options = new TableDatabaseOptions(shared, storageOptions, create, _maxOpenFiles);
         nint database = rocksdb_open_column_families(
@@ -80,7 +80,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     internal Action<string>? OnDamage { get; set; }
 
     /// <summary>The range of user keys deleted since the last manual compaction.</summary>
-    internal DeletedKeyBounds DeletedRange { get; } = new();
+    internal DeletedKeyBounds DeletedSinceCompaction { get; } = new();
 
     /// <summary>
     /// Whether Dispose has been called. In contrast, <see cref="SafeHandle.IsClosed"/> stays false until the last reference is released.
@@ -285,7 +285,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// <summary>
     /// Adjusts the open-file limit to the number of SST files. Calls must not overlap, and the caller must keep the database open.
     /// </summary>
-    internal void ReserveOpenFiles(int files) => LimitOpenFiles(_openFiles.Reserve(this, files));
+    internal void AdjustOpenFileLimit(int files) => LimitOpenFiles(_openFiles.AdjustMaxOpenFiles(this, files));
 
     private void LimitOpenFiles(int limit)
     {

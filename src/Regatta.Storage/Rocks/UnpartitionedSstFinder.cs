@@ -14,7 +14,7 @@ internal static class UnpartitionedSstFinder
     /// <summary>Covers the footer and the block before it, which lists the file's metadata blocks by name.</summary>
     private const int FooterReadBytes = 256;
 
-    internal static HashSet<string> Find(string directory, IEnumerable<LiveFile> files) =>
+    internal static HashSet<string> FindFilesWithFullFilter(string directory, IEnumerable<LiveFile> files) =>
     [
         .. files.Where(file => file is { Family: Family.Data, Bytes: >= MinBytesToRewrite } && HasFullFilter(directory, file))
             .Select(static file => file.Name),

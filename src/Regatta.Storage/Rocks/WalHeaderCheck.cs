@@ -27,7 +27,7 @@ public static class WalHeaderCheck
             string currentManifest = File.ReadAllText(Path.Combine(directory, "CURRENT")).TrimStart('/').TrimEnd('\n');
             return Directory.EnumerateFiles(directory)
                 .Where(path => Path.GetFileName(path) == currentManifest || Path.GetExtension(path) == ".log")
-                .Select(FindInFile)
+                .Select(FindDamageInFile)
                 .FirstOrDefault(static damage => damage is not null);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
@@ -38,7 +38,7 @@ public static class WalHeaderCheck
         }
     }
 
-    private static string? FindInFile(string path)
+    private static string? FindDamageInFile(string path)
     {
         using FileStream file = new(path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite, bufferSize: 0);
         byte[] block = new byte[BlockBytes];

@@ -13,17 +13,18 @@ internal static class AppliedStateStorage
     /// <param name="hasHistory">Whether the index of old key versions is complete up to the state's revision.</param>
     internal static void Put(TableBatch batch, in AppliedState state, bool hasHistory)
     {
-        batch.PutRaw(Family.Meta, MetaRecord.AppliedKey, AppliedRecord.Encode(stackalloc byte[AppliedRecord.Bytes], state, hasHistory));
+        batch.PutRaw(Family.Meta, MetaRecord.AppliedKey, AppliedStateCodec.Encode(
+            stackalloc byte[AppliedStateCodec.EncodedBytes], state, hasHistory));
     }
 
     /// <summary>
     /// Returns whether the index of old key versions is complete, as recorded by the latest <see cref="Put"/>. The caller must keep the
     /// database open.
     /// </summary>
-    internal static bool HasHistory(TableDatabase database)
+    internal static bool IsHistoryIndexComplete(TableDatabase database)
     {
         using PinnedValue stored = database.Get(Family.Meta, database.PointReadOptions, MetaRecord.AppliedKey);
-        return stored.Found && AppliedRecord.HasHistory(stored.Bytes);
+        return stored.Found && AppliedStateCodec.HasHistory(stored.Bytes);
     }
 
     /// <summary>Reads from the snapshot in the read options, if there is one. The caller must keep the database open.</summary>
@@ -43,7 +44,7 @@ internal static class AppliedStateStorage
     internal static AppliedState Decode(in PinnedValue stored, string directory)
     {
         if (!stored.Found) throw RocksError.Corrupt(directory, "the applied state is missing");
-        return AppliedRecord.TryDecode(stored.Bytes, out AppliedState state)
+        return AppliedStateCodec.TryDecode(stored.Bytes, out AppliedState state)
             ? state
             : throw FormatError.Of(directory, "meta", MetaRecord.AppliedKey, "(applied state) is damaged");
     }

@@ -25,7 +25,7 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
     private long _nextRevision = from >= 1 ? from : throw new ArgumentOutOfRangeException(nameof(from), from, "must be 1 or more");
     private int _nextPart;
 
-    public long BytesLeft => store.ChangelogBytesAfter(_nextRevision - 1);
+    public long UnreadBytes => store.ChangelogBytesAfter(_nextRevision - 1);
 
     /// <inheritdoc/>
     /// <exception cref="StorageCorruptionException">A record is damaged, or is missing although it was not compacted.</exception>

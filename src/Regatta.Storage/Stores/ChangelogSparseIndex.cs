@@ -114,9 +114,9 @@ internal sealed class ChangelogSparseIndex
             lock (_gate)
             {
                 (long now, long latest) = (NowUnixMs, 0);
-                foreach (ChangelogMark mark in _marks.Where(mark => mark.Time <= now))
+                foreach (ChangelogMark mark in _marks.Where(mark => mark.WrittenAtUnixMs <= now))
                 {
-                    latest = Math.Max(latest, mark.Time);
+                    latest = Math.Max(latest, mark.WrittenAtUnixMs);
                     times.Add(new RevisionTime(mark.Revision, DateTimeOffset.FromUnixTimeMilliseconds(latest)));
                 }
             }
@@ -151,7 +151,7 @@ internal sealed class ChangelogSparseIndex
     /// Returns the revisions whose index entries can be deleted when compacting to <paramref name="floor"/>. The last entry below the floor
     /// is kept, because it is needed to compute the size of the remaining changelog.
     /// </summary>
-    internal IEnumerable<long> GetObsoleteRevisions(long floor) =>
+    internal IEnumerable<long> GetObsoleteMarkRevisions(long floor) =>
         _marks.Take(Math.Max(LastIndexBefore(floor), 0)).Select(mark => mark.Revision);
 
     internal void Compact(long floor)
@@ -177,9 +177,9 @@ internal sealed class ChangelogSparseIndex
         (long nextTime, long age) = (NowUnixMs, 0);
         foreach (ChangelogMark mark in Enumerable.Reverse(_marks))
         {
-            if (Math.Abs(nextTime - mark.Time) <= MaxTrustedClockGapMs) age += nextTime - mark.Time;
+            if (Math.Abs(nextTime - mark.WrittenAtUnixMs) <= MaxTrustedClockGapMs) age += nextTime - mark.WrittenAtUnixMs;
             _markUptimes.Add(TimeSpan.FromMilliseconds(-Math.Max(age, 0)));
-            nextTime = mark.Time;
+            nextTime = mark.WrittenAtUnixMs;
         }
 
         _markUptimes.Reverse();

@@ -13,20 +13,21 @@ namespace Regatta.Storage.Stores;
 /// </remarks>
 internal static class FlushedStateFile
 {
-    private const string Name = "FLUSHED";
+    private const string FileName = "FLUSHED";
 
     internal static void Write(string directory, in AppliedState state)
     {
-        DurableFile.Replace(Path.Combine(directory, Name), AppliedRecord.Encode(stackalloc byte[AppliedRecord.Bytes], state));
+        DurableFile.Replace(
+            Path.Combine(directory, FileName), AppliedStateCodec.Encode(stackalloc byte[AppliedStateCodec.EncodedBytes], state));
     }
 
     /// <exception cref="StorageCorruptionException">The file is missing or damaged.</exception>
     internal static AppliedState Read(string directory)
     {
-        string path = Path.Combine(directory, Name);
-        if (!File.Exists(path)) throw RocksError.Corrupt(directory, $"the file {Name} is missing");
-        if (!AppliedRecord.TryDecode(File.ReadAllBytes(path), out AppliedState state))
-            throw RocksError.Corrupt(directory, $"the file {Name} is damaged");
+        string path = Path.Combine(directory, FileName);
+        if (!File.Exists(path)) throw RocksError.Corrupt(directory, $"the file {FileName} is missing");
+        if (!AppliedStateCodec.TryDecode(File.ReadAllBytes(path), out AppliedState state))
+            throw RocksError.Corrupt(directory, $"the file {FileName} is damaged");
         return state;
     }
 

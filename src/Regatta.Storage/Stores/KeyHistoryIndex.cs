@@ -49,7 +49,7 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
 
         // The index of old key versions may be incomplete if the table was written while the index was off, or was copied from another
         // table. In that case, restart the index at the current revision.
-        bool hasGap = stored.Found && !AppliedStateStorage.HasHistory(database);
+        bool hasGap = stored.Found && !AppliedStateStorage.IsHistoryIndexComplete(database);
         long start = stored.Found && !hasGap
             ? HistoryRecord.DecodeNumbers(stored.Bytes, HistoryRecord.StartRevisionKey, database.Directory).First
             : revision;

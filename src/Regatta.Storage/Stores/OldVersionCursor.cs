@@ -14,7 +14,7 @@ internal sealed class OldVersionCursor : ITableCursor
     private readonly TableDatabase _database;
     private readonly long _revision;
     private readonly Func<ReadOnlyMemory<byte>, long, long, ReadOnlyMemory<byte>> _readValue;
-    private readonly FamilyIterator _records;
+    private readonly FamilyIterator _historyIterator;
     private byte[] _seekKey;
     private ReadOnlyMemory<byte> _key;
 
@@ -41,7 +41,7 @@ internal sealed class OldVersionCursor : ITableCursor
         else
             HistoryRecord.UpperBound.CopyTo(end = end[..1]);
         // If the range ends before it starts, the iterator simply returns nothing.
-        _records = new FamilyIterator(database, Family.Meta, view.Snapshot, _seekKey.AsSpan(0, startLength), end, bounded: true);
+        _historyIterator = new FamilyIterator(database, Family.Meta, view.Snapshot, _seekKey.AsSpan(0, startLength), end, bounded: true);
     }
 
     public ReadOnlySpan<byte> Key => _key.Span;
@@ -55,10 +55,10 @@ internal sealed class OldVersionCursor : ITableCursor
         _database.ThrowIfClosing();
         if (!_key.IsEmpty)
             Seek(_key.Span, long.MaxValue);
-        while (_records.MoveNext())
+        while (_historyIterator.MoveNext())
         {
-            byte[] key = HistoryRecord.DecodeUserKey(_records.Key);
-            _replacingRevision = HistoryRecord.DecodeRevision(_records.Key);
+            byte[] key = HistoryRecord.DecodeUserKey(_historyIterator.Key);
+            _replacingRevision = HistoryRecord.DecodeRevision(_historyIterator.Key);
             if (_replacingRevision <= _revision)
             {
                 Seek(key, _revision + 1);
@@ -67,7 +67,7 @@ internal sealed class OldVersionCursor : ITableCursor
 
             _cachedValue = null;
             _key = key;
-            Header = HistoryRecord.Decode(_records.Value, _records.Key, _database.Directory);
+            Header = HistoryRecord.Decode(_historyIterator.Value, _historyIterator.Key, _database.Directory);
             return true;
         }
 
@@ -78,7 +78,7 @@ internal sealed class OldVersionCursor : ITableCursor
     {
         if (_isDisposed) return;
         _isDisposed = true;
-        _records.Dispose();
+        _historyIterator.Dispose();
         _view.OnCursorClosed();
     }
 
@@ -86,6 +86,6 @@ internal sealed class OldVersionCursor : ITableCursor
     {
         int maxKeyBytes = HistoryRecord.MaxKeyBytes(key.Length);
         if (_seekKey.Length < maxKeyBytes) _seekKey = new byte[2 * maxKeyBytes];
-        _records.Seek(_seekKey.AsSpan(0, HistoryRecord.EncodeKey(_seekKey, key, revision)));
+        _historyIterator.Seek(_seekKey.AsSpan(0, HistoryRecord.EncodeKey(_seekKey, key, revision)));
     }
 }

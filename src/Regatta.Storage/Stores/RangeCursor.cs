@@ -12,7 +12,7 @@ internal sealed unsafe class RangeCursor : ITableCursor
 
     private readonly TableView _view;
     private readonly TableDatabase _database;
-    private readonly FamilyIterator _records;
+    private readonly FamilyIterator _iterator;
     private byte* _value;
     private int _valueLength;
     private long _cacheFillBytesLeft;
@@ -24,14 +24,14 @@ internal sealed unsafe class RangeCursor : ITableCursor
         _view = view;
         _cacheFillBytesLeft = view.Snapshot == 0 ? long.MaxValue : MaxBlockCacheFillBytes;
         _database = database;
-        _records = new FamilyIterator(database, Family.Data, view.Snapshot, start, end, bounded);
+        _iterator = new FamilyIterator(database, Family.Data, view.Snapshot, start, end, bounded);
     }
 
-    public ReadOnlySpan<byte> Key => _isOnRecord ? _records.Key : throw NoRecord();
+    public ReadOnlySpan<byte> Key => _isOnRecord ? _iterator.Key : throw NotOnRecordError();
 
     public RecordHeader Header { get; private set; }
 
-    public ReadOnlySpan<byte> Value => _isOnRecord ? new(_value, _valueLength) : throw NoRecord();
+    public ReadOnlySpan<byte> Value => _isOnRecord ? new(_value, _valueLength) : throw NotOnRecordError();
 
     public bool MoveNext()
     {
@@ -56,7 +56,7 @@ internal sealed unsafe class RangeCursor : ITableCursor
         if (_isDisposed) return;
         _isDisposed = true;
         _isOnRecord = false;
-        _records.Dispose();
+        _iterator.Dispose();
         _view.OnCursorClosed();
     }
 
@@ -68,15 +68,15 @@ internal sealed unsafe class RangeCursor : ITableCursor
         if (_cacheFillBytesLeft < 0 && !_isDisposed)
         {
             _cacheFillBytesLeft = long.MaxValue;
-            _records.StopCaching(Family.Data);
+            _iterator.StopCaching(Family.Data);
         }
-        if (!_records.MoveNext()) return false;
-        key = _records.Key;
-        record = _records.Value;
+        if (!_iterator.MoveNext()) return false;
+        key = _iterator.Key;
+        record = _iterator.Value;
         _cacheFillBytesLeft -= key.Length + record.Length;
         return true;
     }
 
-    private static InvalidOperationException NoRecord() =>
+    private static InvalidOperationException NotOnRecordError() =>
         new("The cursor is not on a record: MoveNext was not called, returned false, or the cursor is disposed.");
 }

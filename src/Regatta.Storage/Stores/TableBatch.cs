@@ -15,7 +15,7 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     private const int MaxRetainedBytes = 128 << 10;
 
     /// <summary>High, because range deletes are used only to remove many keys.</summary>
-    private const int DeletionsPerRangeDelete = 10_000;
+    private const int RangeDeleteWeight = 10_000;
 
     private byte[] _scratch = new byte[4096];
     private bool _inUse;
@@ -27,7 +27,7 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     internal TableDatabase Database => database;
 
     /// <summary>Whether the batch changes user keys or the changelog, rather than only metadata.</summary>
-    internal bool HasChanges { get; private set; }
+    internal bool ChangesKeysOrChangelog { get; private set; }
 
     internal bool HasLeaseChanges { get; private set; }
 
@@ -48,15 +48,15 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
         Span<byte> record = GetScratch(ValueRecord.HeaderBytes(header) + value.Length);
         ValueRecord.Encode(record, key, header, value);
         PutRaw(Family.Data, key, record);
-        HasChanges = true;
+        ChangesKeysOrChangelog = true;
     }
 
     public void Delete(ReadOnlySpan<byte> key)
     {
         ThrowIfDisposed();
         DeleteRaw(Family.Data, key);
-        database.DeletedRange.Add(key);
-        HasChanges = true;
+        database.DeletedSinceCompaction.Add(key);
+        ChangesKeysOrChangelog = true;
         DeletionCount++;
     }
 
@@ -68,13 +68,13 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
         last.CopyTo(end);
         end[^1] = 0;
         DeleteRange(Family.Data, first, end);
-        database.DeletedRange.Add(first);
-        database.DeletedRange.Add(last);
-        HasChanges = true;
-        DeletionCount += DeletionsPerRangeDelete;
+        database.DeletedSinceCompaction.Add(first);
+        database.DeletedSinceCompaction.Add(last);
+        ChangesKeysOrChangelog = true;
+        DeletionCount += RangeDeleteWeight;
     }
 
-    public void RecordReplaced(ReadOnlySpan<byte> key, long revision, in RecordHeader replaced)
+    public void RecordOldVersion(ReadOnlySpan<byte> key, long revision, in RecordHeader replaced)
     {
         ThrowIfDisposed();
         Span<byte> encodedKey = GetScratch(HistoryRecord.MaxKeyBytes(key.Length));
@@ -102,7 +102,7 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
         else PutRaw(Family.Meta, MetaRecord.HiddenKey(id), MetaRecord.EncodeHidden(id, value));
     }
 
-    public void SetLeaseKey(long id, ReadOnlySpan<byte> key, bool hasLease)
+    public void SetLeaseAttachment(long id, ReadOnlySpan<byte> key, bool hasLease)
     {
         ThrowIfDisposed();
         byte[] encodedKey = HistoryRecord.LeaseKey(id, key, isAttachment: true);
@@ -120,7 +120,7 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
         Span<byte> value = GetScratch(ChangelogRecord.HeaderBytes + record.Length);
         ChangelogRecord.Encode(value, key, record);
         PutRaw(Family.Changelog, key, value);
-        HasChanges = true;
+        ChangesKeysOrChangelog = true;
         ChangelogBytes += key.Length + value.Length;
         LastRevision = Math.Max(LastRevision, revision);
         FirstRevision = FirstRevision == 0 ? revision : Math.Min(FirstRevision, revision);
@@ -156,7 +156,7 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     internal void Begin()
     {
         rocksdb_writebatch_clear(Handle);
-        HasChanges = HasLeaseChanges = false;
+        ChangesKeysOrChangelog = HasLeaseChanges = false;
         DeletionCount = ChangelogBytes = LastRevision = FirstRevision = 0;
         _inUse = true;
     }

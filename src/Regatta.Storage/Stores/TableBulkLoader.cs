@@ -47,9 +47,9 @@ public sealed class TableBulkLoader : IDisposable
         foreach (((ReadOnlyMemory<byte> key, RecordHeader header, ReadOnlyMemory<byte> value), long ttl) in records)
         {
             if (!TryAppendToSst(key.Span, header, value.Span)) batch.Put(key.Span, header, value.Span);
-            if (header.Lease == 0) continue;
-            batch.SetLease(header.Lease, ttl, PlaceholderGrantIndex);
-            batch.SetLeaseKey(header.Lease, key.Span, hasLease: true);
+            if (header.LeaseId == 0) continue;
+            batch.SetLease(header.LeaseId, ttl, PlaceholderGrantIndex);
+            batch.SetLeaseAttachment(header.LeaseId, key.Span, hasLease: true);
         }
     });
 
@@ -68,7 +68,7 @@ public sealed class TableBulkLoader : IDisposable
         _sstWriter.Flush();
         _database.Flush();
         string fullPath = Path.GetFullPath(directory);
-        string tempPath = TableDirectory.PrepareTempPath(fullPath);
+        string tempPath = AtomicTableDirectory.PrepareTempPath(fullPath);
         _database.Checkpoint(tempPath);
         FlushedStateFile.Write(tempPath, state);
         DurableFile.MoveDirectory(tempPath, fullPath);

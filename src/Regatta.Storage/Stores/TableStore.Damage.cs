@@ -26,7 +26,7 @@ public sealed partial class TableStore
     /// <summary>Checks that the table could be opened again.</summary>
     /// <returns>The numbers of the SST files in ascending order, for <see cref="VerifyFile"/>.</returns>
     /// <exception cref="StorageCorruptionException">A file is damaged.</exception>
-    public long[] VerifyMetadata()
+    public long[] VerifyMetadataAndListSsts()
     {
         using DatabasePin pin = _database.Pin();
         RunFileCheck(() => TableFileVerifier.Verify(Directory, withBlocks: false));

@@ -29,7 +29,7 @@ public sealed partial class TableStore
     public void DeleteHistory(long through, CancellationToken cancellationToken)
     {
         ArgumentOutOfRangeException.ThrowIfGreaterThan(through, Revision);
-        if (_purge is { RocksSequenceAfterDeletes: > 0 } runningPurge && runningPurge.Through >= through) return;
+        if (_purge is { RocksSequenceAfterDeletes: > 0 } runningPurge && runningPurge.ThroughRevision >= through) return;
         using DatabasePin pin = _database.Pin();
         PurgeProgress purge = _purge = new PurgeProgress(through);
         lock (_writeLock)
@@ -90,7 +90,7 @@ public sealed partial class TableStore
         lock (_purgeMarkLock)
         {
             if (_skippedBatchIndex > logIndex) return false;
-            PurgeMarkerFile.Write(Directory, [through]);
+            CompletedPurgesFile.Write(Directory, [through]);
             Volatile.Write(ref _purgedThrough, through);
             _purge = null;
             return true;
@@ -110,7 +110,7 @@ public sealed partial class TableStore
             // The purge still holds if the batch starts after the last purged revision. The exception is _purgedThrough == 0, which means
             // that the whole table was erased: then any batch puts its data back on disk.
             if (_purgedThrough != 0 && _purgedThrough <= batch.BaseRevision) return;
-            PurgeMarkerFile.Write(Directory, []);
+            CompletedPurgesFile.Write(Directory, []);
             Volatile.Write(ref _purgedThrough, NotPurged);
         }
     }
@@ -128,7 +128,7 @@ public sealed partial class TableStore
     }
 
     /// <summary>The progress of a running purge. It is kept only in memory, so the purge starts over after a crash.</summary>
-    private sealed record PurgeProgress(long Through)
+    private sealed record PurgeProgress(long ThroughRevision)
     {
         /// <summary>
         /// RocksDB's sequence number after the purge's deletes were flushed, or 0 until then. Older RocksDB snapshots may still see the

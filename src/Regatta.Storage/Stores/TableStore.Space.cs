@@ -15,7 +15,7 @@ public sealed partial class TableStore
     private const int LevelZeroTrigger = 4;
 
     private readonly CompactionSwitch _compactions = new();
-    private volatile bool _compactsManually;
+    private volatile bool _isManualCompactionMode;
     private bool _hasUncompactedDeletes;
 
     /// <summary>About how many bytes a flush would write now.</summary>
@@ -32,7 +32,7 @@ public sealed partial class TableStore
     public void SuspendCompactions()
     {
         using DatabasePin pin = _database.Pin();
-        _compactsManually = false;
+        _isManualCompactionMode = false;
         if (_compactions.IsSuspended ? _database.GetProperty(Family.Data, "rocksdb.num-running-compactions") > 0
             : DiskBytes >= MinBytesToSuspendCompactions)
             _compactions.Suspend(_database);
@@ -53,16 +53,16 @@ public sealed partial class TableStore
             _compactions.Resume(_database);
         else if (!_compactions.IsSuspended)
             _compactions.Suspend(_database);
-        _compactsManually = isManual;
+        _isManualCompactionMode = isManual;
     }
 
     /// <summary>Runs the compactions that <see cref="AllowCompactions"/> has taken from RocksDB. Blocks; calls must not overlap.</summary>
     public void CompactIfDue()
     {
         using DatabasePin pin = _database.Pin();
-        if (_compactsManually && IsDue(Family.Changelog))
+        if (_isManualCompactionMode && IsDue(Family.Changelog))
             _compactions.TryCompact(_database, Family.Changelog);
-        if (_compactsManually && (_hasUncompactedDeletes || IsDue(Family.Data)) && _compactions.TryCompact(_database, Family.Data))
+        if (_isManualCompactionMode && (_hasUncompactedDeletes || IsDue(Family.Data)) && _compactions.TryCompact(_database, Family.Data))
             _hasUncompactedDeletes = false;
 
         bool IsDue(Family family) => _database.ListFiles().Count(file => file.Family == family && file.Level == 0) >= LevelZeroTrigger;

@@ -21,7 +21,7 @@ public sealed partial class TableStore
         if (_outdatedFiles is { Count: 0 } || Damage is not null) return false;
         using DatabasePin pin = _database.Pin();
         List<LiveFile> files = _database.ListFiles();
-        _outdatedFiles ??= UnpartitionedSstFinder.Find(Directory, files);
+        _outdatedFiles ??= UnpartitionedSstFinder.FindFilesWithFullFilter(Directory, files);
         _outdatedFiles.IntersectWith(files.Select(static file => file.Name));
         // The filters of level 0 are pinned in the cache. Its files get their turn if RocksDB moves them down.
         LiveFile nextFile = files.Find(file => file.Level > 0 && _outdatedFiles.Contains(file.Name));

@@ -22,7 +22,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     private const int ManyDeletionsThreshold = 10_000;
 
     private readonly TableDatabase _database;
-    private readonly Changelog _changelog;
+    private readonly ChangelogCompactor _changelog;
     private readonly KeyHistoryIndex _history;
     private readonly LatestView _latestView;
     private readonly DatabaseWriter _writer;
@@ -31,7 +31,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     private readonly Lock _writeLock = new();
     private TableBatch? _pooledBatch;
     private volatile AppliedStateBox _applied;
-    private volatile TableSizeCounter? _size;
+    private volatile TableSizeCounter? _sizeCounter;
 
     // A write sets _pendingRevision to its revision before it starts, and _publishedRevision (which readers see) when it is done. Both only
     // increase, and _publishedRevision <= _pendingRevision.
@@ -46,7 +46,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
     private long _fullyMergedFilesVersion = -1;
 
     private TableStore(
-        TableDatabase database, Changelog changelog, DatabaseWriter writer, StorageEnvironment environment, in AppliedState applied)
+        TableDatabase database, ChangelogCompactor changelog, DatabaseWriter writer, StorageEnvironment environment,
+        in AppliedState applied)
     {
         _database = database;
         _changelog = changelog;
@@ -57,7 +58,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         _keyCountCache = environment.KeyCounts.For(this);
         _pendingRevision = _publishedRevision = applied.Revision;
         _latestView = new LatestView(database, this);
-        _purgedThrough = PurgeMarkerFile.Read(database.Directory).FirstOrDefault(NotPurged);
+        _purgedThrough = CompletedPurgesFile.Read(database.Directory).FirstOrDefault(NotPurged);
         database.OnDamage = RecordDamage;
     }
 
@@ -78,15 +79,15 @@ public sealed partial class TableStore : ITableStore, IDisposable
 
     public long CompactRevision => _applied.State.Compacted;
 
-    public bool IsRetiring => _applied.State.IsRetiring;
+    public bool IsPendingDeleteOrReplace => _applied.State.IsPendingDeleteOrReplace;
 
     public HistoryBreak Break => _applied.State.Break;
 
-    public StagedRevisionScheme Staging => _applied.State.Staging;
+    public StagedRevisionScheme RevisionScheme => _applied.State.Staging;
 
     public long LeaseChangeCount => Volatile.Read(ref _leaseChangeCount);
 
-    public TableSizeCounter? Size => _size;
+    public TableSizeCounter? SizeCounter => _sizeCounter;
 
     public IReadOnlyList<RevisionTime> RevisionTimes => _changelog.RevisionTimes;
 
@@ -150,7 +151,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     {
         ArgumentNullException.ThrowIfNull(environment);
         string fullPath = Path.GetFullPath(directory);
-        if (!System.IO.Directory.Exists(fullPath)) TableDirectory.Create(fullPath, incarnation, environment);
+        if (!System.IO.Directory.Exists(fullPath)) AtomicTableDirectory.Create(fullPath, incarnation, environment);
         AppliedState flushed = FlushedStateFile.Read(fullPath);
         if (flushed.Incarnation != incarnation)
             throw new StorageRefusedException(
@@ -163,7 +164,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
             using DatabasePin pin = database.Pin();
             AppliedState applied = AppliedStateStorage.Read(database, database.PointReadOptions);
             FlushedStateFile.Verify(fullPath, flushed, applied);
-            Changelog changelog = Changelog.Load(database, environment, applied.Revision);
+            ChangelogCompactor changelog = ChangelogCompactor.Load(database, environment, applied.Revision);
             DatabaseWriter writer = new(database, flushed);
             return new TableStore(database, changelog, writer, environment, applied) { _damage = damage };
         }
@@ -195,9 +196,10 @@ public sealed partial class TableStore : ITableStore, IDisposable
     /// Creates the empty store that replaces this site's copy of a table when the copy is erased. The index and term identify the Raft
     /// entry that erases it. The new store reports all revisions up to <c>former.Revision</c> as compacted.
     /// </summary>
-    public static void CreateErased(string directory, AppliedState former, long index, long term, StorageEnvironment environment)
+    public static void CreateEmptyForErasedCopy(
+        string directory, AppliedState former, long index, long term, StorageEnvironment environment)
     {
-        TableDirectory.Create(Path.GetFullPath(directory), former.Incarnation, environment);
+        AtomicTableDirectory.Create(Path.GetFullPath(directory), former.Incarnation, environment);
         RewriteAppliedState(directory, environment, state => state with { Index = index, Term = term, Compacted = former.Revision });
     }
 
@@ -207,11 +209,13 @@ public sealed partial class TableStore : ITableStore, IDisposable
         string fullPath = Path.GetFullPath(directory);
         using TableDatabase database = TableDatabase.Open(fullPath, environment, create: false);
         using DatabasePin pin = database.Pin();
-        AppliedState newState = change(AppliedStateStorage.Read(database, database.PointReadOptions)) with { IsRetiring = false };
+        AppliedState newState =
+            change(AppliedStateStorage.Read(database, database.PointReadOptions)) with { IsPendingDeleteOrReplace = false };
         var batch = new TableBatch(database, static _ => { });
         // Only a staged table keeps its old key versions when it is copied. Each ring gets a copy of that table, and clients that switch to
         // the copy must still be able to read past revisions.
-        AppliedStateStorage.Put(batch, newState, hasHistory: newState.Staging.IsStaged && AppliedStateStorage.HasHistory(database));
+        AppliedStateStorage.Put(
+            batch, newState, hasHistory: newState.Staging.IsStaged && AppliedStateStorage.IsHistoryIndexComplete(database));
         try
         {
             database.Write(batch.Handle);
@@ -243,7 +247,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     /// <summary>
     /// Deletes a closed table's directory, if it exists. If a crash interrupts the deletion, the next start completes it.
     /// </summary>
-    public static void Drop(string directory) => TableDirectory.Drop(Path.GetFullPath(directory));
+    public static void Drop(string directory) => AtomicTableDirectory.Drop(Path.GetFullPath(directory));
 
     public ITableBatch NewBatch()
     {
@@ -251,7 +255,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         _database.AddReference();
         TableBatch batch = Interlocked.Exchange(ref _pooledBatch, null) ?? new TableBatch(_database, ReturnToPool);
         batch.Begin();
-        batch.SizeDelta = _size is { IsStopped: false } ? new TableSizeCounter() : null;
+        batch.SizeDelta = _sizeCounter is { IsStopped: false } ? new TableSizeCounter() : null;
         return batch;
     }
 
@@ -270,8 +274,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
             _writer.Write(tableBatch);
             _changelog.OnWritten(tableBatch, next.Revision, mark);
             if (tableBatch.HasLeaseChanges) Interlocked.Increment(ref _leaseChangeCount);
-            if (tableBatch.SizeDelta is { } sizeDelta) _size?.Add(sizeDelta.Bytes);
-            else _size?.Invalidate();
+            if (tableBatch.SizeDelta is { } sizeDelta) _sizeCounter?.Add(sizeDelta.Bytes);
+            else _sizeCounter?.Invalidate();
             Interlocked.Add(ref _unflushedDeletionCount, tableBatch.DeletionCount);
             _applied = new AppliedStateBox(next);
             Volatile.Write(ref _publishedRevision, next.Revision);
@@ -334,18 +338,18 @@ public sealed partial class TableStore : ITableStore, IDisposable
     {
         lock (_writeLock)
         {
-            _size = counter;
+            _sizeCounter = counter;
             return OpenView();
         }
     }
 
     public ITableView? OpenViewAt(long revision)
     {
-        long storedRevision = Staging.ToStoredRevision(revision);
-        if (storedRevision < OldestReadable) return null;
+        long storedRevision = RevisionScheme.ToStoredRevision(revision);
+        if (storedRevision < OldestReadableRevision) return null;
         var view = (TableView)OpenView();
         // Check again: a concurrent compaction might have deleted the revision's history before the view was opened.
-        if (storedRevision < OldestReadable)
+        if (storedRevision < OldestReadableRevision)
         {
             view.Dispose();
             return null;
@@ -408,7 +412,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     public bool IsHistoryEnabled()
     {
         using DatabasePin pin = _database.Pin();
-        return AppliedStateStorage.HasHistory(_database);
+        return AppliedStateStorage.IsHistoryIndexComplete(_database);
     }
 
     /// <summary>
@@ -442,7 +446,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         long oldest = Math.Min(_changelog.FloorRevision, applied.Revision);
         if (revision == 0) return new ChainHashLookup(true, default, oldest);
         if (revision == applied.Revision) return new ChainHashLookup(true, applied.Chain, oldest);
-        return new ChangelogReader(this, revision, ChangeParts.Effects)
+        return new ChangelogReader(this, revision, ChangeParts.ChangesAndOrigin)
             .Read(1) is ChangelogRead.Records { Items: [StoredChange record, ..] }
             ? new ChainHashLookup(true, ChangeCodec.ReadChainHash(record.Record), oldest)
             : new ChainHashLookup(false, default, Math.Min(_changelog.FloorRevision, applied.Revision));
@@ -479,7 +483,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         // be in the checkpoint's files, but not in the state that we save in FlushedStateFile.
         _writer.FlushExclusive(_writeLock, flushed =>
         {
-            string tempPath = TableDirectory.PrepareTempPath(fullPath);
+            string tempPath = AtomicTableDirectory.PrepareTempPath(fullPath);
             _database.Checkpoint(tempPath);
             FlushedStateFile.Write(tempPath, flushed);
             DurableFile.MoveDirectory(tempPath, fullPath);
@@ -491,7 +495,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     /// Once the changelog has been compacted, only about its newer half is readable (from <c>SaveValuesBeforeRevision</c> on). A read in
     /// the older half could need a value that was written much earlier, in a changelog record that is now gone.
     /// </remarks>
-    private long OldestReadable =>
+    private long OldestReadableRevision =>
         Math.Max(_history.StartRevision, _changelog.FloorRevision <= 1 ? 0 : Math.Min(SaveValuesBeforeRevision, Revision));
 
     /// <summary>
@@ -519,16 +523,16 @@ public sealed partial class TableStore : ITableStore, IDisposable
         {
             _writer.ThrowIfFailed();
             using var batch = (TableBatch)NewBatch();
-            bool hasSweepChanges = _history.Sweep(Math.Min(OldestReadable, _publishedRevision), batch);
+            bool hasSweepChanges = _history.Sweep(Math.Min(OldestReadableRevision, _publishedRevision), batch);
             long floor = _changelog.FloorFor(limits, Applied);
             ChangelogMark? mark = _changelog.CreateTimeMarkIfDue(_publishedRevision);
             if (floor <= _changelog.FloorRevision && mark is null && !hasSweepChanges)
                 return OldestRevision;
             if (mark is { } newMark)
-                Changelog.PutMark(batch, newMark);
+                ChangelogCompactor.PutMark(batch, newMark);
             if (floor > _changelog.FloorRevision)
             {
-                _history.RaiseStartRevision(Math.Min(OldestReadable, _publishedRevision), batch);
+                _history.RaiseStartRevision(Math.Min(OldestReadableRevision, _publishedRevision), batch);
                 _changelog.PrepareCompaction(batch, _changelog.FloorRevision, floor);
                 _changelog.RaiseFloor(floor);
             }
@@ -557,7 +561,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         (int removedCount, bool hasTried) = (0, false);
         foreach (LiveFile[] run in runs.Where(run => run.Sum(static file => file.Bytes) <= freeBytes() / 2))
             (removedCount, hasTried) = (removedCount + (_database.TryMerge(run) ? run.Length - 1 : 0), true);
-        _database.ReserveOpenFiles(files.Count - removedCount);
+        _database.AdjustOpenFileLimit(files.Count - removedCount);
         if (runs.Length == 0) _fullyMergedFilesVersion = version;
         return hasTried;
     }
@@ -570,7 +574,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     public void ReleaseSpace(ChangelogLimits limits)
     {
         using DatabasePin pin = _database.Pin();
-        bool hasDeleted = _database.DeletedRange.TryTake(out byte[] first, out byte[] last);
+        bool hasDeleted = _database.DeletedSinceCompaction.TryTake(out byte[] first, out byte[] last);
         CompactChangelog(limits);
         Flush();
         _hasUncompactedDeletes |= hasDeleted;
@@ -619,7 +623,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
             && next.Incarnation == current.Incarnation;
         if (!isMonotonic) throw new ArgumentException($"A step cannot lead from {current} to {next}.", nameof(next));
         // Every change needs a new revision, because readers assume that equal revisions mean equal contents.
-        if (batch.HasChanges && next.Revision == current.Revision)
+        if (batch.ChangesKeysOrChangelog && next.Revision == current.Revision)
             throw new ArgumentException($"Changes need a revision after {current.Revision}.", nameof(next));
         bool isInRange = batch.LastRevision == 0 || (batch.FirstRevision > current.Revision && batch.LastRevision <= next.Revision);
         if (!isInRange)

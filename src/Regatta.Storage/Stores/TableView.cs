@@ -7,7 +7,7 @@ namespace Regatta.Storage.Stores;
 internal abstract class TableView(TableDatabase database) : ITableView
 {
     private int _openCursorCount;
-    private bool _isReleased;
+    private bool _isDisposed;
 
     public abstract long Revision { get; }
 
@@ -80,7 +80,7 @@ internal abstract class TableView(TableDatabase database) : ITableView
     {
         _openCursorCount--;
         UnpinDatabase();
-        if (_isReleased && _openCursorCount == 0) Release();
+        if (_isDisposed && _openCursorCount == 0) Release();
     }
 
     internal static ReadOnlyMemory<byte> Copy(ReadOnlySpan<byte> value)
@@ -93,12 +93,12 @@ internal abstract class TableView(TableDatabase database) : ITableView
 
     protected void ReleaseWhenUnused()
     {
-        if (_isReleased) return;
-        _isReleased = true;
+        if (_isDisposed) return;
+        _isDisposed = true;
         if (_openCursorCount == 0) Release();
     }
 
-    protected void ThrowIfReleased() => ObjectDisposedException.ThrowIf(_isReleased, this);
+    protected void ThrowIfReleased() => ObjectDisposedException.ThrowIf(_isDisposed, this);
 
     protected abstract void PinDatabase();
 

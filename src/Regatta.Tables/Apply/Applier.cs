@@ -37,7 +37,7 @@ internal sealed class Applier : IThreadPoolWorkItem
     private long _lastSnapshotInstallIndex;
     private long _bytesSinceThrottleCheck;
     private bool _wasJustThrottled;
-    private Task? _throttleWait;
+    private Task? _memtableRoomWait;
 
     // When the current batch began, or 0 between batches.
     private long _batchStartedAt;
@@ -128,7 +128,7 @@ internal sealed class Applier : IThreadPoolWorkItem
         {
             scheduleCount = Volatile.Read(ref _pendingScheduleCount);
             ApplyAllCommitted();
-            if (Interlocked.Exchange(ref _throttleWait, null) is { } pause)
+            if (Interlocked.Exchange(ref _memtableRoomWait, null) is { } pause)
             {
                 // _pendingScheduleCount stays above zero, so Schedule() starts no second run during the pause.
                 pause.GetAwaiter().UnsafeOnCompleted(() => ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false));
@@ -149,8 +149,8 @@ internal sealed class Applier : IThreadPoolWorkItem
         if (_wasJustThrottled || _bytesSinceThrottleCheck < BytesPerThrottleCheck)
             return _wasJustThrottled = false;
         _bytesSinceThrottleCheck = 0;
-        _throttleWait = WaitForMemtableRoom?.Invoke() is { IsCompleted: false } pause ? pause : null;
-        return _wasJustThrottled = _throttleWait is not null;
+        _memtableRoomWait = WaitForMemtableRoom?.Invoke() is { IsCompleted: false } pause ? pause : null;
+        return _wasJustThrottled = _memtableRoomWait is not null;
     }
 
     private TableStateMachine CreateStateMachine() =>
@@ -236,9 +236,9 @@ internal sealed class Applier : IThreadPoolWorkItem
             _stateMachine.Apply([new CommittedEntry(index, entry.Term, default, null)]);
         }
 
-        TraceApplied(_store.Applied.Revision);
+        RecordAppliedInRaftTrace(_store.Applied.Revision);
         _log.DetachProposals(index, index);
-        entry.Proposal?.Waiters.Set(0, new ReplicatedResult(_store.Applied.Revision, advances));
+        entry.Proposal?.Waiters.SetResultAt(0, new ReplicatedResult(_store.Applied.Revision, advances));
         _progress.Advance(index, _store.Applied.Revision);
         if (_viewRequests.HasPending)
             _viewRequests.OpenDueViews();
@@ -262,20 +262,20 @@ internal sealed class Applier : IThreadPoolWorkItem
         _batchEntries.Clear();
         RaftMetrics.ApplyBatches.Add(1);
         RaftMetrics.AppliedEntries.Add(entries.Count);
-        TraceApplied(previousRevision);
+        RecordAppliedInRaftTrace(previousRevision);
         _log.DetachProposals(first, last);
         _progress.Advance(last, _store.Applied.Revision);
         foreach (StoredEntry entry in entries)
             entry.Proposal?.Waiters.OnApplied();
     }
 
-    private void TraceApplied(long previousRevision)
+    private void RecordAppliedInRaftTrace(long previousRevision)
     {
         if (_log.Trace is not { } trace)
             return;
         AppliedState applied = _store.Applied;
         List<(long Revision, ChainHash Chain)> states = [(applied.Revision, applied.Chain)];
-        IChangeReader changes = _store.OpenChanges(previousRevision + 1, ChangeParts.Effects);
+        IChangeReader changes = _store.OpenChanges(previousRevision + 1, ChangeParts.ChangesAndOrigin);
         while (changes.Read(1 << 20) is ChangelogRead.Records { Items: var records })
         {
             states.AddRange(records.Where(record => record.Revision < applied.Revision)

@@ -10,7 +10,7 @@ internal sealed class LowDiskElectionDelay(SiteDiskTracker disks, GroupOptions o
 {
     private readonly Lock _gate = new();
     private long? _delayStartedAt;
-    private long _lastCheckedAt;
+    private long _lastElectionAttemptAt;
 
     /// <summary>Called each time the node is about to become a candidate.</summary>
     public bool ShouldDefer()
@@ -22,9 +22,9 @@ internal sealed class LowDiskElectionDelay(SiteDiskTracker disks, GroupOptions o
         {
             // A follower without a leader calls this once per election timeout. A longer interval means that the group had a leader in
             // between, so the delay starts over.
-            if (_delayStartedAt is null || time.GetElapsedTime(_lastCheckedAt, now) > 2 * options.MaxElectionTimeout)
+            if (_delayStartedAt is null || time.GetElapsedTime(_lastElectionAttemptAt, now) > 2 * options.MaxElectionTimeout)
                 _delayStartedAt = now;
-            _lastCheckedAt = now;
+            _lastElectionAttemptAt = now;
             return time.GetElapsedTime(_delayStartedAt.Value, now) < 3 * options.MaxElectionTimeout;
         }
     }

@@ -23,12 +23,12 @@ internal sealed class GroupSlot
     public GroupSpec? Spec { get; set; }
 
     /// <summary>Stays open while the group is restarted.</summary>
-    public RocksGroupStorage? State { get; set; }
+    public RocksGroupStorage? Storage { get; set; }
 
     /// <summary>The damage that kept the table from being opened, or null.</summary>
     public string? OpenFailure { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
-    public string? Damage => Group is null ? OpenFailure : State?.Current.Damage;
+    public string? Damage => Group is null ? OpenFailure : Storage?.Current.Damage;
 
     /// <summary>The timestamp from which the wait for another check of a damaged table counts.</summary>
     public long? DamageRecheckedAt { get; set; }
@@ -46,13 +46,13 @@ internal sealed class GroupSlot
     public SemaphoreSlim SnapshotFetchLock { get; } = new(1);
 
     /// <summary>Delays the next snapshot fetch from another node of the site after one has failed.</summary>
-    public RetryGate CatchUpRetries { get; } = new(SnapshotFetch.NewBackoff());
+    public RetryGate SnapshotFetchRetryGate { get; } = new(SnapshotFetch.NewBackoff());
 
     /// <summary>Does the same for snapshots that a Raft entry will install later.</summary>
     public RetryGate StagingRetries { get; } = new(SnapshotFetch.NewBackoff());
 
     /// <summary>The replacement of this node's diverged copy of the table, or null if none is under way.</summary>
-    public HistoryReplacement? DivergedCopyReplacement { get; set; }
+    public DivergedTableReplacement? DivergedCopyReplacement { get; set; }
 
     /// <summary>Cancelled when the group is deleted, to abort any snapshot fetch in progress.</summary>
     public CancellationTokenSource DropCancellation { get; } = new();
@@ -79,4 +79,4 @@ internal sealed class GroupSlot
 
 /// <summary>The replacement of a diverged table with one leader's snapshot, which can take several fetches.</summary>
 /// <param name="StartedAt">The timestamp of the first fetch from that leader.</param>
-internal sealed record HistoryReplacement(long LeaderNodeId, long StartedAt);
+internal sealed record DivergedTableReplacement(long LeaderNodeId, long StartedAt);

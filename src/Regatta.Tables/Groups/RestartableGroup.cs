@@ -90,7 +90,7 @@ internal sealed class RestartableGroup(TableGroup group) : ITableGroup
         _pendingRestart = restart;
         try
         {
-            await _current.StopAsync().ConfigureAwait(false);
+            await _current.StopIfRunningAsync().ConfigureAwait(false);
             _current = await startGroup().ConfigureAwait(false);
             _pendingRestart = null;
             restart.SetResult();

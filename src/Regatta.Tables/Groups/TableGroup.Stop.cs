@@ -16,7 +16,7 @@ internal sealed partial class TableGroup
     /// </summary>
     public async ValueTask DisposeAsync()
     {
-        if (await StopAsync().ConfigureAwait(false) && _context.FailStop.Cause is null)
+        if (await StopIfRunningAsync().ConfigureAwait(false) && _context.FailStop.Cause is null)
             FlushAtStop();
         _groupStorage.Dispose();
         await WaitForReadersAsync().ConfigureAwait(false);
@@ -28,7 +28,7 @@ internal sealed partial class TableGroup
     /// </summary>
     public async ValueTask StopWithoutFlushAsync()
     {
-        await StopAsync().ConfigureAwait(false);
+        await StopIfRunningAsync().ConfigureAwait(false);
         _groupStorage.Dispose();
     }
 
@@ -37,7 +37,7 @@ internal sealed partial class TableGroup
     /// group can reuse it.
     /// </summary>
     /// <returns>False if the group was already stopped.</returns>
-    public async ValueTask<bool> StopAsync()
+    public async ValueTask<bool> StopIfRunningAsync()
     {
         await _maintenanceLock.WaitAsync().ConfigureAwait(false);
         try
@@ -46,7 +46,7 @@ internal sealed partial class TableGroup
                 return false;
             _disposed = true;
             _batcher.Close(GroupFailure.Stopped, "The table's group is stopping; nothing was written.");
-            if (_context.FailStop.Cause is null && _fault is null && !_applier.IsSuspended && !IsAwaitingSnapshot)
+            if (_context.FailStop.Cause is null && _fault is null && !_applier.IsSuspended && !IsApplyWaitingForSnapshot)
                 await DrainProposalsAsync().ConfigureAwait(false);
             await _stopping.CancelAsync().ConfigureAwait(false);
             await _consensus.DisposeAsync().ConfigureAwait(false);

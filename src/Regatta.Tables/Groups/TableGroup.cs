@@ -92,7 +92,7 @@ internal sealed partial class TableGroup : ITableGroup
         HistoryVerifier verifier = new(
             state.Store, term => LeaderNodeId == context.NodeId && log.Term == term, _leadershipCheckBarrier,
             () => _applier.LastSnapshotInstallIndex);
-        Endpoint =
+        RpcHandler =
             new GroupRpcHandler(_consensus, log, _progress, _transfer, verifier, ProposeAsLeaderAsync, _leadershipCheckBarrier.WaitAsync);
     }
 
@@ -133,7 +133,7 @@ internal sealed partial class TableGroup : ITableGroup
     /// <inheritdoc cref="Applier.CurrentBatchDuration"/>
     public TimeSpan CurrentApplyDuration => _applier.CurrentBatchDuration;
 
-    internal GroupRpcHandler Endpoint { get; }
+    internal GroupRpcHandler RpcHandler { get; }
 
     internal EntryLog Log => _log;
 
@@ -210,7 +210,7 @@ internal sealed partial class TableGroup : ITableGroup
     public bool CheckDivergenceIfDue(long now) => _historyCheck.StartCheckIfDue(now);
 
     /// <summary>While this is true, periodic maintenance retries the entry that installs the snapshot.</summary>
-    public bool IsAwaitingSnapshot => _applier.IsAwaitingSnapshot;
+    public bool IsApplyWaitingForSnapshot => _applier.IsAwaitingSnapshot;
 
     /// <inheritdoc cref="HistoryCheck.HasDivergedFrom"/>
     public bool HasDivergedFrom(long leader) => _historyCheck.HasDivergedFrom(leader);
@@ -241,8 +241,8 @@ internal sealed partial class TableGroup : ITableGroup
 
     public Task FlushAsync() => MaintainAsync(flush: true);
 
-    /// <inheritdoc cref="GroupFlusher.RecordSnapshotRequest"/>
-    public void RecordSnapshotRequest() => _flusher.RecordSnapshotRequest();
+    /// <inheritdoc cref="GroupFlusher.RecordPeerSnapshotFetch"/>
+    public void RecordSnapshotRequest() => _flusher.RecordPeerSnapshotFetch();
 
     /// <summary>
     /// Flushes the table to disk, then deletes all applied entries from the Raft log. A node that lacks them will need a snapshot.
@@ -280,7 +280,7 @@ internal sealed partial class TableGroup : ITableGroup
                 await _flusher.RunAsync(
                     flush, (flushed, retain) => _consensus.CompactAsync(flushed, retainsLog ? Math.Max(catchUpBytes, retain / divisor) : 0))
                     .ConfigureAwait(false);
-            if (_groupStorage.CompactChangelog())
+            if (_groupStorage.CompactAndCheckPending())
                 _context.OnCommitOrMemberChange(GroupId);
         }
         catch (Exception e)
@@ -297,7 +297,7 @@ internal sealed partial class TableGroup : ITableGroup
     {
         try
         {
-            return (_groupStorage.Bytes, _groupStorage.OldestRevision, Fault ?? UnavailableReason);
+            return (_groupStorage.EstimatedBytes, _groupStorage.OldestRevision, Fault ?? UnavailableReason);
         }
         catch (TableClosedException)
         {

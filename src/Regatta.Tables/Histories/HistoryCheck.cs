@@ -24,7 +24,7 @@ namespace Regatta.Tables.Histories;
 /// </param>
 internal sealed partial class HistoryCheck(
     GroupSpec spec, GroupContext context, ITableStore store, EntryLog log, Func<long> getLeaderId, Func<bool> isLeader,
-    Func<long, long> getAckedIndex, Action<long, long> onDiverged, Action onVerified, bool isVerified) : IDivergenceCheck
+    Func<long, long> getAckedIndex, Action<long, long> onDiverged, Action onVerified, bool isVerified) : IDivergenceTracker
 {
     /// <summary>The interval between divergence checks against the leader while new entries are being applied.</summary>
     private static readonly TimeSpan CheckInterval = TimeSpan.FromSeconds(1);
@@ -84,35 +84,36 @@ internal sealed partial class HistoryCheck(
         LeaderComparison? last = _lastComparison;
         // After nodes are restored from backups, one term can have two leaders. If our copy matched a different leader in this term,
         // discard that result, because it says nothing about this leader.
-        if (last is { IsMatch: true } && last.Leader != leader && last.Term == term)
+        if (last is { IsMatch: true } && last.LeaderNodeId != leader && last.Term == term)
             Interlocked.CompareExchange(ref _lastComparison, null, last);
-        return last is { IsMatch: false } && last.Leader == leader && last.Term == term && last.Connection == GetConnection(leader);
+        return last is { IsMatch: false } && last.LeaderNodeId == leader && last.Term == term
+            && last.Connection == GetRaftLeaderConnection(leader);
     }
 
     public void OnDivergence(long leader, long term) =>
-        OnMismatch(new LeaderComparison(leader, GetConnection(leader), term, store.Applied.Index, log.LastIndex, IsMatch: false));
+        OnMismatch(new LeaderComparison(leader, GetRaftLeaderConnection(leader), term, store.Applied.Index, log.LastIndex, IsMatch: false));
 
     /// <summary>
     /// Whether this node's copy was found to differ from the given leader's in the current term. A new term resets the answer, because its
     /// leader may share this node's history. Also works after the group has stopped.
     /// </summary>
     public bool HasDivergedFrom(long leader) =>
-        _lastComparison is { IsMatch: false } last && last.Leader == leader && last.Term == log.Term;
+        _lastComparison is { IsMatch: false } last && last.LeaderNodeId == leader && last.Term == log.Term;
 
     /// <summary>
     /// Returns the result of the last divergence check, or null if the leader, the term or the connection to the leader has changed since.
     /// A leader that was restored from a backup can reuse a term, so only the new connection reveals the change.
     /// </summary>
     private LeaderComparison? GetValidComparison() =>
-        _lastComparison is { } last && last.Term == log.Term && last.Leader == getLeaderId()
-            && last.Connection == GetConnection(last.Leader)
+        _lastComparison is { } last && last.Term == log.Term && last.LeaderNodeId == getLeaderId()
+            && last.Connection == GetRaftLeaderConnection(last.LeaderNodeId)
             ? last
             : null;
 
     private bool IsConfirmed(long index) =>
         GetValidComparison() is { IsMatch: true } last && last.Index >= Math.Min(index, last.InitialLastIndex);
 
-    private object? GetConnection(long leader) => leader == 0 ? null : context.Members.GetPeer(leader)?.Connection;
+    private object? GetRaftLeaderConnection(long leader) => leader == 0 ? null : context.Members.GetPeer(leader)?.Connection;
 
     private async Task RunCheckAsync()
     {
@@ -137,7 +138,7 @@ internal sealed partial class HistoryCheck(
         AppliedState applied = store.Applied;
         long term = log.Term;
         long leader = getLeaderId();
-        object? connection = GetConnection(leader);
+        object? connection = GetRaftLeaderConnection(leader);
         // Remember where our log ended at the first check against this leader. Later entries come from that leader, so they need no check.
         long initialLastIndex = GetValidComparison() is { IsMatch: true } previous ? previous.InitialLastIndex : log.LastIndex;
         LeaderComparison match = new(leader, connection, term, applied.Index, initialLastIndex, IsMatch: true);
@@ -153,13 +154,13 @@ internal sealed partial class HistoryCheck(
         // asking it cannot reveal a divergence that is only in the Raft logs.
         if (GetValidComparison() is { IsMatch: false, Connection: not null } mismatch)
         {
-            onDiverged(mismatch.Leader, getAckedIndex(mismatch.Term));
+            onDiverged(mismatch.LeaderNodeId, getAckedIndex(mismatch.Term));
             return;
         }
 
         switch (await RequestVerdictAsync(peer, HistoryPoint.Of(term, applied), cancellationToken).ConfigureAwait(false))
         {
-            case HistoryVerdict.Same:
+            case HistoryVerdict.Matches:
                 OnMatch(match);
                 break;
             // A late answer from a former leader must not replace a divergence from the current one.
@@ -205,16 +206,16 @@ internal sealed partial class HistoryCheck(
 
     private void OnMismatch(LeaderComparison mismatch)
     {
-        if (!HasDivergedFrom(mismatch.Leader))
-            LogDifferent(spec.Name, spec.GroupId, mismatch.Leader);
+        if (!HasDivergedFrom(mismatch.LeaderNodeId))
+            LogDifferent(spec.Name, spec.GroupId, mismatch.LeaderNodeId);
         lock (_gate)
         {
             _lastComparison = mismatch;
-            _unavailableReason = $"its state on this node differs from that of its leader, node {mismatch.Leader}; "
+            _unavailableReason = $"its state on this node differs from that of its leader, node {mismatch.LeaderNodeId}; "
                 + "the node is fetching the leader's state";
         }
 
-        onDiverged(mismatch.Leader, getAckedIndex(mismatch.Term));
+        onDiverged(mismatch.LeaderNodeId, getAckedIndex(mismatch.Term));
         // Schedule another divergence check, so that the leader's snapshot is requested again if fetching it fails.
         context.OnCommitOrMemberChange(spec.GroupId);
     }
@@ -230,5 +231,6 @@ internal sealed partial class HistoryCheck(
     /// <param name="InitialLastIndex">
     /// This node's last log index at its first check against this leader. Later entries came from that leader and need no check.
     /// </param>
-    private sealed record LeaderComparison(long Leader, object? Connection, long Term, long Index, long InitialLastIndex, bool IsMatch);
+    private sealed record LeaderComparison(
+        long LeaderNodeId, object? Connection, long Term, long Index, long InitialLastIndex, bool IsMatch);
 }

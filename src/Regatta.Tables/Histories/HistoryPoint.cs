@@ -17,7 +17,7 @@ internal readonly record struct HistoryPoint(long Term, long Index, long Revisio
 
     public byte[] Encode()
     {
-        Span<byte> chain = stackalloc byte[ChainHash.Bytes];
+        Span<byte> chain = stackalloc byte[ChainHash.SizeInBytes];
         Chain.WriteTo(chain);
         return PeerMessageCodec.EncodeNumbers(Term, Index, Revision, BinaryPrimitives.ReadInt64LittleEndian(chain),
             BinaryPrimitives.ReadInt64LittleEndian(chain[sizeof(long)..]));
@@ -29,7 +29,7 @@ internal readonly record struct HistoryPoint(long Term, long Index, long Revisio
         long[] numbers = PeerMessageCodec.DecodeNumbers(message);
         if (numbers.Length != FieldCount || numbers[2] < 0)
             throw new InvalidDataException("A message between nodes is malformed: invalid history position.");
-        Span<byte> chain = stackalloc byte[ChainHash.Bytes];
+        Span<byte> chain = stackalloc byte[ChainHash.SizeInBytes];
         BinaryPrimitives.WriteInt64LittleEndian(chain, numbers[3]);
         BinaryPrimitives.WriteInt64LittleEndian(chain[sizeof(long)..], numbers[4]);
         return new HistoryPoint(numbers[0], numbers[1], numbers[2], ChainHash.ReadFrom(chain));
@@ -40,7 +40,7 @@ internal readonly record struct HistoryPoint(long Term, long Index, long Revisio
     /// <exception cref="InvalidDataException">The message is malformed.</exception>
     public static HistoryVerdict DecodeVerdict(ReadOnlyMemory<byte> message) => PeerMessageCodec.DecodeNumber(message) switch
     {
-        (long)HistoryVerdict.Same => HistoryVerdict.Same,
+        (long)HistoryVerdict.Matches => HistoryVerdict.Matches,
         (long)HistoryVerdict.Different => HistoryVerdict.Different,
         _ => HistoryVerdict.Unknown,
     };
@@ -56,7 +56,7 @@ internal enum HistoryVerdict : byte
     Unknown = 0,
 
     /// <summary>The sender's revision and hash are part of the receiver's history.</summary>
-    Same = 1,
+    Matches = 1,
 
     /// <summary>The sender's revision and hash are not part of the receiver's history, and never will be.</summary>
     Different = 2,

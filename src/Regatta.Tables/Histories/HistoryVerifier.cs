@@ -42,6 +42,6 @@ internal sealed class HistoryVerifier(ITableStore store, Func<long, bool> isLead
         ChainHashLookup read = store.ReadChainHash(point.Revision);
         if (!read.Found)
             return HistoryVerdict.Unknown;
-        return read.Chain == point.Chain ? HistoryVerdict.Same : HistoryVerdict.Different;
+        return read.Chain == point.Chain ? HistoryVerdict.Matches : HistoryVerdict.Different;
     }
 }

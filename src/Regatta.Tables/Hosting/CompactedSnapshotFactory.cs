@@ -15,17 +15,17 @@ namespace Regatta.Tables.Hosting;
 internal sealed class CompactedSnapshotFactory(GroupContext context, StorageEnvironment environment, CancellationToken stopping)
 {
     // An upper bound for the files of an empty table.
-    private const long MaxEmptyTableBytes = 256 << 10;
+    private const long EmptyTableBytesUpperBound = 256 << 10;
 
     // A measurement counts for so many times as long as it took. That bounds the cost, however many nodes keep asking.
     private const int TtlPerMeasurementDuration = 5;
 
     private readonly ConditionalWeakTable<RocksGroupStorage, LiveSizeMeasurement> _measurements = [];
 
-    public SnapshotCallbacks CreateOrigin(RocksGroupStorage state, SnapshotCallbacks fullOrigin) => fullOrigin with
+    public SnapshotCallbacks CreateCallbacks(RocksGroupStorage state, SnapshotCallbacks fullOrigin) => fullOrigin with
     {
         Checkpoint = target => WriteCompactedCopy(fullOrigin, target),
-        FitsAsync = (maxBytes, token) => FitsAsync(state, maxBytes, token),
+        HasSpaceForAsync = (maxBytes, token) => FitsAsync(state, maxBytes, token),
     };
 
     private void WriteCompactedCopy(SnapshotCallbacks fullOrigin, string target)
@@ -49,8 +49,8 @@ internal sealed class CompactedSnapshotFactory(GroupContext context, StorageEnvi
     private async Task<bool> FitsAsync(RocksGroupStorage state, long maxBytes, CancellationToken cancellationToken)
     {
         // The rewrite goes level by level, so this node holds up to two more copies of the keys.
-        long limit = Math.Min(maxBytes, (context.Disk.ReadFreeBytes() - context.Disk.MinFreeBytes) / 2) - MaxEmptyTableBytes;
-        if (state.Bytes <= limit)
+        long limit = Math.Min(maxBytes, (context.Disk.ReadFreeBytes() - context.Disk.MinFreeBytes) / 2) - EmptyTableBytesUpperBound;
+        if (state.EstimatedBytes <= limit)
             return true;
         // Leave a tenth for indexes and filters.
         limit -= limit / 10;

@@ -47,7 +47,7 @@ internal sealed partial class CompactionGuard(GroupContext context, GroupSet gro
         {
             try
             {
-                if (slot.State is { } state)
+                if (slot.Storage is { } state)
                     action(state.Current);
             }
             catch (TableClosedException)

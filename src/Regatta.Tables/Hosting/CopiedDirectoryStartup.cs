@@ -19,7 +19,7 @@ internal static partial class CopiedDirectoryStartup
         NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken)
     {
         ILogger logger = loggers.CreateLogger(typeof(CopiedDirectoryStartup));
-        if (directory.Identity.State == NodeState.Recovering
+        if (directory.Identity.State == NodeState.RecoveringLostDisk
             || await PeersHaveAllDataAsync(directory, options, loggers, time, cancellationToken).ConfigureAwait(false))
         {
             LogGivenUp(logger, directory.Root);
@@ -29,7 +29,7 @@ internal static partial class CopiedDirectoryStartup
         {
             LogTaken(logger, directory.Root);
             directory.SetMayLackWrites(true);
-            directory.AcceptCopy();
+            directory.AcceptCopiedDirectory();
         }
     }
 
@@ -46,7 +46,7 @@ internal static partial class CopiedDirectoryStartup
             return false;
         SiteNetwork network = new(directory, site, options.Groups.Engine, options.Progress, loggers, time);
         await using (network.ConfigureAwait(false))
-            return await network.PeersHaveAllDataAsync(cancellationToken).ConfigureAwait(false);
+            return await network.EnoughPeersHaveDataAsync(cancellationToken).ConfigureAwait(false);
     }
 
     [LoggerMessage(Level = LogLevel.Warning,

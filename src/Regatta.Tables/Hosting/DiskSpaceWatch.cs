@@ -29,7 +29,7 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
     private Task? _compactionGuardTask;
 
     /// <summary>The log is asked to release space again only after further writes.</summary>
-    private long _logSyncCountAtLastRelease;
+    private long _logSyncCountAtLastReclaim;
 
     /// <param name="interval">The time between two measurements of free space while tables are being written.</param>
     /// <param name="root">The data directory.</param>
@@ -40,9 +40,9 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
         _logger = context.Loggers.CreateLogger<DiskSpaceWatch>();
         LowDiskLeadershipMover mover = new(context.Disks, groups, context.Time);
         _measureJob = new BackgroundJob(interval, _ => Task.FromResult(MeasureIsLow()), context.Time, _logger);
-        _leaderMoveJob = new BackgroundJob(LeaderMoveInterval, mover.RunAsync, context.Time, _logger);
+        _leaderMoveJob = new BackgroundJob(LeaderMoveInterval, mover.StepDownIfLowOnDiskAsync, context.Time, _logger);
         _logSpaceReleaseJob =
-            new BackgroundJob(LogSpaceReleaseInterval, _ => Task.FromResult(ReleaseLogSpace(groups)), context.Time, _logger);
+            new BackgroundJob(LogSpaceReleaseInterval, _ => Task.FromResult(FreeLogSpaceWhileLow(groups)), context.Time, _logger);
         MeasureIsLow();
     }
 
@@ -74,7 +74,7 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
             lock (_measureLock)
             {
                 if (disk.RefreshLevel())
-                    LogLevelChanged(disk.Level, disk.FreeBytes >> 20, disk.LowWaterBytes >> 20);
+                    LogDiskLevelChange(disk.Level, disk.FreeBytes >> 20, disk.LowWaterBytes >> 20);
                 if (disk.LowWaterBytes > 0 && disk.FreeBytes < CompactionGuardFreeBytes)
                     _compactionGuardTask ??= Task.Factory.StartNew(
                         _runCompactionGuard, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
@@ -119,23 +119,23 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
     }
 
     /// <returns>True while disk space is low.</returns>
-    private bool ReleaseLogSpace(GroupSet groups)
+    private bool FreeLogSpaceWhileLow(GroupSet groups)
     {
         long groupCommits = _context.Log.GroupCommitCount;
         bool isLow = _context.Disk.Level != DiskLevel.Normal;
         // The log writes its memtable to a file, allocates the next write-ahead log and a compaction's output, and copies its entries.
-        if (isLow && groupCommits != _logSyncCountAtLastRelease && _context.FailStop.Cause is null
+        if (isLow && groupCommits != _logSyncCountAtLastReclaim && _context.FailStop.Cause is null
             && _context.Disk.HasSpaceFor(
                 (3 * _context.Log.Options.WriteBufferBytes) + groups.Running.Sum(static group => group.Log.Bounds.Bytes)))
         {
-            _logSyncCountAtLastRelease = groupCommits;
+            _logSyncCountAtLastReclaim = groupCommits;
             _context.Log.ReleaseSpace();
         }
 
         return isLow;
     }
 
-    private void LogLevelChanged(DiskLevel level, long freeMib, long lowWaterMib)
+    private void LogDiskLevelChange(DiskLevel level, long freeMib, long lowWaterMib)
     {
         if (level == DiskLevel.Normal)
             LogNormal(freeMib, lowWaterMib);

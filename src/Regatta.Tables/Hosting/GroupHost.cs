@@ -54,7 +54,7 @@ public sealed class GroupHost : IGroupHost
             WaitForMemtableRoom = () => Maintenance!.WaitForMemtableRoomAsync(),
             OnLeaderChanged = OnLeaderChanged,
         };
-        Site = network ?? (ISitePeerRpc)new SingleNodeSite(context.NodeId);
+        PeerRpc = network ?? (ISitePeerRpc)new SingleNodeSite(context.NodeId);
         Membership = new SiteMembership(context, network, () => directory.Identity.StoreId, Groups);
         _lifecycle = new GroupLifecycle(directory, options, environment, context, Groups, Membership, network, _stopping.Token);
         _snapshotServer = new SnapshotServer(
@@ -72,7 +72,8 @@ public sealed class GroupHost : IGroupHost
         {
             TimeSpan interval = options.Groups.HeartbeatInterval;
             _membershipJob = new BackgroundJob(
-                interval, new MembershipReconciler(context, Membership, network, Groups).ReconcileAsync, context.Time, logger);
+                interval, new MembershipReconciler(context, Membership, network, Groups).ReconcileAndCheckPendingAsync, context.Time,
+                logger);
             if (options.Groups.Engine.NeedsPolling)
                 _heartbeatJob = new BackgroundJob(interval, _ => SendHeartbeatsAsync(), context.Time, logger);
         }
@@ -84,7 +85,7 @@ public sealed class GroupHost : IGroupHost
 
     public event Action<long>? LeaderChanged;
 
-    public ISitePeerRpc Site { get; }
+    public ISitePeerRpc PeerRpc { get; }
 
     public SiteMembership Membership { get; }
 
@@ -100,11 +101,11 @@ public sealed class GroupHost : IGroupHost
 
     public Task<string> FatalFailure => Context.FailStop.Failure;
 
-    public IReadOnlyList<NodeDiskStatus> Disks => Context.Disks.Nodes;
+    public IReadOnlyList<NodeDiskStatus> NodeDisks => Context.Disks.Nodes;
 
     public string? DiskShortage => Context.Disks.DescribeShortage(usesReserve: false);
 
-    public TimeSpan CurrentLogPassDuration => Context.Log.CurrentPassDuration;
+    public TimeSpan CurrentRaftLoopPassDuration => Context.Log.CurrentPassDuration;
 
     public bool IsLogSlow => Context.Log.IsSyncSlow;
 
@@ -175,7 +176,7 @@ public sealed class GroupHost : IGroupHost
 
     public IDisposable OpenReplacedCopy(ReplacedCopy replaced, out ITableReader table)
     {
-        TableStore store = TableStore.Open(replaced.Path, TableStore.ReadFlushed(replaced.Path).Incarnation, _environment);
+        TableStore store = TableStore.Open(replaced.FilesPath, TableStore.ReadFlushed(replaced.FilesPath).Incarnation, _environment);
         table = store;
         return store;
     }
@@ -199,15 +200,15 @@ public sealed class GroupHost : IGroupHost
         _lifecycle.QuarantineAsync(groupId, epoch, cancellationToken);
 
     public Task<InstallCommand> StageRemoteSnapshotAsync(
-        long groupId, RemoteSiteCall remote, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken) =>
+        long groupId, RemoteSnapshotRpc remote, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken) =>
         _staging.StageAsync(groupId, remote, new SnapshotOpenRequest(0, minRevision), sourceTable, cancellationToken);
 
     public Task<InstallCommand> StageFilesAsync(
         long groupId, ISnapshotFileSet files, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken) =>
         _staging.StageFilesAsync(groupId, files, new SnapshotOpenRequest(0, minRevision), sourceTable, cancellationToken);
 
-    public Task<InstallCommand> StageCompactedAsync(
-        long groupId, RemoteSiteCall remote, long minRevision, CancellationToken cancellationToken) => _staging.StageAsync(
+    public Task<InstallCommand> StageRemoteSnapshotIfSmallerAsync(
+        long groupId, RemoteSnapshotRpc remote, long minRevision, CancellationToken cancellationToken) => _staging.StageAsync(
             groupId, remote, new SnapshotOpenRequest(0, minRevision, SnapshotOpenRequest.CompactedSentinelHash), sourceTable: null,
             cancellationToken);
 
@@ -223,7 +224,7 @@ public sealed class GroupHost : IGroupHost
             _environment, cancellationToken);
 
     public Task<ISnapshotFileSet> CheckpointTableAsync(long groupId, long minRevision, CancellationToken cancellationToken) =>
-        _snapshotServer.CopyAsync(groupId, minRevision, cancellationToken);
+        _snapshotServer.CheckpointTableAsync(groupId, minRevision, cancellationToken);
 
     public ValueTask<ReadOnlyMemory<byte>> ServeSnapshotAsync(
         Guid clientId, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
@@ -268,7 +269,7 @@ public sealed class GroupHost : IGroupHost
 
     private void OnHistoryVerified(long groupId)
     {
-        if (!Groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.State is not { } state)
+        if (!Groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.Storage is not { } state)
             return;
         slot.DivergedCopyReplacement = null;
         DivergenceMarker.Clear(state.Directory);
@@ -292,7 +293,7 @@ public sealed class GroupHost : IGroupHost
         if (Context.Log.GetBackgroundError() is { } error)
             Context.FailStop.Trigger(error);
         if (Context.Log.Damage is { } damage)
-            _logRepair.OnDamage(damage, Site, Context.FailStop);
+            _logRepair.OnDamage(damage, PeerRpc, Context.FailStop);
         Maintenance.Tick();
         // Poll for membership changes, because a follower can receive one without an event being raised. Skip this if the site's membership
         // has never changed.

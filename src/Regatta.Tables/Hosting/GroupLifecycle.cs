@@ -101,7 +101,7 @@ internal sealed partial class GroupLifecycle(
 
     /// <inheritdoc cref="IGroupHost.MustFetchBeforeStart"/>
     public bool MustFetchBeforeStart(long groupId) =>
-        directory.Identity.State == NodeState.Recovering
+        directory.Identity.State == NodeState.RecoveringLostDisk
         && !directory.GetTableCopies(groupId).Contains(ReadCurrentCopyId(groupId) ?? TableCopyStore.InitialCopyId);
 
     /// <inheritdoc cref="IGroupHost.DropAsync"/>
@@ -143,7 +143,7 @@ internal sealed partial class GroupLifecycle(
             {
                 slot.Group = null;
                 await group.DisposeAsync().ConfigureAwait(false);
-                if (epoch > 0 && slot.State is { Store.Revision: > 0 and var last } state)
+                if (epoch > 0 && slot.Storage is { Store.Revision: > 0 and var last } state)
                     new ReplacedHistory(slot.Spec!.Name, 1, last, 0, context.Time.GetUtcNow()) { Epoch = epoch }.Write(state.Directory);
             }
 
@@ -188,7 +188,7 @@ internal sealed partial class GroupLifecycle(
                         changeError = e;
                     }
 
-                    return await TableGroup.StartAsync(slot.Spec!, context, slot.State!, isVerified).ConfigureAwait(false);
+                    return await TableGroup.StartAsync(slot.Spec!, context, slot.Storage!, isVerified).ConfigureAwait(false);
                 },
                 // Stop the node if the restart fails, because it would otherwise serve only some of its tables.
                 e => context.FailStop.Trigger($"Group {slot.Spec?.GroupId} could not be started again: {(changeError ?? e).Message}"))
@@ -290,15 +290,15 @@ internal sealed partial class GroupLifecycle(
         if (context.Log.ReadHardState(spec.GroupId) is { SnapshotIndex: > 0, TableCopyId: var stateId } && states.CopyIds.Count == 0)
             throw RocksGroupStorage.MissingCopyError(spec, states.PathOf(stateId));
         GroupMembers? initialMembers = ReadCurrentCopyId(spec.GroupId) is null ? membership.GetInitialMembers(spec.GroupId) : null;
-        slot.State = RocksGroupStorage.Open(
+        slot.Storage = RocksGroupStorage.Open(
             spec, directory, ReadCurrentCopyId(spec.GroupId), environment,
             spec.IgnoresChangelogAge ? options.Changelog with { Age = null } : options.Changelog,
             () => context.Disk.Level != DiskLevel.Normal);
-        slot.State.GetPinnedRevision = () => Pins.GetOldestRevision(spec.GroupId);
-        slot.State.OnDamage = () => DamageFound?.Invoke();
-        slot.State.HasSpaceFor = context.Disk.HasSpaceFor;
+        slot.Storage.GetPinnedRevision = () => Pins.GetOldestRevision(spec.GroupId);
+        slot.Storage.OnDamage = () => DamageFound?.Invoke();
+        slot.Storage.HasSpaceFor = context.Disk.HasSpaceFor;
         slot.Spec = spec;
-        return await TableGroup.StartAsync(spec, context, slot.State, mustFetch || spec.ServesBeforeHistoryCheck, initialMembers)
+        return await TableGroup.StartAsync(spec, context, slot.Storage, mustFetch || spec.ServesBeforeHistoryCheck, initialMembers)
             .ConfigureAwait(false);
     }
 
@@ -330,7 +330,7 @@ internal sealed partial class GroupLifecycle(
             if (slot.Group is { } group)
                 await group.DisposeAsync().ConfigureAwait(false);
             // Damage that has failed a write or a compaction would stop the node after every start.
-            if (context.FailStop.Cause is not null && slot.State?.Current is { Damage: not null } store)
+            if (context.FailStop.Cause is not null && slot.Storage?.Current is { Damage: not null } store)
                 store.MarkUnusable();
         }
         finally

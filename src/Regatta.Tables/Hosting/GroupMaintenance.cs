@@ -15,12 +15,12 @@ internal sealed class GroupMaintenance : IAsyncDisposable
     /// <summary>
     /// Must be long enough for RocksDB to compact, and for the changelog to timestamp the new revision, which can take up to a minute.
     /// </summary>
-    private static readonly TimeSpan DirtyTtl = TimeSpan.FromSeconds(62);
+    private static readonly TimeSpan ActivePeriodAfterWrite = TimeSpan.FromSeconds(62);
 
     private static readonly TimeSpan MaxIdleInterval = TimeSpan.FromMinutes(1);
 
     /// <summary>Maps each recently active group's id to the timestamp from which the group counts as idle.</summary>
-    private readonly ConcurrentDictionary<long, long> _dirtyUntil = new();
+    private readonly ConcurrentDictionary<long, long> _idleAtByGroup = new();
     private readonly GroupContext _context;
     private readonly GroupSet _groups;
     private readonly GroupLifecycle _lifecycle;
@@ -42,7 +42,8 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         _memtableFlusher = new MemtableFlusher(environment, groups);
         ILogger logger = context.Loggers.CreateLogger<GroupMaintenance>();
         _maintenanceJob = new BackgroundJob(options.MaintenanceInterval, MaintainDirtyAsync, context.Time, logger);
-        _memtableFlushJob = new BackgroundJob(options.MemtableCheckInterval, _ => _memtableFlusher.RunAsync(), context.Time, logger);
+        _memtableFlushJob =
+            new BackgroundJob(options.MemtableCheckInterval, _ => _memtableFlusher.FlushUntilWithinLimitAsync(), context.Time, logger);
         _historyCheckJob =
             new BackgroundJob(options.Groups.HeartbeatInterval, _ => Task.FromResult(StartDueDivergenceChecks()), context.Time, logger);
     }
@@ -50,7 +51,8 @@ internal sealed class GroupMaintenance : IAsyncDisposable
     /// <summary>Cheap enough to call on every commit.</summary>
     public void MarkDirty(long groupId)
     {
-        _dirtyUntil[groupId] = _context.Time.GetTimestamp() + (long)(DirtyTtl.TotalSeconds * _context.Time.TimestampFrequency);
+        _idleAtByGroup[groupId] =
+            _context.Time.GetTimestamp() + (long)(ActivePeriodAfterWrite.TotalSeconds * _context.Time.TimestampFrequency);
         _maintenanceJob.Schedule();
         _memtableFlushJob.Schedule();
         if (!_context.Members.IsSingleNode)
@@ -73,7 +75,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
             return;
         (_lastIdlePassAt, _lastSeenPeerConnections) = (now, connections);
         foreach (TableGroup group in _groups.Running)
-            _dirtyUntil.TryAdd(group.GroupId, now);
+            _idleAtByGroup.TryAdd(group.GroupId, now);
         _maintenanceJob.Schedule();
     }
 
@@ -87,7 +89,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         _lifecycle.DeleteRepairDownload(slot);
     }
 
-    public Task FlushMemtablesAsync() => _memtableFlusher.RunAsync();
+    public Task FlushMemtablesAsync() => _memtableFlusher.FlushUntilWithinLimitAsync();
 
     /// <inheritdoc cref="MemtableFlusher.ThrottleAsync"/>
     public Task WaitForMemtableRoomAsync() => _memtableFlusher.ThrottleAsync(_context.Time);
@@ -104,21 +106,21 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         // Check memtable usage here too, because applying a backlog of entries fills memtables without any new commit.
         _memtableFlushJob.Schedule();
         // Maintain the groups one by one, because parallel flushes would only compete for the disk.
-        foreach (KeyValuePair<long, long> dirty in _dirtyUntil)
+        foreach (KeyValuePair<long, long> dirty in _idleAtByGroup)
         {
             cancellationToken.ThrowIfCancellationRequested();
             await MaintainAsync(dirty.Key).ConfigureAwait(false);
             long now = _context.Time.GetTimestamp();
             TableGroup? group = _groups.Find(dirty.Key);
-            // Remove the group from _dirtyUntil once it is idle and has no divergence check pending. TryRemove also compares the timestamp,
-            // so the group stays if a concurrent write has marked it dirty again.
+            // Remove the group from _idleAtByGroup once it is idle and has no divergence check pending. TryRemove also compares the
+            // timestamp, so the group stays if a concurrent write has marked it dirty again.
             if (group?.CheckDivergenceIfDue(now) == true)
                 _historyCheckJob.Schedule();
-            else if (group is null || (now >= dirty.Value && !group.IsAwaitingSnapshot))
-                _dirtyUntil.TryRemove(dirty);
+            else if (group is null || (now >= dirty.Value && !group.IsApplyWaitingForSnapshot))
+                _idleAtByGroup.TryRemove(dirty);
         }
 
-        return !_dirtyUntil.IsEmpty;
+        return !_idleAtByGroup.IsEmpty;
     }
 
     /// <returns>True if any group still needs a check.</returns>
@@ -126,7 +128,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
     {
         long now = _context.Time.GetTimestamp();
         bool isPending = false;
-        foreach ((long groupId, _) in _dirtyUntil)
+        foreach ((long groupId, _) in _idleAtByGroup)
             isPending |= _groups.Find(groupId)?.CheckDivergenceIfDue(now) ?? false;
         return isPending;
     }

@@ -15,14 +15,14 @@ internal sealed class GroupPurges(
 {
     private const string NoSpaceReason = "the disk has too little free space to rewrite the files";
 
-    private volatile IReadOnlySet<long> _purgedGroups = PurgeMarkerFile.Read(directory.LogPath).ToHashSet();
+    private volatile IReadOnlySet<long> _purgedDeletedGroups = CompletedPurgesFile.Read(directory.LogPath).ToHashSet();
 
     public IEnumerable<string> QuarantinePaths =>
         Directory.Exists(directory.QuarantineRoot) ? Directory.GetDirectories(directory.QuarantineRoot).Order(StringComparer.Ordinal) : [];
 
     public long? GetPurgedRevision(long groupId) => FindStore(groupId)?.PurgedThrough;
 
-    public bool IsPurged(long groupId) => _purgedGroups.Contains(groupId);
+    public bool IsDeletedGroupPurged(long groupId) => _purgedDeletedGroups.Contains(groupId);
 
     public IEnumerable<string> ListExtraCopies(long groupId)
     {
@@ -38,13 +38,13 @@ internal sealed class GroupPurges(
     {
         GroupSlot slot = groups.GetRunningSlot(groupId);
         // Use one store for all steps. If a snapshot replaces the store meanwhile, the new store must not be marked as purged.
-        TableStore store = slot.State!.Current;
+        TableStore store = slot.Storage!.Current;
         // A rewrite that reads a damaged block would stop the node.
         if (store.Damage is not null)
             return "the table is damaged, and must be repaired first";
         if (store.Revision < throughRevision)
             return $"the table has not reached revision {throughRevision}";
-        if (!slot.State.HasSpaceToFlush)
+        if (!slot.Storage.HasSpaceToFlush)
             return NoSpaceReason;
         await RunBlockingAsync(() => store.DeleteHistory(throughRevision, cancellationToken)).ConfigureAwait(false);
         if (!HasSpaceToRewrite(store.Directory))
@@ -65,13 +65,13 @@ internal sealed class GroupPurges(
 
     public async Task<string?> PurgeDeletedAsync(IReadOnlySet<long> deletedGroups, CancellationToken cancellationToken)
     {
-        if (_purgedGroups.SetEquals(deletedGroups))
+        if (_purgedDeletedGroups.SetEquals(deletedGroups))
             return null;
-        long[] added = [.. deletedGroups.Except(_purgedGroups)];
+        long[] added = [.. deletedGroups.Except(_purgedDeletedGroups)];
         if (added.Length > 0 && await PurgeSnapshotsAndLogAsync(added, cancellationToken).ConfigureAwait(false) is { } error)
             return error;
-        PurgeMarkerFile.Write(directory.LogPath, deletedGroups.Order());
-        _purgedGroups = deletedGroups;
+        CompletedPurgesFile.Write(directory.LogPath, deletedGroups.Order());
+        _purgedDeletedGroups = deletedGroups;
         return null;
     }
 
@@ -80,7 +80,7 @@ internal sealed class GroupPurges(
         work, CancellationToken.None, TaskCreationOptions.LongRunning | TaskCreationOptions.RunContinuationsAsynchronously,
         TaskScheduler.Default);
 
-    private TableStore? FindStore(long groupId) => groups.TryGetSlot(groupId, out GroupSlot? slot) ? slot.State?.Current : null;
+    private TableStore? FindStore(long groupId) => groups.TryGetSlot(groupId, out GroupSlot? slot) ? slot.Storage?.Current : null;
 
     /// <summary>A rewrite needs room for a second copy. A compaction that filled the disk would stop the node.</summary>
     private bool HasSpaceToRewrite(string database) => FreeSpace.BytesAvailable(directory.Root) - context.Disk.MinFreeBytes

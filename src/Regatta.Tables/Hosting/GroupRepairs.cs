@@ -62,9 +62,10 @@ internal sealed partial class GroupRepairs(
         bool needsUpstream = context.Members.IsSingleNode || slot.Group?.LeaderNodeId == context.NodeId;
         // Only the Raft leader is sure to have applied all that this node has.
         foreach (IPeer peer in context.Members.Peers.OrderByDescending(other => other.NodeId == slot.Group?.LeaderNodeId))
-            await TryAsync($"node {peer.NodeId}", () => repair.FromPeerAsync(peer, mayLag: false, linked.Token)).ConfigureAwait(false);
+            await TryAsync($"node {peer.NodeId}", () => repair.RepairFromPeerAsync(peer, mayLag: false, linked.Token))
+                .ConfigureAwait(false);
         foreach (IPeer peer in context.Members.Peers.Where(_ => slot.Group is null))
-            await TryAsync($"node {peer.NodeId}", () => repair.FromPeerAsync(peer, mayLag: true, linked.Token)).ConfigureAwait(false);
+            await TryAsync($"node {peer.NodeId}", () => repair.RepairFromPeerAsync(peer, mayLag: true, linked.Token)).ConfigureAwait(false);
         TableRepair upstreamRepair =
             new(directory, environment, context, lifecycle, fetches, slot, SnapshotDownloadPaths.ForUpstreamRepair(directory, groupId));
         if (needsUpstream && upstream is not null)
@@ -102,7 +103,7 @@ internal sealed partial class GroupRepairs(
         slot.DamageRecheckedAt = null;
         try
         {
-            slot.State!.Current.Verify();
+            slot.Storage!.Current.Verify();
         }
         catch (Exception e) when (e is StorageException or TableClosedException)
         {

@@ -22,7 +22,7 @@ internal sealed class GroupRequestRouter(GroupContext context, GroupSet groups, 
         return MembersRequest.EncodeReply(request, membership.GetSnapshotMembers(group), commit);
     }
 
-    public void OnRemoved(long fromNode) => membership.OnRemoved(fromNode);
+    public void OnLocalNodeRemoved(long fromNode) => membership.OnLocalNodeRemoved(fromNode);
 
     public Task<ReadOnlyMemory<byte>> ChangeNodesAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
         membership.HandleAsync(request, cancellationToken);

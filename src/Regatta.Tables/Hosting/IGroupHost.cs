@@ -17,7 +17,7 @@ public interface IGroupHost : IAsyncDisposable
     /// </summary>
     event Action<long>? LeaderChanged;
 
-    ISitePeerRpc Site { get; }
+    ISitePeerRpc PeerRpc { get; }
 
     ISiteMembership Membership { get; }
 
@@ -40,7 +40,7 @@ public interface IGroupHost : IAsyncDisposable
     Task<string> FatalFailure { get; }
 
     /// <summary>The last known free disk space of the site's nodes, sorted by node id.</summary>
-    IReadOnlyList<NodeDiskStatus> Disks { get; }
+    IReadOnlyList<NodeDiskStatus> NodeDisks { get; }
 
     /// <summary>
     /// An error message fragment that names the nodes that are low on disk space. Null as long as writes that add data are accepted.
@@ -51,7 +51,7 @@ public interface IGroupHost : IAsyncDisposable
     /// How long the thread that runs Raft and syncs its log has been busy with its current pass. Zero if it is idle. It keeps growing if
     /// the disk or the loop hangs. Never blocks, and is cheap enough for every write.
     /// </summary>
-    TimeSpan CurrentLogPassDuration { get; }
+    TimeSpan CurrentRaftLoopPassDuration { get; }
 
     /// <summary>Whether the syncs of the Raft log finish, but take so long that writes time out. Never blocks.</summary>
     bool IsLogSlow { get; }
@@ -121,7 +121,7 @@ public interface IGroupHost : IAsyncDisposable
     /// <exception cref="InvalidDataException">The snapshot is damaged, or of another incarnation of the table.</exception>
     /// <exception cref="TableClosedException">The group does not run on this node.</exception>
     Task<InstallCommand> StageRemoteSnapshotAsync(
-        long groupId, RemoteSiteCall remote, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken);
+        long groupId, RemoteSnapshotRpc remote, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken);
 
     /// <summary>
     /// Like <see cref="StageRemoteSnapshotAsync"/>, for files that this node can read. Those from <see cref="BuildSnapshotAsync"/> are
@@ -136,7 +136,8 @@ public interface IGroupHost : IAsyncDisposable
     /// Like <see cref="StageRemoteSnapshotAsync"/>, but only if that frees disk space: without its history, the other site's table must be
     /// at most half the size of this node's copy. Otherwise it throws an <see cref="IOException"/>.
     /// </summary>
-    Task<InstallCommand> StageCompactedAsync(long groupId, RemoteSiteCall remote, long minRevision, CancellationToken cancellationToken);
+    Task<InstallCommand> StageRemoteSnapshotIfSmallerAsync(
+        long groupId, RemoteSnapshotRpc remote, long minRevision, CancellationToken cancellationToken);
 
     /// <summary>Returns why this node, as the group's leader, would refuse a command for lack of disk space, or null.</summary>
     string? GetDiskRefusal(long groupId, TableCommand command);

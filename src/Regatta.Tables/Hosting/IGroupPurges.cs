@@ -14,7 +14,7 @@ public interface IGroupPurges
     /// <summary>Returns null if the running group has not been purged. Installing a snapshot resets this to null.</summary>
     long? GetPurgedRevision(long groupId);
 
-    bool IsPurged(long groupId);
+    bool IsDeletedGroupPurged(long groupId);
 
     /// <summary>
     /// Lists the directories that hold extra copies of a running group's table: databases that it no longer uses, and downloaded snapshots.

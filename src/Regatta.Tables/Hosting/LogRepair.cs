@@ -35,7 +35,7 @@ internal sealed partial class LogRepair(NodeDirectory directory, GroupHostOption
             if (!Directory.EnumerateFiles(directory.LogPath).Any() && GroupLifecycle.ListGroupIds(directory.TablesPath).Any())
                 throw RaftLogStore.DamageError(directory.LogPath, "all its files are missing");
             log = Open();
-            foreach (long _ in log.Verify())
+            foreach (long _ in log.VerifyChecksumsInSteps())
                 cancellationToken.ThrowIfCancellationRequested();
             return log;
         }

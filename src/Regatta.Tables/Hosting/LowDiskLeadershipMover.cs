@@ -18,7 +18,7 @@ internal sealed class LowDiskLeadershipMover(SiteDiskTracker disks, GroupSet gro
     private readonly Dictionary<long, long> _lastTransferAtByGroup = [];
 
     /// <returns>False if this node does not need to step down as leader.</returns>
-    public async Task<bool> RunAsync(CancellationToken cancellationToken)
+    public async Task<bool> StepDownIfLowOnDiskAsync(CancellationToken cancellationToken)
     {
         if (!disks.ShouldYieldLeadership)
             return false;

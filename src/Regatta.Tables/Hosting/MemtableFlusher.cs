@@ -31,7 +31,7 @@ internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet g
     /// Concurrent callers share one pass.
     /// </summary>
     /// <returns>True if the memtables are still above their limit.</returns>
-    public Task<bool> RunAsync()
+    public Task<bool> FlushUntilWithinLimitAsync()
     {
         if (IsWithinLimit)
             return Task.FromResult(false);
@@ -47,7 +47,8 @@ internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet g
     {
         long excess = environment.WriteBufferUsage - (environment.Options.WriteBufferBytes * 5 / 4);
         if (excess > 0 && excess > MinFlushBytes * groups.Slots.Count())
-            await ((Task)RunAsync()).WaitAsync(MaxThrottleDelay, time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await ((Task)FlushUntilWithinLimitAsync()).WaitAsync(MaxThrottleDelay, time)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
     private async Task<bool> FlushAsync()

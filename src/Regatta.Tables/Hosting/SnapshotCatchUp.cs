@@ -48,7 +48,7 @@ internal sealed partial class SnapshotCatchUp(
         }
 
         TaskCompletionSource done = new(TaskCreationOptions.RunContinuationsAsynchronously);
-        if (slot.CatchUpRetries.CanRetry(context.Time) && _tasksByGroup.TryAdd(request.GroupId, done.Task))
+        if (slot.SnapshotFetchRetryGate.CanRetry(context.Time) && _tasksByGroup.TryAdd(request.GroupId, done.Task))
             // Switch to the thread pool: the caller may be the Raft log's thread, and the fetch begins with file I/O.
             _ = Task.Run(() => CatchUpAsync(slot, request, done));
     }
@@ -58,7 +58,7 @@ internal sealed partial class SnapshotCatchUp(
         using CancellationTokenSource linked = CancellationTokenSource.CreateLinkedTokenSource(stopping, slot.DropCancellation.Token);
         try
         {
-            if (request.HasDiverged && slot.State is { } state)
+            if (request.HasDiverged && slot.Storage is { } state)
                 DivergenceMarker.Set(state.Directory);
             FetchedSnapshot snapshot = await fetches.RunAsync(request.GroupId, () => FetchAsync(slot, request, linked.Token), linked.Token)
                 .ConfigureAwait(false);
@@ -72,7 +72,7 @@ internal sealed partial class SnapshotCatchUp(
                     slot,
                     _ =>
                     {
-                        SnapshotInstall.Run(slot.State!, context.Log, snapshot, replaced: null);
+                        SnapshotInstall.Run(slot.Storage!, context.Log, snapshot, replaced: null);
                         // The data is known to match the leader's only if it came from the leader. With LeaderNodeId 0, any node may have
                         // sent it.
                         return request.LeaderNodeId != 0;
@@ -80,7 +80,7 @@ internal sealed partial class SnapshotCatchUp(
                 LogCaughtUp(request.GroupId, snapshot.Applied.Index, request.LeaderNodeId);
             }
 
-            slot.CatchUpRetries.RecordSuccess();
+            slot.SnapshotFetchRetryGate.RecordSuccess();
         }
         catch (OperationCanceledException) when (linked.IsCancellationRequested)
         {
@@ -91,7 +91,7 @@ internal sealed partial class SnapshotCatchUp(
             // A failed fsync stops the node. Other failures need no retry here: the leader's next message or the next divergence check
             // triggers another attempt, which resumes the snapshot download.
             fetches.StopNodeOnSyncFailure(e);
-            slot.CatchUpRetries.RecordFailure(context.Time);
+            slot.SnapshotFetchRetryGate.RecordFailure(context.Time);
             // A full disk is reported already, and a line for each attempt might be written to that disk.
             if (!IsDiskFullFor(request))
                 LogNotCaughtUp(e, request.GroupId, request.LeaderNodeId);
@@ -110,12 +110,12 @@ internal sealed partial class SnapshotCatchUp(
     /// </remarks>
     private SnapshotCatchUpRequest ChooseReplacementIndex(GroupSlot slot, SnapshotCatchUpRequest request)
     {
-        HistoryReplacement? replacement = slot.DivergedCopyReplacement;
+        DivergedTableReplacement? replacement = slot.DivergedCopyReplacement;
         if (replacement is null || replacement.LeaderNodeId != request.LeaderNodeId)
         {
             // Delete the files of an earlier fetch, because they may contain a history that this leader does not share.
             SnapshotDownloadPaths.ForCatchUp(directory, request.GroupId).Remove();
-            slot.DivergedCopyReplacement = replacement = new HistoryReplacement(request.LeaderNodeId, context.Time.GetTimestamp());
+            slot.DivergedCopyReplacement = replacement = new DivergedTableReplacement(request.LeaderNodeId, context.Time.GetTimestamp());
         }
 
         return context.Time.GetElapsedTime(replacement.StartedAt) < context.Options.ReadBarrierTimeout
@@ -127,7 +127,7 @@ internal sealed partial class SnapshotCatchUp(
     private async Task ReplaceHistoryAsync(
         GroupSlot slot, SnapshotCatchUpRequest request, FetchedSnapshot snapshot, CancellationToken cancellationToken)
     {
-        if (slot.State?.Store is not { } oldStore || context.Members.GetPeer(request.LeaderNodeId) is not { } leader)
+        if (slot.Storage?.Store is not { } oldStore || context.Members.GetPeer(request.LeaderNodeId) is not { } leader)
             return;
         ReplacedHistory replaced;
         using (TimeLimit timeout = new(context.Options.ReadBarrierTimeout, context.Time, cancellationToken))
@@ -152,8 +152,8 @@ internal sealed partial class SnapshotCatchUp(
                     return group.UnavailableReason is null;
                 }
 
-                SnapshotInstall.Run(slot.State!, context.Log, snapshot, replaced);
-                slot.State!.QuarantineReplaced();
+                SnapshotInstall.Run(slot.Storage!, context.Log, snapshot, replaced);
+                slot.Storage!.QuarantineReplaced();
                 return true;
             }).ConfigureAwait(false);
         slot.DivergedCopyReplacement = null;

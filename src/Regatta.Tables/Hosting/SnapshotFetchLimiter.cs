@@ -20,9 +20,9 @@ internal sealed class SnapshotFetchLimiter(GroupContext context, int maxConcurre
     {
         if (slot.Spec!.IgnoresFullDisk)
             return new();
-        long halfTableBytes = slot.State is { Bytes: >= DiskReservePolicy.LargeTableBytes and var bytes } ? bytes / 2 : 0;
+        long halfTableBytes = slot.Storage is { EstimatedBytes: >= LowDiskWritePolicy.LargeTableBytes and var bytes } ? bytes / 2 : 0;
         string disks = $"the disk of node {context.NodeId}" + (isForMajority && !context.Members.IsSingleNode ? ", or of most nodes" : "");
-        return new() { GetMaxSnapshotBytes = GetMaxBytes, DiskDescription = disks, AcceptsCompacted = true };
+        return new() { GetSnapshotDiskBudget = GetMaxBytes, DiskDescription = disks, AcceptsWithoutHistory = true };
 
         long GetMaxBytes(long fetchedBytes)
         {

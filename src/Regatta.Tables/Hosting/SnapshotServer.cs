@@ -21,7 +21,8 @@ internal sealed class SnapshotServer : IAsyncDisposable
     {
         (_groups, _context, _compactedSnapshots) = (groups, context, compacted);
         SnapshotSourceOptions options = new() { BytesPerSecond = bytesPerSecond, MinFreeBytes = context.Disk.LowWaterBytes };
-        Source = new SnapshotSource(context.ScratchPath, FindOrigin, options, context.Time, context.Loggers.CreateLogger<SnapshotSource>());
+        Source = new SnapshotSource(
+            context.ScratchPath, FindSnapshotSource, options, context.Time, context.Loggers.CreateLogger<SnapshotSource>());
     }
 
     public SnapshotSource Source { get; }
@@ -40,7 +41,7 @@ internal sealed class SnapshotServer : IAsyncDisposable
     }
 
     /// <inheritdoc cref="IGroupHost.CheckpointTableAsync"/>
-    public Task<ISnapshotFileSet> CopyAsync(long groupId, long minRevision, CancellationToken cancellationToken)
+    public Task<ISnapshotFileSet> CheckpointTableAsync(long groupId, long minRevision, CancellationToken cancellationToken)
     {
         long readerId = Interlocked.Increment(ref _lastBackupClientId);
         RemoteSitePeer localPeer = new((call, request, token) => ServeAsync(readerId, groupId, call, request, token).AsTask());
@@ -65,14 +66,14 @@ internal sealed class SnapshotServer : IAsyncDisposable
     /// 0 to serve the live table, or the hash of a downloaded snapshot that awaits installation. See
     /// <see cref="SnapshotOpenRequest.StagedHash"/>.
     /// </param>
-    private SnapshotCallbacks? FindOrigin(long groupId, UInt128 stagedHash)
+    private SnapshotCallbacks? FindSnapshotSource(long groupId, UInt128 stagedHash)
     {
-        if (!_groups.TryGetSlot(groupId, out GroupSlot? slot) || slot is not { Group: { } group, State: { } state })
+        if (!_groups.TryGetSlot(groupId, out GroupSlot? slot) || slot is not { Group: { } group, Storage: { } state })
             return null;
         if (stagedHash == 0)
             return new SnapshotCallbacks(state.Checkpoint, () => state.Store.Applied, () => group.Term);
         if (stagedHash == SnapshotOpenRequest.CompactedSentinelHash)
-            return FindOrigin(groupId, 0) is { } fullOrigin ? _compactedSnapshots.CreateOrigin(state, fullOrigin) : null;
+            return FindSnapshotSource(groupId, 0) is { } fullOrigin ? _compactedSnapshots.CreateCallbacks(state, fullOrigin) : null;
         if (state.FindStagedPath(stagedHash) is not { } directory)
             return null;
         AppliedState applied = TableStore.ReadFlushed(directory);

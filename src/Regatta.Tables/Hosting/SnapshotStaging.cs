@@ -38,7 +38,8 @@ internal sealed partial class SnapshotStaging(
 
     /// <inheritdoc cref="IGroupHost.StageRemoteSnapshotAsync"/>
     public Task<InstallCommand> StageAsync(
-        long groupId, RemoteSiteCall remote, SnapshotOpenRequest request, Incarnation? sourceTable, CancellationToken cancellationToken) =>
+        long groupId, RemoteSnapshotRpc remote, SnapshotOpenRequest request, Incarnation? sourceTable,
+        CancellationToken cancellationToken) =>
         StageOnMajorityAsync(groupId, remote, built: null, request, sourceTable, cancellationToken);
 
     /// <inheritdoc cref="IGroupHost.StageFilesAsync"/>
@@ -49,7 +50,7 @@ internal sealed partial class SnapshotStaging(
             cancellationToken);
 
     private async Task<InstallCommand> StageOnMajorityAsync(
-        long groupId, RemoteSiteCall remote, BuiltSnapshot? built, SnapshotOpenRequest request, Incarnation? sourceTable,
+        long groupId, RemoteSnapshotRpc remote, BuiltSnapshot? built, SnapshotOpenRequest request, Incarnation? sourceTable,
         CancellationToken cancellationToken)
     {
         GroupSlot slot = groups.GetRunningSlot(groupId);
@@ -87,13 +88,13 @@ internal sealed partial class SnapshotStaging(
     }
 
     private async Task<InstallCommand> StageLocallyAsync(
-        GroupSlot slot, RemoteSiteCall remote, BuiltSnapshot? built, SnapshotOpenRequest request, Incarnation? sourceTable,
+        GroupSlot slot, RemoteSnapshotRpc remote, BuiltSnapshot? built, SnapshotOpenRequest request, Incarnation? sourceTable,
         CancellationToken cancellationToken)
     {
         await slot.SnapshotStagingLock.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
-            if (slot.State?.NewestStaged is { } staged && staged.Revision >= request.MinRevision)
+            if (slot.Storage?.NewestStagedInstall is { } staged && staged.Revision >= request.MinRevision)
                 return staged;
             // The fetch checks the disks only for files that it lacks. So link none if a majority has no room for them.
             if (built is not null && built.Manifest.Bytes <= context.Disks.MajorityFreeBytes - context.Disk.MinFreeBytes)
@@ -163,15 +164,15 @@ internal sealed partial class SnapshotStaging(
         // Allow more time for a snapshot of a different table, as in a restore from a backup. In a restore, the client supplies the files
         // and might have to download them first.
         if (sourceTable is not null)
-            options = options with { CallTimeout = RestoreReadTimeout, UsesTransferWindow = false, AcceptsCompacted = false };
+            options = options with { CallTimeout = RestoreReadTimeout, UsesTransferWindow = false, AcceptsWithoutHistory = false };
         SnapshotFetch fetch = new(
             paths, spec.GroupId, sourceTable ?? spec.Incarnation, options, context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
         FetchedSnapshot snapshot = await fetch.RunAsync(peer, request, cancellationToken).ConfigureAwait(false);
         try
         {
             // Reject the snapshot if it is not newer than the table, which may have caught up during the fetch.
-            SiteEpoch epoch = TableStore.ReadFlushed(paths.CompleteFiles).Epoch;
-            if (slot.State is { } state && (epoch, snapshot.Applied.Revision).CompareTo((state.Store.Epoch, state.Store.Revision)) <= 0
+            SiteEpoch epoch = TableStore.ReadFlushed(paths.CompleteFilesDirectory).Epoch;
+            if (slot.Storage is { } state && (epoch, snapshot.Applied.Revision).CompareTo((state.Store.Epoch, state.Store.Revision)) <= 0
                 && sourceTable is null)
                 throw new SnapshotUnavailableException(
                     SnapshotRefusal.Behind,
@@ -188,9 +189,9 @@ internal sealed partial class SnapshotStaging(
             throw;
         }
 
-        (slot.State ?? throw GroupSet.NotRunningError(spec.GroupId)).StageSnapshot(snapshot.ContentHash, paths.CompleteFiles);
+        (slot.Storage ?? throw GroupSet.NotRunningError(spec.GroupId)).StageSnapshot(snapshot.ContentHash, paths.CompleteFilesDirectory);
         paths.Remove();
-        InstallCommand install = slot.State.CreateInstallCommand(snapshot.ContentHash) ?? throw GroupSet.NotRunningError(spec.GroupId);
+        InstallCommand install = slot.Storage.CreateInstallCommand(snapshot.ContentHash) ?? throw GroupSet.NotRunningError(spec.GroupId);
         LogStaged(spec.Name, spec.GroupId, install.Revision);
         return install;
     }
@@ -204,7 +205,7 @@ internal sealed partial class SnapshotStaging(
         string copy = Path.Combine(directory.ScratchPath, $"try{snapshot.Group}");
         try
         {
-            DurableFile.LinkFiles(snapshot.Paths.CompleteFiles, copy);
+            DurableFile.LinkFiles(snapshot.Paths.CompleteFilesDirectory, copy);
             using TableStore store = TableStore.Open(copy, snapshot.Applied.Incarnation, environment);
             if (store.Applied != snapshot.Applied)
                 throw new InvalidDataException($"The snapshot was announced as {snapshot.Applied}, but contains {store.Applied}.");
@@ -226,11 +227,11 @@ internal sealed partial class SnapshotStaging(
         string copy = Path.Combine(directory.ScratchPath, $"rename{snapshot.Group}");
         try
         {
-            DurableFile.LinkFiles(snapshot.Paths.CompleteFiles, copy);
+            DurableFile.LinkFiles(snapshot.Paths.CompleteFilesDirectory, copy);
             TableStore.ChangeIncarnation(copy, incarnation, environment);
-            Directory.Delete(snapshot.Paths.CompleteFiles, recursive: true);
+            Directory.Delete(snapshot.Paths.CompleteFilesDirectory, recursive: true);
             using TableStore store = TableStore.Open(copy, incarnation, environment);
-            store.Checkpoint(snapshot.Paths.CompleteFiles);
+            store.Checkpoint(snapshot.Paths.CompleteFilesDirectory);
         }
         catch (StorageException e)
         {
@@ -243,7 +244,7 @@ internal sealed partial class SnapshotStaging(
         }
 
         SnapshotManifest manifest =
-            SnapshotManifest.FromDirectory(Guid.Empty, snapshot.Paths.CompleteFiles, static () => 0, cancellationToken);
+            SnapshotManifest.FromDirectory(Guid.Empty, snapshot.Paths.CompleteFilesDirectory, static () => 0, cancellationToken);
         return snapshot with { Applied = manifest.Applied, ContentHash = StagedSnapshotHash.ComputeHash(manifest) };
     }
 
@@ -259,7 +260,7 @@ internal sealed partial class SnapshotStaging(
         int requiredCount = members.Ids.Length / 2;
         byte[] request = new byte[16];
         BinaryPrimitives.WriteUInt128LittleEndian(request, install.FilesHash);
-        while (slot.State!.Store is var store && install.Advances(install.Incarnation, store.Revision, store.Epoch))
+        while (slot.Storage!.Store is var store && install.Advances(install.Incarnation, store.Revision, store.Epoch))
         {
             bool[] results = await Task.WhenAll(peers.Where(static peer => peer.IsConnected)
                 .Select(peer => RequestStagingAsync(peer, groupId, request, cancellationToken))).ConfigureAwait(false);
@@ -284,7 +285,7 @@ internal sealed partial class SnapshotStaging(
         }
     }
 
-    private static bool HasSnapshot(GroupSlot slot, UInt128 snapshotHash) => slot.State?.HasSnapshot(snapshotHash) ?? false;
+    private static bool HasSnapshot(GroupSlot slot, UInt128 snapshotHash) => slot.Storage?.HasSnapshot(snapshotHash) ?? false;
 
     [LoggerMessage(Level = LogLevel.Information, Message = "Snapshot of table {Table} (group {Group}) at revision {Revision} is staged")]
     private partial void LogStaged(string table, long group, long revision);

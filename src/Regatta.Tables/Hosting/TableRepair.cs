@@ -35,7 +35,7 @@ internal sealed class TableRepair(
     /// Whether the peer may lack entries that this node's log still has. Only for a closed table: without it, the peer may have no majority
     /// to catch up from.
     /// </param>
-    public async Task FromPeerAsync(IPeer peer, bool mayLag, CancellationToken cancellationToken)
+    public async Task RepairFromPeerAsync(IPeer peer, bool mayLag, CancellationToken cancellationToken)
     {
         await FetchAsync(peer, new SnapshotOpenRequest(0), cancellationToken).ConfigureAwait(false);
         // A leader that applies nothing would hold up the site's writes.
@@ -47,14 +47,14 @@ internal sealed class TableRepair(
 
         await WithApplySuspendedAsync(async copy =>
         {
-            long minIndex = mayLag ? context.Log.ReadHardState(_spec.GroupId)?.SnapshotIndex ?? 0 : copy.Index;
+            long minIndex = mayLag ? context.Log.ReadHardState(_spec.GroupId)?.SnapshotIndex ?? 0 : copy.MinResumeIndex;
             FetchedSnapshot fetched = await FetchAsync(peer, new SnapshotOpenRequest(minIndex), cancellationToken).ConfigureAwait(false);
-            bool isBehind = fetched.Applied.Index < copy.Index;
+            bool isBehind = fetched.Applied.Index < copy.MinResumeIndex;
             if (isBehind && !LogHasEntry(fetched.Applied))
-                throw RejectSnapshot(DescribeDivergence(copy.State!.Value));
+                throw RejectSnapshot(DescribeDivergence(copy.Applied!.Value));
             GroupMembers? members = await MembersRequest.SendAsync(
                 peer, _spec.GroupId, fetched.Applied.Index, context.Members, cancellationToken).ConfigureAwait(false);
-            await InstallAsync(copy, fetched with { Members = members }, !isBehind && SnapshotContains(copy.State)).ConfigureAwait(false);
+            await InstallAsync(copy, fetched with { Members = members }, !isBehind && SnapshotContains(copy.Applied)).ConfigureAwait(false);
         }).ConfigureAwait(false);
     }
 
@@ -66,26 +66,26 @@ internal sealed class TableRepair(
     {
         if (slot.UpstreamConflictFoundAt is { } foundAt && context.Time.GetElapsedTime(foundAt) < LogConflictRetryDelay)
             throw new IOException(LogConflictReason);
-        AppliedState localState = InspectCopy().State ?? new AppliedState(0, 0, 0, _spec.Incarnation, default);
-        RemoteSitePeer peer = new(upstream.Connect(localState.Epoch));
+        AppliedState localState = InspectCopy().Applied ?? new AppliedState(0, 0, 0, _spec.Incarnation, default);
+        RemoteSitePeer peer = new(upstream.CreateSnapshotCall(localState.Epoch));
         long minRevision = await upstream.VerifyHistory(localState, cancellationToken).ConfigureAwait(false)
             ?? throw RejectSnapshot(DescribeDivergence(localState));
         await FetchAsync(peer, new SnapshotOpenRequest(0, minRevision), cancellationToken).ConfigureAwait(false);
         await WithApplySuspendedAsync(async copy =>
         {
             UnflushedLog? unflushed = slot.Group is null ? new(context.Log, _spec.GroupId, localState) : null;
-            AppliedState last = unflushed?.PredictStateAfterReplay() ?? copy.State!.Value;
+            AppliedState last = unflushed?.PredictStateAfterReplay() ?? copy.Applied!.Value;
             FetchedSnapshot fetched =
                 await FetchAsync(peer, new SnapshotOpenRequest(0, Math.Max(minRevision, last.Revision)), cancellationToken)
                     .ConfigureAwait(false);
-            bool isContained = SnapshotContains(copy.State) && last.Revision == copy.State?.Revision;
+            bool isContained = SnapshotContains(copy.Applied) && last.Revision == copy.Applied?.Revision;
             if (!isContained && unflushed is not null && ReadSnapshot(unflushed.HasConflict))
             {
                 slot.UpstreamConflictFoundAt = context.Time.GetTimestamp();
                 throw RejectSnapshot(LogConflictReason);
             }
 
-            AppliedState state = TableStore.ReadFlushed(paths.CompleteFiles);
+            AppliedState state = TableStore.ReadFlushed(paths.CompleteFilesDirectory);
             if (!context.Members.IsSingleNode && (unflushed is not null || !IsSameState(last, state)))
                 throw new IOException("a site of several nodes needs a copy at exactly its own revision, and without leases");
             // Replication handles a change of the leader site: it hands over revocations first, and records the writes that it gives up.
@@ -97,9 +97,10 @@ internal sealed class TableRepair(
             if (!isContained && slot.Group is null)
                 await GroupQuarantine.CopyLogAsync(directory, context.Log, _spec.GroupId).ConfigureAwait(false);
             // The files no longer match their manifest from here on, so no fetch may resume with them.
-            File.Delete(paths.Manifest);
-            TableStore.SetAppliedIndexAndTerm(paths.CompleteFiles, last.Index, last.Term, environment);
-            await InstallAsync(copy, fetched with { Applied = TableStore.ReadFlushed(paths.CompleteFiles), LeaderTerm = 0 }, isContained)
+            File.Delete(paths.ManifestPath);
+            TableStore.SetAppliedIndexAndTerm(paths.CompleteFilesDirectory, last.Index, last.Term, environment);
+            await InstallAsync(
+                copy, fetched with { Applied = TableStore.ReadFlushed(paths.CompleteFilesDirectory), LeaderTerm = 0 }, isContained)
                 .ConfigureAwait(false);
         }).ConfigureAwait(false);
     }
@@ -124,7 +125,7 @@ internal sealed class TableRepair(
 
     private DamagedCopy InspectCopy()
     {
-        if (slot is { Group: not null, State.Current: { Applied: var applied } store })
+        if (slot is { Group: not null, Storage.Current: { Applied: var applied } store })
             return new DamagedCopy(store.Directory, applied, applied.Index);
         HardState hardState = context.Log.ReadHardState(_spec.GroupId) ?? default;
         string path = directory.GetTableCopies(_spec.GroupId).PathOf(hardState.TableCopyId);
@@ -172,7 +173,7 @@ internal sealed class TableRepair(
         string scratchPath = Path.Combine(directory.ScratchPath, $"repair{_spec.GroupId}");
         try
         {
-            DurableFile.LinkFiles(paths.CompleteFiles, scratchPath);
+            DurableFile.LinkFiles(paths.CompleteFilesDirectory, scratchPath);
             using TableStore snapshot = TableStore.Open(scratchPath, _spec.Incarnation, environment);
             return read(snapshot);
         }
@@ -184,8 +185,9 @@ internal sealed class TableRepair(
 
     // Leases differ between sites at the same revision. A rebased snapshot is never marked as retiring.
     private bool IsSameState(in AppliedState local, in AppliedState snapshot) =>
-        !local.IsRetiring && (local.Revision, local.Chain, local.Compacted) == (snapshot.Revision, snapshot.Chain, snapshot.Compacted)
-        && ReadSnapshot(static table => table.ReadLeases(false)) is [] && slot.State!.Store.ReadLeases(false) is [];
+        !local.IsPendingDeleteOrReplace
+        && (local.Revision, local.Chain, local.Compacted) == (snapshot.Revision, snapshot.Chain, snapshot.Compacted)
+        && ReadSnapshot(static table => table.ReadLeases(false)) is [] && slot.Storage!.Store.ReadLeases(false) is [];
 
     private static string DescribeDivergence(in AppliedState local) =>
         $"its history does not contain revision {local.Revision} of this node";
@@ -204,7 +206,7 @@ internal sealed class TableRepair(
             await lifecycle.RestartAsync(slot, group =>
             {
                 Prepare();
-                SnapshotInstall.Run(slot.State!, context.Log, fetched, replaced: null);
+                SnapshotInstall.Run(slot.Storage!, context.Log, fetched, replaced: null);
                 return isContained && group.UnavailableReason is null;
             }).ConfigureAwait(false);
             return;
@@ -229,12 +231,12 @@ internal sealed class TableRepair(
             if (!isContained && Directory.Exists(copy.Directory))
                 new ReplacedHistory(_spec.Name, 1, 0, 0, context.Time.GetUtcNow()).Write(copy.Directory);
             // The node must not serve such a snapshot until it has heard from a Raft leader.
-            if (DivergenceMarker.ExistsIn(copy.Directory) || fetched.Applied.Index < copy.Index)
-                DivergenceMarker.Set(paths.CompleteFiles);
+            if (DivergenceMarker.ExistsIn(copy.Directory) || fetched.Applied.Index < copy.MinResumeIndex)
+                DivergenceMarker.Set(paths.CompleteFilesDirectory);
         }
     }
 
-    /// <param name="State">What the copy has applied, or null if the damage hides that.</param>
-    /// <param name="Index">The lowest log index from which this node can continue without going back.</param>
-    private sealed record DamagedCopy(string Directory, AppliedState? State, long Index);
+    /// <param name="Applied">What the copy has applied, or null if the damage hides that.</param>
+    /// <param name="MinResumeIndex">The lowest log index from which this node can continue without going back.</param>
+    private sealed record DamagedCopy(string Directory, AppliedState? Applied, long MinResumeIndex);
 }

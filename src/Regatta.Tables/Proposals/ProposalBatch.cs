@@ -18,7 +18,7 @@ internal sealed class ProposalBatch(ProposalBatcher batcher, Proposal[] proposal
 
     public ReadOnlySpan<Proposal> Proposals => proposals;
 
-    public void Set(int position, CommandResult result) => proposals[position].Result = result;
+    public void SetResultAt(int position, CommandResult result) => proposals[position].Result = result;
 
     public void OnCommitted() => AllowNextEntry();
 

@@ -30,7 +30,8 @@ internal sealed class RevisionThrottle(TimeProvider time, Func<long> getRevision
     public void Charge(ReadOnlySpan<Proposal> proposals)
     {
         long current = getRevision();
-        if (current < HistoryBreak.MinTargetRevision || current < RevisionClock.At(time.GetUtcNow()) - RevisionClock.MaxSkewRevisions)
+        if (current < HistoryBreak.MinTargetRevision
+            || current < RevisionClock.RevisionAt(time.GetUtcNow()) - RevisionClock.MaxSkewRevisions)
             return;
         // A batch replicated from another site counts as one revision, because that site has already limited the rate.
         long revisionCount = 0;

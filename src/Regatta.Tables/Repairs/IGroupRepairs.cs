@@ -30,10 +30,10 @@ public interface IGroupRepairs
 }
 
 /// <summary>The site that a follower site repairs a table from.</summary>
-/// <param name="Connect">Given the epoch of the damaged copy, returns the calls that fetch a snapshot.</param>
+/// <param name="CreateSnapshotCall">Given the epoch of the damaged copy, returns the calls that fetch a snapshot.</param>
 /// <param name="VerifyHistory">
 /// Returns the lowest revision that a snapshot may have, or null if that site's history lacks the given state. Throws if this site may not
 /// replicate the table now.
 /// </param>
 public sealed record RepairUpstream(
-    Func<SiteEpoch, RemoteSiteCall> Connect, Func<AppliedState, CancellationToken, Task<long?>> VerifyHistory);
+    Func<SiteEpoch, RemoteSnapshotRpc> CreateSnapshotCall, Func<AppliedState, CancellationToken, Task<long?>> VerifyHistory);

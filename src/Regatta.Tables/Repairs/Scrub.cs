@@ -48,8 +48,9 @@ internal sealed partial class Scrub(NodeDirectory directory, GroupContext contex
     {
         try
         {
-            TableStore store = groups.GetRunningSlot(groupId).State!.Current;
-            foreach (long file in (await Task.Run(store.VerifyMetadata, cancellationToken).ConfigureAwait(false)).Where(n => n > afterFile))
+            TableStore store = groups.GetRunningSlot(groupId).Storage!.Current;
+            foreach (long file in (await Task.Run(store.VerifyMetadataAndListSsts, cancellationToken).ConfigureAwait(false))
+                .Where(n => n > afterFile))
             {
                 TimeSpan pause = await Task.Run(() => VerifyFile(store, groupId, file), cancellationToken).ConfigureAwait(false);
                 await Task.Delay(pause, context.Time, cancellationToken).ConfigureAwait(false);
@@ -68,7 +69,7 @@ internal sealed partial class Scrub(NodeDirectory directory, GroupContext contex
         {
             Array.ForEach(Directory.GetFiles(directory.LogPath, "*.sst"), FileSystem.DropFromPageCache);
             long startedAt = context.Time.GetTimestamp();
-            foreach (long bytes in context.Log.Verify())
+            foreach (long bytes in context.Log.VerifyChecksumsInSteps())
             {
                 await Task.Delay(ComputePause(bytes, startedAt), context.Time, cancellationToken).ConfigureAwait(false);
                 startedAt = context.Time.GetTimestamp();

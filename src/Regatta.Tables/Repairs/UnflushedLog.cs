@@ -10,7 +10,7 @@ namespace Regatta.Tables.Repairs;
 /// <param name="flushed">What the table's files hold.</param>
 internal sealed class UnflushedLog(RaftLogStore log, long group, AppliedState flushed)
 {
-    private const int MaxReadBytes = 64 << 10;
+    private const int ChangelogPageBytes = 64 << 10;
 
     /// <summary>Returns the index, term and revision that the table would reach if it could apply the entries.</summary>
     public AppliedState PredictStateAfterReplay()
@@ -47,7 +47,7 @@ internal sealed class UnflushedLog(RaftLogStore log, long group, AppliedState fl
         {
             hasConflict = command switch
             {
-                ReplicatedBatch batch => HasConflict(batch, table.OpenChanges(batch.BaseRevision + 1, ChangeParts.Effects)),
+                ReplicatedBatch batch => HasConflict(batch, table.OpenChanges(batch.BaseRevision + 1, ChangeParts.ChangesAndOrigin)),
                 // This site accepted these while it led. Their effects are unknown, but only a history break can have given them up.
                 PutCommand or DeleteRangeCommand or TxnCommand or ReleaseCommand =>
                     table.Break != last.Break && table.Break.MaySkip(last.Revision),
@@ -62,7 +62,7 @@ internal sealed class UnflushedLog(RaftLogStore log, long group, AppliedState fl
     {
         for (int next = 0; next < batch.Commands.Length;)
         {
-            ChangelogRead read = changes.Read(MaxReadBytes);
+            ChangelogRead read = changes.Read(ChangelogPageBytes);
             if (read is not ChangelogRead.Records { Items: var records })
                 return read is ChangelogRead.CaughtUp;
             foreach (StoredChange change in records.Take(batch.Commands.Length - next))
@@ -85,8 +85,8 @@ internal sealed class UnflushedLog(RaftLogStore log, long group, AppliedState fl
         // On the wire, a range from the empty key starts with a zero byte.
         KeyRange range => [("delete", Hash(range.Start.TrimEnd((byte)0)), Hash(range.End))],
         TxnCommand txn => txn.Success.SelectMany(GetEffects),
-        ReleaseCommand release => release.Operations.SelectMany(GetEffects).Prepend(("release", (ulong)release.Revision, UInt128.Zero)),
-        BreakCommand historyBreak => [("break", (ulong)historyBreak.Revision, 0)],
+        ReleaseCommand release => release.Operations.SelectMany(GetEffects).Prepend(("release", (ulong)release.NewRevision, UInt128.Zero)),
+        BreakCommand historyBreak => [("break", (ulong)historyBreak.TargetRevision, 0)],
         _ => [],
     };
 

@@ -14,4 +14,4 @@ public enum MemberState
 
 /// <summary>The membership status of one node of the site, as the reporting node sees it.</summary>
 /// <param name="Address">The HOST:PORT at which the other nodes reach it.</param>
-public sealed record MemberNode(long Id, string Address, MemberState State, int VoterGroupCount, int GroupCount, bool IsConnected);
+public sealed record MemberNode(long Id, string Address, MemberState State, int VoterGroupCount, int TotalGroupCount, bool IsConnected);

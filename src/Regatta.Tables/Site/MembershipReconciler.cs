@@ -19,7 +19,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
 
     /// <summary>Moves connections and group memberships one step closer to the site's node list. Calls must not overlap.</summary>
     /// <returns>True if more changes are pending, so that another pass is needed.</returns>
-    public async Task<bool> ReconcileAsync(CancellationToken cancellationToken)
+    public async Task<bool> ReconcileAndCheckPendingAsync(CancellationToken cancellationToken)
     {
         if (site.Catalogue is not { } catalogue)
             return false;
@@ -30,7 +30,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
             NodeList[] lists =
                 await NodeList.QueryPeersAsync(context.Members.Peers, context.Options.VoteTimeout, context.Time, cancellationToken)
                     .ConfigureAwait(false);
-            await network.MergeNodeListsAsync(lists, dropRemoved: false, cancellationToken).ConfigureAwait(false);
+            await network.ConnectToListedNodesAsync(lists, dropRemoved: false, cancellationToken).ConfigureAwait(false);
         }
         else if (NodeList.Decode(catalogue.Log.LatestMembers) is { } newest)
         {
@@ -149,12 +149,12 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
                 && !(SiteMembership.IsInLog(other.Log.CommittedMembers)
                     && site.GetMembership(other.Log.CommittedMembers).Voters == next.Voters)))
                 return;
-            list = list with { LastGroupId = lastGroupId };
+            list = list with { LastGroupIdAtVoterChange = lastGroupId };
         }
 
         if (next.Voters != current.Voters && !IsMajorityConnected(next.Voters))
             return;
-        if (await ProposeAsync(group, next, list.LastGroupId, cancellationToken).ConfigureAwait(false) is null)
+        if (await ProposeAsync(group, next, list.LastGroupIdAtVoterChange, cancellationToken).ConfigureAwait(false) is null)
             LogMembers(group.Spec.Name, group.GroupId, next);
     }
 
@@ -170,7 +170,8 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
             NodeList? newest = NodeList.Decode(group.Log.LatestMembers);
             return newest is null ? SiteMembership.LeaderChangedRefusal.Reason
                 : await group.Consensus.ChangeMembersAsync(
-                    new GroupMembers(next, (newest with { LastGroupId = lastGroupId }).Encode()), cancellationToken).ConfigureAwait(false);
+                    new GroupMembers(next, (newest with { LastGroupIdAtVoterChange = lastGroupId }).Encode()),
+                    cancellationToken).ConfigureAwait(false);
         }
         finally
         {
@@ -190,10 +191,10 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
 
     private static Membership GetNextMembership(Membership current, NodeList list)
     {
-        NodeSet joining = list.JoinedIds.Except(current.All);
+        NodeSet joining = list.EverConnectedIds.Except(current.All);
         if (joining.Count > 0)
             return current with { Learners = current.Learners.Union(joining) };
-        foreach (int learner in current.Learners.Intersect(list.JoinedIds))
+        foreach (int learner in current.Learners.Intersect(list.EverConnectedIds))
             return new Membership(current.Voters.With(learner), current.Learners.Without(learner));
         NodeSet leaving = current.All.Except(list.Ids);
         foreach (int voter in current.Voters.Intersect(leaving))

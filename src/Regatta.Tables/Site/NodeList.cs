@@ -12,18 +12,18 @@ namespace Regatta.Tables.Site;
 /// first changes the site's nodes, and is stored in the catalogue's Raft configuration entries.
 /// </summary>
 /// <param name="RemovedIds">Ids of removed nodes. They are never reused, because a removed node may come back with its old disk.</param>
-/// <param name="LastGroupId">
+/// <param name="LastGroupIdAtVoterChange">
 /// The highest group id at the time when the catalogue's voters last changed. Newer groups start with the catalogue's members. Groups up to
 /// this id record their members in their own logs; a node that lacks the log learns the members from the leader.
 /// </param>
-internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet RemovedIds, long LastGroupId)
+internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet RemovedIds, long LastGroupIdAtVoterChange)
 {
     private const byte Format = 1;
 
     public NodeSet Ids => NodeSet.Of(Nodes.Select(static node => node.Id));
 
     /// <summary>The nodes that have connected at least once, and so can be members of Raft groups.</summary>
-    public NodeSet JoinedIds => NodeSet.Of(Nodes.Where(static node => node.StoreId is not null).Select(static node => node.Id));
+    public NodeSet EverConnectedIds => NodeSet.Of(Nodes.Where(static node => node.StoreId is not null).Select(static node => node.Id));
 
     public ListedNode? Find(long id) => Nodes.FirstOrDefault(node => node.Id == id);
 
@@ -89,7 +89,7 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Remove
         using BinaryWriter writer = new(bytes, Encoding.UTF8);
         writer.Write(Format);
         writer.Write(RemovedIds.Bits);
-        writer.Write(LastGroupId);
+        writer.Write(LastGroupIdAtVoterChange);
         writer.Write((byte)Nodes.Length);
         foreach (ListedNode node in Nodes)
         {

@@ -40,7 +40,7 @@ internal sealed partial class SiteBootstrap(
         Guid? history = null;
         while (directory.Identity.State == NodeState.New)
         {
-            SiteInfo[] replies = await QueryPeersAsync(cancellationToken).ConfigureAwait(false);
+            NodeSiteInfo[] replies = await QueryPeersAsync(cancellationToken).ConfigureAwait(false);
             if (replies.FirstOrDefault(reply => reply.HistoryId != Guid.Empty) is { } site)
                 Join(site);
             else if (getHistoryId is not null && directory.Identity.NodeId == members.Ids[0] && replies.Length >= Majority(peerCount))
@@ -84,7 +84,7 @@ internal sealed partial class SiteBootstrap(
         int quorum = Majority(peerCount);
         while (true)
         {
-            SiteInfo[] replies = await QueryPeersAsync(cancellationToken).ConfigureAwait(false);
+            NodeSiteInfo[] replies = await QueryPeersAsync(cancellationToken).ConfigureAwait(false);
             int intactCount = replies.Count(reply => reply.HasAllData && reply.HistoryId == directory.Identity.HistoryId);
             if (intactCount >= quorum)
                 return true;
@@ -104,18 +104,18 @@ internal sealed partial class SiteBootstrap(
     {
         NodeIdentity identity = directory.Identity;
         bool hasAllData = identity.State == NodeState.Member && !directory.IsCopy && directory.LogDamage is null;
-        return new SiteInfo(identity.HistoryId, identity.StoreId, identity.AllFounders, hasAllData).Encode();
+        return new NodeSiteInfo(identity.HistoryId, identity.StoreId, identity.AllFounders, hasAllData).Encode();
     }
 
     public ReadOnlyMemory<byte> OnSiteCreated(ReadOnlyMemory<byte> message)
     {
-        Join(SiteInfo.Decode(message));
+        Join(NodeSiteInfo.Decode(message));
         return EncodeSiteInfo();
     }
 
     internal static int Majority(int count) => (count / 2) + 1;
 
-    private void Join(SiteInfo site)
+    private void Join(NodeSiteInfo site)
     {
         lock (_joinLock)
         {
@@ -130,10 +130,10 @@ internal sealed partial class SiteBootstrap(
             LogRecovers(site.HistoryId);
     }
 
-    private async Task CreateSiteAsync(Guid history, SiteInfo[] replies, CancellationToken cancellationToken)
+    private async Task CreateSiteAsync(Guid history, NodeSiteInfo[] replies, CancellationToken cancellationToken)
     {
         ImmutableArray<Guid> founders = [directory.Identity.StoreId, .. replies.Select(reply => reply.StoreId)];
-        SiteInfo site = new(history, directory.Identity.StoreId, founders, HasAllData: true);
+        NodeSiteInfo site = new(history, directory.Identity.StoreId, founders, HasAllData: true);
         // Save the new site's identity to disk before announcing it, so that this node remembers the site after a crash.
         Join(site);
         LogFounded(site.HistoryId, founders.Length);
@@ -143,23 +143,23 @@ internal sealed partial class SiteBootstrap(
             .ConfigureAwait(false);
     }
 
-    private async Task<SiteInfo[]> QueryPeersAsync(CancellationToken cancellationToken)
+    private async Task<NodeSiteInfo[]> QueryPeersAsync(CancellationToken cancellationToken)
     {
-        SiteInfo?[] replies =
+        NodeSiteInfo?[] replies =
             await Task.WhenAll(members.Peers.Select(peer => QueryPeerAsync(peer, cancellationToken))).ConfigureAwait(false);
-        return [.. replies.OfType<SiteInfo>()];
+        return [.. replies.OfType<NodeSiteInfo>()];
     }
 
-    public Task<SiteInfo?> QueryPeerAsync(IPeer peer, CancellationToken cancellationToken) =>
+    public Task<NodeSiteInfo?> QueryPeerAsync(IPeer peer, CancellationToken cancellationToken) =>
         TryCallAsync(peer, PeerMethod.Site, default, cancellationToken);
 
-    private async Task<SiteInfo?> TryCallAsync(
+    private async Task<NodeSiteInfo?> TryCallAsync(
         IPeer peer, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         using TimeLimit timeout = new(ResponseTimeout, time, cancellationToken);
         try
         {
-            return SiteInfo.Decode(await peer.CallAsync(0, method, request, timeout.Token).ConfigureAwait(false));
+            return NodeSiteInfo.Decode(await peer.CallAsync(0, method, request, timeout.Token).ConfigureAwait(false));
         }
         catch (Exception e)
             when (e is IOException or InvalidDataException or OperationCanceledException && !cancellationToken.IsCancellationRequested)

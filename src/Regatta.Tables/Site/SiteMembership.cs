@@ -136,7 +136,7 @@ public sealed class SiteMembership : ISiteMembership
     }
 
     private Task<Refusal?> ChangeAsync(TableGroup catalogue, NodeChangeRequest change, CancellationToken cancellationToken) =>
-        ChangeAsync(catalogue, list => change.Address.Length > 0 ? Add(list, change.Id, change.Address) : Remove(list, change.Id),
+        ChangeAsync(catalogue, list => change.Address.Length > 0 ? Add(list, change.NodeId, change.Address) : Remove(list, change.NodeId),
             cancellationToken);
 
     private (NodeList Next, Refusal? Refusal) Add(NodeList list, int id, string address)
@@ -165,7 +165,7 @@ public sealed class SiteMembership : ISiteMembership
             : CheckPendingChange(list, exceptId: id) ?? CheckQuorum(next));
     }
 
-    internal void OnRemoved(long fromNode)
+    internal void OnLocalNodeRemoved(long fromNode)
     {
         _decommissioned.TrySetResult();
         _context.FailStop.Trigger(
@@ -178,7 +178,7 @@ public sealed class SiteMembership : ISiteMembership
     {
         if (Catalogue?.Log.CommittedMembers is not { } members || NodeList.Decode(members) is not { } list)
             return null;
-        return new GroupMembers(groupId > list.LastGroupId ? members.Membership : default, InferredMembersMarker);
+        return new GroupMembers(groupId > list.LastGroupIdAtVoterChange ? members.Membership : default, InferredMembersMarker);
     }
 
     /// <summary>

@@ -26,7 +26,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
     private readonly TimeProvider _time;
     private readonly PeerNetwork _peers;
     private readonly SiteBootstrap _bootstrap;
-    private IGroupRequestTarget _groups = NoGroups.Instance;
+    private IGroupRequestTarget _requestTarget = NoGroups.Instance;
     private RaftLogStore? _log;
     private SnapshotSource? _snapshotSource;
     private GroupRecovery? _recovery;
@@ -96,10 +96,10 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
     {
         _log = log;
         _recovery = new GroupRecovery(
-            _directory, log, Members, groupOptions, _progress, (lists, token) => MergeNodeListsAsync(lists, dropRemoved: true, token),
+            _directory, log, Members, groupOptions, _progress, (lists, token) => ConnectToListedNodesAsync(lists, dropRemoved: true, token),
             _time, _loggers);
         _snapshotSource = source;
-        Volatile.Write(ref _groups, groups);
+        Volatile.Write(ref _requestTarget, groups);
         _progress.IncludeUnreachablePeers(this);
         if (!Members.IsSingleNode)
             await ListenAsync(cancellationToken).ConfigureAwait(false);
@@ -143,7 +143,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
     /// <param name="dropRemoved">
     /// Whether to also disconnect from removed nodes. Pass true only if no group on this node still needs them.
     /// </param>
-    public async Task MergeNodeListsAsync(NodeList[] lists, bool dropRemoved, CancellationToken cancellationToken)
+    public async Task ConnectToListedNodesAsync(NodeList[] lists, bool dropRemoved, CancellationToken cancellationToken)
     {
         ImmutableSortedDictionary<long, string> current = _peers.Members.ToImmutableSortedDictionary();
         bool IsRemoved(long id) =>
@@ -164,7 +164,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
             : null;
 
     /// <summary>Use a separate instance for this check, and do not call <see cref="StartAsync"/> on it.</summary>
-    public async Task<bool> PeersHaveAllDataAsync(CancellationToken cancellationToken)
+    public async Task<bool> EnoughPeersHaveDataAsync(CancellationToken cancellationToken)
     {
         _progress.IncludeUnreachablePeers(this);
         await _peers.StartAsync(cancellationToken).ConfigureAwait(false);
@@ -189,36 +189,36 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
             case PeerMethod.Site when group == 0:
                 return _bootstrap.EncodeSiteInfo();
             case PeerMethod.Site when MembersRequest.IsMembersRequest(request):
-                return Volatile.Read(ref _groups).HandleMembersRequest(group, request);
+                return Volatile.Read(ref _requestTarget).HandleMembersRequest(group, request);
             case PeerMethod.Site:
                 return GroupRecovery.EncodeTermReply(FindTerm(group));
             case PeerMethod.ChangeNodes:
-                return await Volatile.Read(ref _groups).ChangeNodesAsync(request, cancellationToken).ConfigureAwait(false);
+                return await Volatile.Read(ref _requestTarget).ChangeNodesAsync(request, cancellationToken).ConfigureAwait(false);
             case PeerMethod.Removed:
-                Volatile.Read(ref _groups).OnRemoved(fromNode);
+                Volatile.Read(ref _requestTarget).OnLocalNodeRemoved(fromNode);
                 return default;
             case PeerMethod.Found:
                 return _bootstrap.OnSiteCreated(request);
             case PeerMethod.Commits or PeerMethod.Heartbeats:
-                INodeConsensus consensus = Volatile.Read(ref _groups).Consensus ?? throw new IOException("the node is starting");
+                INodeConsensus consensus = Volatile.Read(ref _requestTarget).Consensus ?? throw new IOException("the node is starting");
                 return await consensus.HandleAsync(fromNode, method, request, cancellationToken).ConfigureAwait(false);
             case PeerMethod.Disk:
-                return Volatile.Read(ref _groups).Disks?.HandlePeerReport(fromNode, request)
+                return Volatile.Read(ref _requestTarget).Disks?.HandlePeerReport(fromNode, request)
                     ?? throw new IOException("the node is starting");
             case PeerMethod.Node:
                 return Volatile.Read(ref _nodeRequestHandler) is { } handler
                     ? await handler(request, cancellationToken).ConfigureAwait(false)
                     : throw new IOException("the node is starting");
             case PeerMethod.SnapshotOpen or PeerMethod.SnapshotRead or PeerMethod.SnapshotClose when _snapshotSource is { } source:
-                Volatile.Read(ref _groups).Find(group)?.RecordSnapshotRequest();
+                Volatile.Read(ref _requestTarget).Find(group)?.RecordSnapshotRequest();
                 return await source.HandleAsync(fromNode, group, method, request, cancellationToken).ConfigureAwait(false);
             case PeerMethod.Stage:
-                bool isStaged = Volatile.Read(ref _groups)
+                bool isStaged = Volatile.Read(ref _requestTarget)
                     .EnsureSnapshotStaging(fromNode, group, BinaryPrimitives.ReadUInt128LittleEndian(request.Span));
                 return new byte[] { isStaged ? (byte)1 : (byte)0 };
             default:
-                return Volatile.Read(ref _groups).Find(group) is { } tableGroup
-                    ? await tableGroup.Endpoint.HandleAsync(fromNode, method, request, cancellationToken).ConfigureAwait(false)
+                return Volatile.Read(ref _requestTarget).Find(group) is { } tableGroup
+                    ? await tableGroup.RpcHandler.HandleAsync(fromNode, method, request, cancellationToken).ConfigureAwait(false)
                     : ReplyNotRunning(group, method);
         }
     }
@@ -228,7 +228,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
         if (method != PeerMethod.Frame)
             throw new MalformedFrameException($"it sent {method} without expecting a reply");
         // Frames that arrive while this node is starting are dropped. The sender learns of the loss later and resends.
-        Volatile.Read(ref _groups).Consensus?.Receive(fromNode, method, message);
+        Volatile.Read(ref _requestTarget).Consensus?.Receive(fromNode, method, message);
     }
 
     public ValueTask DisposeAsync() => _peers.DisposeAsync();
@@ -236,7 +236,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
     /// <summary>Null if the node's disk was lost, is a copy or has no usable log.</summary>
     private long? FindTerm(long group)
     {
-        if (Volatile.Read(ref _groups).Find(group) is { } tableGroup)
+        if (Volatile.Read(ref _requestTarget).Find(group) is { } tableGroup)
             return tableGroup.Term;
         return _directory.Identity.State == NodeState.Member && _directory.IsOriginal && _log is { } log
             ? log.ReadHardState(group)?.Term ?? 0
@@ -255,7 +255,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
 
         public TableGroup? Find(long groupId) => null;
 
-        public void OnRemoved(long fromNode) => throw new IOException("the node is starting");
+        public void OnLocalNodeRemoved(long fromNode) => throw new IOException("the node is starting");
 
         public ReadOnlyMemory<byte> HandleMembersRequest(long groupId, ReadOnlyMemory<byte> request) =>
             throw new IOException("the node is starting");
@@ -279,7 +279,7 @@ internal interface IGroupRequestTarget
     /// <exception cref="IOException">The group is not running on this node, or has not committed the requested index.</exception>
     ReadOnlyMemory<byte> HandleMembersRequest(long groupId, ReadOnlyMemory<byte> request);
 
-    void OnRemoved(long fromNode);
+    void OnLocalNodeRemoved(long fromNode);
 
     /// <inheritdoc cref="SiteMembership.HandleAsync"/>
     Task<ReadOnlyMemory<byte>> ChangeNodesAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken);

@@ -30,7 +30,7 @@ internal sealed class BuiltSnapshot : ISnapshotFileSet
     {
         paths.Remove();
         new SnapshotDownloadFiles(paths).Prepare(Manifest);
-        DurableFile.LinkFiles(GetFilesPath(_root), paths.CompleteFiles);
+        DurableFile.LinkFiles(GetFilesPath(_root), paths.CompleteFilesDirectory);
     }
 
     public ValueTask DisposeAsync()

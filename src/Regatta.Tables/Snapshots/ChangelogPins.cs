@@ -19,7 +19,7 @@ public sealed class ChangelogPins(TimeProvider time)
 
     // How long compaction must still keep the pinned revisions after Release is called. A site that follows a staged table requests these
     // revisions twice: before it installs the snapshot, and again afterwards.
-    private static readonly TimeSpan ReleaseDelay = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan UnpinDelay = TimeSpan.FromSeconds(5);
 
     private readonly long _startedAt = time.GetTimestamp();
     private readonly Dictionary<(long Group, Guid Fetch), Pin> _pins = [];
@@ -33,7 +33,7 @@ public sealed class ChangelogPins(TimeProvider time)
     public void OnSnapshotRequest(Guid fetchId, long groupId, byte call, ReadOnlySpan<byte> request, ReadOnlySpan<byte> reply)
     {
         SnapshotManifest? manifest = (PeerMethod)call == PeerMethod.SnapshotOpen ? SnapshotOpenReply.Decode(reply).Manifest : null;
-        Guid? snapshotId = (PeerMethod)call == PeerMethod.SnapshotRead ? SnapshotReadRequest.Decode(request).Id : null;
+        Guid? snapshotId = (PeerMethod)call == PeerMethod.SnapshotRead ? SnapshotReadRequest.Decode(request).SnapshotId : null;
         lock (_pins)
         {
             if (manifest is not null && _pins.Count < MaxPins)
@@ -51,7 +51,7 @@ public sealed class ChangelogPins(TimeProvider time)
     {
         lock (_pins)
         {
-            TimeSpan expiresAt = Uptime + ReleaseDelay;
+            TimeSpan expiresAt = Uptime + UnpinDelay;
             _pins.Values.Where(pin => pin.Group == groupId && pin.Revision == revision && pin.ExpiresAt > expiresAt)
                 .MinBy(static pin => pin.ExpiresAt)?.ExpiresAt = expiresAt;
         }

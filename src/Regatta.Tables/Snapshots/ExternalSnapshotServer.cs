@@ -10,7 +10,7 @@ namespace Regatta.Tables.Snapshots;
 public sealed class ExternalSnapshotServer(
     SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read)
 {
-    /// <summary>Can be passed as a <see cref="RemoteSiteCall"/>.</summary>
+    /// <summary>Can be passed as a <see cref="RemoteSnapshotRpc"/>.</summary>
     public async Task<ReadOnlyMemory<byte>> HandleAsync(byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         switch ((PeerMethod)call)
@@ -23,12 +23,13 @@ public sealed class ExternalSnapshotServer(
                 SnapshotReadRequest chunk = SnapshotReadRequest.Decode(request.Span);
                 // If the id differs, the caller is trying to resume the download of an earlier snapshot. Reply that it is gone, so that the
                 // caller opens the current snapshot instead.
-                if (chunk.Id != manifest.Id)
+                if (chunk.SnapshotId != manifest.Id)
                     return SnapshotReadReply.Gone;
-                ReadOnlyMemory<byte> bytes = await read(chunk.File, chunk.Offset, chunk.Count, cancellationToken).ConfigureAwait(false);
+                ReadOnlyMemory<byte> bytes =
+                    await read(chunk.FileIndex, chunk.Offset, chunk.Count, cancellationToken).ConfigureAwait(false);
                 if (bytes.Length != chunk.Count)
                     throw new InvalidDataException(
-                        $"Requested {chunk.Count} bytes of file '{manifest.Files[chunk.File].Name}' at offset {chunk.Offset}, "
+                        $"Requested {chunk.Count} bytes of file '{manifest.Files[chunk.FileIndex].Name}' at offset {chunk.Offset}, "
                             + $"but received {bytes.Length}.");
                 byte[] reply = SnapshotReadReply.Allocate(chunk.Count);
                 bytes.CopyTo(SnapshotReadReply.GetPayload(reply));

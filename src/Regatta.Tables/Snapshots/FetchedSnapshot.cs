@@ -5,7 +5,7 @@ namespace Regatta.Tables.Snapshots;
 
 /// <summary>A downloaded snapshot that is complete, synced and verified on this node's disk, but not installed yet.</summary>
 /// <param name="Paths">
-/// Where it is stored. The directory <see cref="SnapshotDownloadPaths.CompleteFiles"/> can be opened as a table.
+/// Where it is stored. The directory <see cref="SnapshotDownloadPaths.CompleteFilesDirectory"/> can be opened as a table.
 /// </param>
 /// <param name="LeaderTerm">
 /// The serving node's Raft term when the snapshot was requested; at least the term of <paramref name="Applied"/>.

@@ -4,13 +4,13 @@ namespace Regatta.Tables.Snapshots;
 
 /// <summary>Sends one of the snapshot RPCs of <see cref="SnapshotRpcClient"/> to a node of another site.</summary>
 /// <param name="call">The RPC to send, as the numeric value of its <see cref="PeerMethod"/>.</param>
-public delegate Task<ReadOnlyMemory<byte>> RemoteSiteCall(byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
+public delegate Task<ReadOnlyMemory<byte>> RemoteSnapshotRpc(byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 
 /// <summary>
-/// Adapts a <c>RemoteSiteCall</c> to <c>IPeer</c>, so that a snapshot is fetched from another site in the same way as from a node of this
-/// site.
+/// Adapts a <c>RemoteSnapshotRpc</c> to <c>IPeer</c>, so that a snapshot is fetched from another site in the same way as from a node of
+/// this site.
 /// </summary>
-internal sealed class RemoteSitePeer(RemoteSiteCall call) : IPeer
+internal sealed class RemoteSitePeer(RemoteSnapshotRpc call) : IPeer
 {
     public long NodeId => 0;
 

@@ -6,7 +6,7 @@ namespace Regatta.Tables.Snapshots;
 /// <summary>Each kind has its own limit on open snapshots, so that it cannot starve the others.</summary>
 internal enum SnapshotClientKind
 {
-    Node,
+    SameSiteNode,
     OtherSite,
     Backup,
 }
@@ -61,7 +61,7 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 stagedHash, st
     {
         try
         {
-            string path = Path.Combine(directory, Manifest!.Files[request.File].Name);
+            string path = Path.Combine(directory, Manifest!.Files[request.FileIndex].Name);
             using SafeFileHandle file = File.OpenHandle(
                 path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite | FileShare.Delete, FileOptions.Asynchronous);
             byte[] reply = SnapshotReadReply.Allocate(request.Count);
@@ -88,9 +88,9 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 stagedHash, st
     public void Validate(SnapshotReadRequest request)
     {
         IReadOnlyList<SnapshotFile> files = Manifest!.Files;
-        if (request.File >= files.Count)
-            throw new InvalidDataException($"Snapshot {id} has {files.Count} files; number {request.File} was asked for.");
-        SnapshotFile file = files[request.File];
+        if (request.FileIndex >= files.Count)
+            throw new InvalidDataException($"Snapshot {id} has {files.Count} files; number {request.FileIndex} was asked for.");
+        SnapshotFile file = files[request.FileIndex];
         if (request.Offset > file.Bytes - request.Count)
             throw new InvalidDataException(
                 $"File {file.Name} of snapshot {id} has {file.Bytes} bytes, "

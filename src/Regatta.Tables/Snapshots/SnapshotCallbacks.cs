@@ -15,5 +15,5 @@ namespace Regatta.Tables.Snapshots;
 internal sealed record SnapshotCallbacks(Action<string> Checkpoint, Func<AppliedState> GetApplied, Func<long> GetTerm)
 {
     /// <summary>For a compacted snapshot: whether the node can make one of at most so many bytes.</summary>
-    public Func<long, CancellationToken, Task<bool>>? FitsAsync { get; init; }
+    public Func<long, CancellationToken, Task<bool>>? HasSpaceForAsync { get; init; }
 }

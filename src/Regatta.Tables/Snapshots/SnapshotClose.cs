@@ -1,13 +1,13 @@
 namespace Regatta.Tables.Snapshots;
 
 /// <remarks>Layout: <c>[format u8 = 1][id, 16 bytes]</c>; the reply is <c>[format u8 = 1]</c>.</remarks>
-internal readonly record struct SnapshotCloseRequest(Guid Id)
+internal readonly record struct SnapshotCloseRequest(Guid SnapshotId)
 {
     private const byte Format = 1;
 
     public static byte[] Reply => [Format];
 
-    public byte[] Encode() => [Format, .. Id.ToByteArray(bigEndian: true)];
+    public byte[] Encode() => [Format, .. SnapshotId.ToByteArray(bigEndian: true)];
 
     /// <exception cref="InvalidDataException">The message is malformed.</exception>
     public static SnapshotCloseRequest Decode(ReadOnlySpan<byte> message)

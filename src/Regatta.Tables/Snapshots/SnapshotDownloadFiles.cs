@@ -15,16 +15,17 @@ namespace Regatta.Tables.Snapshots;
 internal sealed class SnapshotDownloadFiles(SnapshotDownloadPaths paths)
 {
     /// <summary>The bytes of all complete and incomplete files.</summary>
-    public long Bytes => new[] { paths.PartialFiles, paths.CompleteFiles }.Where(Directory.Exists)
+    public long Bytes => new[] { paths.PartialFilesDirectory, paths.CompleteFilesDirectory }.Where(Directory.Exists)
         .Sum(static directory => new DirectoryInfo(directory).EnumerateFiles().Sum(static file => file.Length));
 
     public SnapshotManifest? ReadManifest()
     {
-        if (!File.Exists(paths.Manifest) || !Directory.Exists(paths.PartialFiles) || !Directory.Exists(paths.CompleteFiles))
+        if (!File.Exists(paths.ManifestPath) || !Directory.Exists(paths.PartialFilesDirectory)
+            || !Directory.Exists(paths.CompleteFilesDirectory))
             return null;
         try
         {
-            return SnapshotOpenReply.Decode(File.ReadAllBytes(paths.Manifest)).Manifest;
+            return SnapshotOpenReply.Decode(File.ReadAllBytes(paths.ManifestPath)).Manifest;
         }
         catch (InvalidDataException)
         {
@@ -40,7 +41,7 @@ internal sealed class SnapshotDownloadFiles(SnapshotDownloadPaths paths)
     {
         HashSet<SnapshotFile> oldFiles = [.. ReadManifest()?.Files ?? []];
         HashSet<string> reusableNames = [.. manifest.Files.Where(oldFiles.Contains).Select(file => file.Name)];
-        foreach (string directory in new[] { paths.PartialFiles, paths.CompleteFiles })
+        foreach (string directory in new[] { paths.PartialFilesDirectory, paths.CompleteFilesDirectory })
         {
             DurableFile.CreateDirectory(directory);
             foreach (string path in Directory.EnumerateFiles(directory).Where(path => !reusableNames.Contains(Path.GetFileName(path))))
@@ -50,12 +51,12 @@ internal sealed class SnapshotDownloadFiles(SnapshotDownloadPaths paths)
             DurableFile.SyncDirectory(directory);
         }
 
-        DurableFile.Replace(paths.Manifest, new SnapshotOpenReply(SnapshotOpenStatus.Ready, manifest).Encode());
+        DurableFile.Replace(paths.ManifestPath, new SnapshotOpenReply(SnapshotOpenStatus.Ready, manifest).Encode());
     }
 
     public bool IsComplete(SnapshotFile file)
     {
-        FileInfo info = new(Path.Combine(paths.CompleteFiles, file.Name));
+        FileInfo info = new(Path.Combine(paths.CompleteFilesDirectory, file.Name));
         return info.Exists && info.Length == file.Bytes;
     }
 
@@ -88,15 +89,15 @@ internal sealed class SnapshotDownloadFiles(SnapshotDownloadPaths paths)
 
         using (SafeFileHandle handle = File.OpenHandle(part, FileMode.Open, FileAccess.Write))
             DurableFile.Sync(handle, part);
-        FileSystem.Replace(part, Path.Combine(paths.CompleteFiles, file.Name));
+        FileSystem.Replace(part, Path.Combine(paths.CompleteFilesDirectory, file.Name));
         return true;
     }
 
     public void SyncDirectories()
     {
-        DurableFile.SyncDirectory(paths.CompleteFiles);
-        DurableFile.SyncDirectory(paths.PartialFiles);
+        DurableFile.SyncDirectory(paths.CompleteFilesDirectory);
+        DurableFile.SyncDirectory(paths.PartialFilesDirectory);
     }
 
-    private string GetPartialFilePath(SnapshotFile file) => Path.Combine(paths.PartialFiles, file.Name);
+    private string GetPartialFilePath(SnapshotFile file) => Path.Combine(paths.PartialFilesDirectory, file.Name);
 }

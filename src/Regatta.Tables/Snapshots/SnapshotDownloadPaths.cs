@@ -22,11 +22,11 @@ internal sealed class SnapshotDownloadPaths
 
     public string Root { get; }
 
-    public string Manifest => Path.Combine(Root, "manifest");
+    public string ManifestPath => Path.Combine(Root, "manifest");
 
-    public string PartialFiles => Path.Combine(Root, "parts");
+    public string PartialFilesDirectory => Path.Combine(Root, "parts");
 
-    public string CompleteFiles => Path.Combine(Root, "state");
+    public string CompleteFilesDirectory => Path.Combine(Root, "state");
 
     public static SnapshotDownloadPaths ForCatchUp(NodeDirectory directory, long group) => new(directory.SnapshotPath(group));
 

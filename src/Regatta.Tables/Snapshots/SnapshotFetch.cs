@@ -67,7 +67,7 @@ internal sealed partial class SnapshotFetch(
     {
         try
         {
-            TableFileVerifier.Verify(paths.CompleteFiles);
+            TableFileVerifier.Verify(paths.CompleteFilesDirectory);
         }
         catch (StorageCorruptionException e)
         {
@@ -105,7 +105,7 @@ internal sealed partial class SnapshotFetch(
         CancellationToken cancellationToken)
     {
         long maxBytes = GetMaxBytes(_files.Bytes);
-        if (maxBytes <= 0 || !options.AcceptsCompacted || (request.StagedHash != 0 && !request.IsCompacted))
+        if (maxBytes <= 0 || !options.AcceptsWithoutHistory || (request.StagedHash != 0 && !request.IsCompacted))
             throw TooLargeError(fullManifest);
         try
         {
@@ -149,7 +149,7 @@ internal sealed partial class SnapshotFetch(
                 if (failureCount <= options.MaxCorruptionRetries)
                     continue;
                 // Forget this snapshot. The next attempt would otherwise resume it, whichever node it asks.
-                File.Delete(paths.Manifest);
+                File.Delete(paths.ManifestPath);
                 throw new InvalidDataException(
                     $"Group {group}: file {file} of the snapshot of node {node} was fetched {failureCount} times and never had "
                         + "the hash that the node gave. Check the disks of both nodes.");
@@ -158,7 +158,7 @@ internal sealed partial class SnapshotFetch(
     }
 
     private long GetMaxBytes(long fetchedBytes) =>
-        options.GetMaxSnapshotBytes?.Invoke(fetchedBytes) ?? (fetchedBytes + FreeSpace.BytesAvailable(paths.Root));
+        options.GetSnapshotDiskBudget?.Invoke(fetchedBytes) ?? (fetchedBytes + FreeSpace.BytesAvailable(paths.Root));
 
     private void ThrowIfTooLarge(SnapshotManifest manifest, long fetchedBytes)
     {

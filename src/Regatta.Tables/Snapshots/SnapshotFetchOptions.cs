@@ -27,13 +27,13 @@ internal sealed record SnapshotFetchOptions
     /// Given the bytes that are fetched already, returns the size of the largest snapshot that fits on the disk now. If null, a snapshot
     /// may use all free space.
     /// </summary>
-    public Func<long, long>? GetMaxSnapshotBytes { get; init; }
+    public Func<long, long>? GetSnapshotDiskBudget { get; init; }
 
-    /// <summary>Names the disks that limit <see cref="GetMaxSnapshotBytes"/>, for error messages.</summary>
+    /// <summary>Names the disks that limit <see cref="GetSnapshotDiskBudget"/>, for error messages.</summary>
     public string DiskDescription { get; init; } = "this node's disk";
 
     /// <summary>Whether to ask for a snapshot without history if the whole one does not fit.</summary>
-    public bool AcceptsCompacted { get; init; }
+    public bool AcceptsWithoutHistory { get; init; }
 
     /// <summary>Limits how many times a fetch starts over with a new snapshot because the serving node deleted the previous one.</summary>
     public int MaxFetchRestarts { get; init; } = 3;

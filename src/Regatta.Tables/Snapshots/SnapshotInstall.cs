@@ -44,7 +44,7 @@ internal static class SnapshotInstall
             replaced = replaced is null ? null : replaced with { Epoch = snapshot.Applied.Epoch.Number };
         EntryLog entries = new(log, snapshot.Group);
         entries.OpenForSnapshotInstall();
-        UInt128 stateId = state.AddCopy(snapshot.Paths.CompleteFiles);
+        UInt128 stateId = state.AddCopy(snapshot.Paths.CompleteFilesDirectory);
         SnapshotMetadata metadata = CreateMetadata(snapshot, stateId) with { HasDiverged = replaced is not null };
         string oldDirectory = state.Directory;
         Task SwitchAsync()
@@ -68,7 +68,7 @@ internal static class SnapshotInstall
     {
         EntryLog entries = new(log, snapshot.Group);
         entries.OpenForSnapshotInstall();
-        UInt128 stateId = states.Add(snapshot.Paths.CompleteFiles);
+        UInt128 stateId = states.Add(snapshot.Paths.CompleteFilesDirectory);
         await entries.InstallSnapshotAsync(CreateMetadata(snapshot, stateId) with { Vote = vote }).ConfigureAwait(false);
         snapshot.Paths.Remove();
     }

@@ -17,8 +17,8 @@ namespace Regatta.Tables.Snapshots;
 internal readonly record struct SnapshotOpenRequest(long MinIndex, long MinRevision = 0, UInt128 StagedHash = default)
 {
     private const byte Format = 1;
-    private const int RevisionOffset = 1 + sizeof(long);
-    private const int StagedHashOffset = RevisionOffset + sizeof(long);
+    private const int MinRevisionOffset = 1 + sizeof(long);
+    private const int StagedHashOffset = MinRevisionOffset + sizeof(long);
 
     /// <summary>Selects the table's current state without its history and deleted keys. 1.0.0-rc.1 refuses such a request.</summary>
     public static UInt128 CompactedSentinelHash => UInt128.MaxValue - 1;
@@ -38,7 +38,7 @@ internal readonly record struct SnapshotOpenRequest(long MinIndex, long MinRevis
         byte[] message = new byte[StagedHashOffset + 16 + (IsCompacted ? sizeof(long) : 0)];
         message[0] = Format;
         BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(1), MinIndex);
-        BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(RevisionOffset), MinRevision);
+        BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(MinRevisionOffset), MinRevision);
         BinaryPrimitives.WriteUInt128LittleEndian(message.AsSpan(StagedHashOffset), StagedHash);
         if (IsCompacted)
             BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(StagedHashOffset + 16), MaxBytes);

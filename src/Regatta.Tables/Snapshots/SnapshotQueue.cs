@@ -50,7 +50,7 @@ internal sealed class SnapshotQueue(TimeProvider time)
         NotifyChanged();
     }
 
-    public void Leave(QueueTicket ticket)
+    public void RemoveWaiter(QueueTicket ticket)
     {
         lock (_tickets)
             (ticket.WaiterCount, ticket.LastWaiterLeftAt) = (ticket.WaiterCount - 1, time.GetTimestamp());

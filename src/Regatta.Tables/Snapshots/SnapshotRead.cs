@@ -4,9 +4,9 @@ using System.IO.Hashing;
 namespace Regatta.Tables.Snapshots;
 
 /// <remarks>Layout: <c>[format u8 = 1][id, 16 bytes][file i32][offset i64][count i32]</c>.</remarks>
-/// <param name="File">Index in the manifest, from 0.</param>
+/// <param name="FileIndex">Index in the manifest, from 0.</param>
 /// <param name="Count">Number of bytes, 1 to <see cref="MaxReadBytes"/>; the range must be within the file.</param>
-internal readonly record struct SnapshotReadRequest(Guid Id, int File, long Offset, int Count)
+internal readonly record struct SnapshotReadRequest(Guid SnapshotId, int FileIndex, long Offset, int Count)
 {
     public const int MaxReadBytes = 1 << 20;
 
@@ -19,8 +19,8 @@ internal readonly record struct SnapshotReadRequest(Guid Id, int File, long Offs
     {
         byte[] message = new byte[CountFieldPosition + sizeof(int)];
         message[0] = Format;
-        Id.TryWriteBytes(message.AsSpan(1), bigEndian: true, out _);
-        BinaryPrimitives.WriteInt32LittleEndian(message.AsSpan(FileFieldPosition), File);
+        SnapshotId.TryWriteBytes(message.AsSpan(1), bigEndian: true, out _);
+        BinaryPrimitives.WriteInt32LittleEndian(message.AsSpan(FileFieldPosition), FileIndex);
         BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(OffsetFieldPosition), Offset);
         BinaryPrimitives.WriteInt32LittleEndian(message.AsSpan(CountFieldPosition), Count);
         return message;

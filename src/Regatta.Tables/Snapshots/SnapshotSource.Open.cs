@@ -34,7 +34,7 @@ internal sealed partial class SnapshotSource
         }
         finally
         {
-            _queue.Leave(ticket);
+            _queue.RemoveWaiter(ticket);
         }
     }
 
@@ -47,13 +47,13 @@ internal sealed partial class SnapshotSource
                 ? $"Group {group} is not on this node."
                 : $"Group {group} has no staged snapshot {request.StagedHash:x} on this node.");
         if (!request.IsMetBy(origin.GetApplied())
-            || (origin.FitsAsync is { } fits && !await fits(request.MaxBytes, cancellationToken).ConfigureAwait(false)))
+            || (origin.HasSpaceForAsync is { } fits && !await fits(request.MaxBytes, cancellationToken).ConfigureAwait(false)))
             return new SnapshotOpenReply(SnapshotOpenStatus.Behind, null).Encode();
         SnapshotClientKind kind =
             node switch
             {
                 < 0 => SnapshotClientKind.OtherSite,
-                < FirstBackupClientId => SnapshotClientKind.Node,
+                < FirstBackupClientId => SnapshotClientKind.SameSiteNode,
                 _ =>
                 SnapshotClientKind.Backup
             };
@@ -112,7 +112,7 @@ internal sealed partial class SnapshotSource
     /// <param name="aheadCount">The number of tables that are waiting ahead of this one.</param>
     private bool HasCapacity(SnapshotClientKind kind, long group, int aheadCount)
     {
-        int max = kind == SnapshotClientKind.Backup ? options.MaxOpenForBackups : options.MaxOpen;
+        int max = kind == SnapshotClientKind.Backup ? options.MaxOpenForBackups : options.MaxOpenSnapshots;
         return _openSnapshots.Values.Count(snapshot => snapshot.ClientKind == kind && !IsSlowDownload(snapshot)) + aheadCount < max
             && _openSnapshots.Values.Count(snapshot => snapshot.ClientKind == kind && snapshot.Group == group) < max;
     }

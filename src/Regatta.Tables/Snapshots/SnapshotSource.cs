@@ -130,7 +130,7 @@ internal sealed partial class SnapshotSource(
         ServedSnapshot? snapshot;
         lock (_gate)
         {
-            if (!_openSnapshots.TryGetValue(request.Id, out snapshot) || snapshot.Group != group || snapshot.Manifest is null)
+            if (!_openSnapshots.TryGetValue(request.SnapshotId, out snapshot) || snapshot.Group != group || snapshot.Manifest is null)
                 return SnapshotReadReply.Gone;
             snapshot.Validate(request);
             snapshot.ActiveReadCount++;
@@ -152,7 +152,7 @@ internal sealed partial class SnapshotSource(
         List<ServedSnapshot> unused = [];
         lock (_gate)
         {
-            if (_openSnapshots.TryGetValue(request.Id, out ServedSnapshot? snapshot) && snapshot.Group == group)
+            if (_openSnapshots.TryGetValue(request.SnapshotId, out ServedSnapshot? snapshot) && snapshot.Group == group)
                 Release(node, snapshot, unused);
         }
 

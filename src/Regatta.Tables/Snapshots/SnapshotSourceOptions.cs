@@ -15,7 +15,7 @@ internal sealed record SnapshotSourceOptions
     /// The maximum number of snapshots, across all groups, that are open for nodes of this site. Other sites share a separate limit of the
     /// same size, which counts a snapshot only for <see cref="SlowDownloadThreshold"/>. It also limits their snapshots of any one table.
     /// </summary>
-    public int MaxOpen { get; init; } = 3;
+    public int MaxOpenSnapshots { get; init; } = 3;
 
     /// <summary>
     /// How long a snapshot for other sites makes the next table wait. Then it counts as slow: it stays open, but the next turn begins.

@@ -20,7 +20,7 @@ internal sealed class GroupFlusher(EntryLog log, IGroupStorage state, GroupOptio
     private const int AutoFlushCheckDivisor = 256;
 
     /// <summary>The time that a peer gets after its last request to verify and install a snapshot, and to catch up.</summary>
-    private static readonly TimeSpan CatchUpGracePeriod = TimeSpan.FromMinutes(5);
+    private static readonly TimeSpan PeerCatchUpGracePeriod = TimeSpan.FromMinutes(5);
 
     private volatile StrongBox<long>? _snapshotRequestedAt;
 
@@ -45,12 +45,12 @@ internal sealed class GroupFlusher(EntryLog log, IGroupStorage state, GroupOptio
     /// duration grows with the table.
     /// </summary>
     public long CatchUpRetentionBytes =>
-        options.RetainedLogBytes > 0 && _snapshotRequestedAt is { } at && time.GetElapsedTime(at.Value) < CatchUpGracePeriod
-            ? state.Bytes / 4
+        options.RetainedLogBytes > 0 && _snapshotRequestedAt is { } at && time.GetElapsedTime(at.Value) < PeerCatchUpGracePeriod
+            ? state.EstimatedBytes / 4
             : 0;
 
     /// <summary>Records that a peer is fetching a snapshot. Thread-safe.</summary>
-    public void RecordSnapshotRequest() => _snapshotRequestedAt = new(time.GetTimestamp());
+    public void RecordPeerSnapshotFetch() => _snapshotRequestedAt = new(time.GetTimestamp());
 
     /// <param name="compact">See <see cref="EntryLog.CompactAsync"/>.</param>
     public async Task RunAsync(bool force, Func<long, long, Task> compact)
@@ -88,6 +88,6 @@ internal sealed class GroupFlusher(EntryLog log, IGroupStorage state, GroupOptio
         if (_unflushedSince == 0)
             Volatile.Write(ref _unflushedSince, now);
         return log.BytesAfter(FlushedIndex) >= options.FlushThresholdBytes || state.HasManyDeletions
-            || time.GetElapsedTime(_unflushedSince, now) >= options.FlushInterval;
+            || time.GetElapsedTime(_unflushedSince, now) >= options.MaxUnflushedAge;
     }
 }

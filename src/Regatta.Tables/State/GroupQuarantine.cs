@@ -70,7 +70,7 @@ internal static class GroupQuarantine
         foreach (ReplacedCopy copy in ReplacedHistory.ListAll(directory))
         {
             if (copy.GroupId == spec.GroupId && copy.History.Table == spec.Name && !copy.History.HasLostRevisions)
-                TableStore.Drop(copy.Directory);
+                TableStore.Drop(copy.QuarantineDirectory);
         }
     }
 

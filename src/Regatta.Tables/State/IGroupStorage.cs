@@ -18,7 +18,7 @@ internal interface IGroupStorage : IDisposable
     AppliedState Flushed { get; }
 
     /// <summary>Estimated bytes on disk and in write buffers.</summary>
-    long Bytes { get; }
+    long EstimatedBytes { get; }
 
     /// <summary>The oldest revision in the changelog, or 0 if the changelog is empty.</summary>
     long OldestRevision { get; }
@@ -41,7 +41,7 @@ internal interface IGroupStorage : IDisposable
 
     /// <summary>Compacts the changelog, and merges small files.</summary>
     /// <returns>True if more work remains.</returns>
-    bool CompactChangelog();
+    bool CompactAndCheckPending();
 
     /// <inheritdoc cref="TableStore.RecordSkippedBatch"/>
     void RecordSkippedBatch(long index, ReplicatedBatch batch);

@@ -31,11 +31,11 @@ internal sealed class ReplaceableStore(TableStore initial, Func<bool> isDiskLow)
 
     public long CompactRevision => _current.CompactRevision;
 
-    public bool IsRetiring => _current.IsRetiring;
+    public bool IsPendingDeleteOrReplace => _current.IsPendingDeleteOrReplace;
 
     public HistoryBreak Break => _current.Break;
 
-    public StagedRevisionScheme Staging => _current.Staging;
+    public StagedRevisionScheme RevisionScheme => _current.RevisionScheme;
 
     public IReadOnlyList<TableLease> ReadLeases(bool withKeys) => WithStore(store => store.ReadLeases(withKeys));
 
@@ -43,7 +43,7 @@ internal sealed class ReplaceableStore(TableStore initial, Func<bool> isDiskLow)
 
     public long LeaseChangeCount => _current.LeaseChangeCount;
 
-    public TableSizeCounter? Size => _current.Size;
+    public TableSizeCounter? SizeCounter => _current.SizeCounter;
 
     public ITableView StartCountingSize(TableSizeCounter counter) => WithStore(store => store.StartCountingSize(counter));
 

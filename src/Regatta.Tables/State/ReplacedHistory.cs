@@ -107,7 +107,7 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     internal static bool ExistsIn(string directory) => File.Exists(Path.Combine(directory, FileName));
 
     /// <summary>Used when the node crashed after writing the record but before replacing the database.</summary>
-    internal static void Delete(string directory) => File.Delete(Path.Combine(directory, FileName));
+    internal static void DeleteMetadataFile(string directory) => File.Delete(Path.Combine(directory, FileName));
 
     /// <param name="directory">The directory of the database that is about to be replaced. The file is written there.</param>
     internal void Write(string directory) =>
@@ -132,9 +132,11 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
 /// An old copy of a table that was replaced because it had diverged, and is kept in the quarantine directory for the operator.
 /// </summary>
 /// <param name="GroupId">The id of the table's Raft group at the time; it may belong to another table now.</param>
-/// <param name="Directory">The group's directory in the quarantine, which the operator deletes when the copy is no longer needed.</param>
-/// <param name="Path">The subdirectory with the copy's files.</param>
-public sealed record ReplacedCopy(long GroupId, string Directory, string Path, ReplacedHistory History);
+/// <param name="QuarantineDirectory">
+/// The group's directory in the quarantine, which the operator deletes when the copy is no longer needed.
+/// </param>
+/// <param name="FilesPath">The subdirectory with the copy's files.</param>
+public sealed record ReplacedCopy(long GroupId, string QuarantineDirectory, string FilesPath, ReplacedHistory History);
 
 [JsonSerializable(typeof(ReplacedHistory))]
 internal sealed partial class ReplacedJson : JsonSerializerContext;

@@ -64,7 +64,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
         RocksGroupStorage state = new(spec, directory, current, environment, limits, isDiskLow);
         try
         {
-            ReplacedHistory.Delete(state.Directory);
+            ReplacedHistory.DeleteMetadataFile(state.Directory);
             state.RemoveObsolete();
             return state;
         }
@@ -94,7 +94,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
 
     public bool HasSpaceToFlush =>
         HasSpaceFor(_store.WithStore(static store => store.MemtableBytes)
-            + (Bytes < DiskReservePolicy.LargeTableBytes ? SmallFlushMarginBytes : 0));
+            + (EstimatedBytes < LowDiskWritePolicy.LargeTableBytes ? SmallFlushMarginBytes : 0));
 
     /// <summary>The table's current store, which is closed when a snapshot replaces it.</summary>
     public TableStore Current => _store.Current;
@@ -103,7 +103,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
 
     public AppliedState Flushed => _store.WithStore(static store => store.Flushed);
 
-    public long Bytes => _store.WithStore(static store => store.DiskBytes);
+    public long EstimatedBytes => _store.WithStore(static store => store.DiskBytes);
 
     public long OldestRevision => _store.WithStore(static store => store.OldestRevision);
 
@@ -114,12 +114,12 @@ internal sealed class RocksGroupStorage : IGroupStorage
     /// <summary>
     /// The command that installs the newest downloaded snapshot, or null if no downloaded snapshot would advance the table.
     /// </summary>
-    public InstallCommand? NewestStaged
+    public InstallCommand? NewestStagedInstall
     {
         get
         {
             lock (_storeSwitchLock)
-                return ListStaged().Select(CreateInstallCommand).OfType<InstallCommand>()
+                return ListStagedSnapshots().Select(CreateInstallCommand).OfType<InstallCommand>()
                     .Where(install => install.Advances(_spec.Incarnation, _store.Revision, _store.Epoch))
                     .MaxBy(static install => (install.Epoch, install.Revision));
         }
@@ -141,7 +141,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
 
     public void RecordSkippedBatch(long index, ReplicatedBatch batch) => Current.RecordSkippedBatch(index, batch);
 
-    public bool CompactChangelog()
+    public bool CompactAndCheckPending()
     {
         _store.WithStore(store =>
         {
@@ -176,7 +176,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
     public bool HasSnapshot(UInt128 hash)
     {
         lock (_storeSwitchLock)
-            return (hash == _currentCopyId || ListStaged().Contains(hash)) && _copies.Contains(hash);
+            return (hash == _currentCopyId || ListStagedSnapshots().Contains(hash)) && _copies.Contains(hash);
     }
 
     /// <summary>
@@ -185,7 +185,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
     public string? FindStagedPath(UInt128 hash)
     {
         lock (_storeSwitchLock)
-            return ListStaged().Contains(hash) ? _copies.PathOf(hash) : null;
+            return ListStagedSnapshots().Contains(hash) ? _copies.PathOf(hash) : null;
     }
 
     /// <summary>Returns the command that installs a downloaded snapshot, or null if the snapshot is damaged or being deleted.</summary>
@@ -301,7 +301,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
         {
             _oldStores.RemoveAll(static oldStore => oldStore.IsClosed);
             foreach (string path in _copies.CopyIds.Where(stateId => stateId != _currentCopyId).Select(_copies.PathOf)
-                .Where(path => !IsInUse(path) && ReplacedHistory.ExistsIn(path)))
+                .Where(path => !IsReplacedCopyOpen(path) && ReplacedHistory.ExistsIn(path)))
             {
                 if (ReplacedHistory.Read(path) is { IsErased: true })
                     TableStore.Drop(path);
@@ -321,7 +321,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
             QuarantineReplaced();
             foreach (string path in _copies
                 .ListObsolete(_currentCopyId, staged => (staged.Epoch, staged.Revision).CompareTo((_store.Epoch, _store.Revision)) > 0)
-                .Where(path => !IsInUse(path)))
+                .Where(path => !IsReplacedCopyOpen(path)))
                 TableStore.Drop(path);
             _mayHaveOtherCopies = _copies.CopyIds.Count > 1;
         }
@@ -350,7 +350,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
     {
         GroupQuarantine.DropCopiesWithoutLostWrites(_directory, _spec);
         string erasedPath = Path.Combine(_directory.ScratchPath, $"erased{_spec.GroupId}");
-        TableStore.CreateErased(erasedPath, _store.Applied, index, term, _environment);
+        TableStore.CreateEmptyForErasedCopy(erasedPath, _store.Applied, index, term, _environment);
         AppliedState expected = TableStore.ReadFlushed(erasedPath);
         lock (_storeSwitchLock)
         {
@@ -390,10 +390,10 @@ internal sealed class RocksGroupStorage : IGroupStorage
     /// Lists the snapshots that await installation. An installed snapshot becomes the table's database, and writes then change its files.
     /// The current database and former ones therefore do not count as snapshots.
     /// </summary>
-    private IEnumerable<UInt128> ListStaged() => _copies.CopyIds.Where(
-        stateId => TableCopyStore.IsContentHash(stateId) && stateId != _currentCopyId && !IsInUse(_copies.PathOf(stateId))
+    private IEnumerable<UInt128> ListStagedSnapshots() => _copies.CopyIds.Where(
+        stateId => TableCopyStore.IsContentHash(stateId) && stateId != _currentCopyId && !IsReplacedCopyOpen(_copies.PathOf(stateId))
             && !ReplacedHistory.ExistsIn(_copies.PathOf(stateId)));
 
     /// <summary>Whether the path belongs to a replaced database of this table that is still open.</summary>
-    private bool IsInUse(string path) => _oldStores.Exists(oldStore => oldStore.Directory == path);
+    private bool IsReplacedCopyOpen(string path) => _oldStores.Exists(oldStore => oldStore.Directory == path);
 }

@@ -100,7 +100,8 @@ internal sealed class LightFollower(string name, Uri upstream, int tables, Arriv
             reports,
             (batch, token) => new MetadataClient(channel.Current.Invoker).SendReportsAsync(batch, cancellationToken: token).ResponseAsync,
             Time);
-        SiteReport report = new() { Id = CommandMessages.Id(Guid.NewGuid()), Name = name, Endpoint = name, Nodes = 1, NodesConnected = 1 };
+        SiteReport report =
+            new() { Id = CommandProtoMapper.Id(Guid.NewGuid()), Name = name, Endpoint = name, Nodes = 1, NodesConnected = 1 };
         return RepeatAsync(SendAsync, ReportInterval, stopping);
 
         Task SendAsync()

@@ -33,7 +33,9 @@ let private smallNode name (body: Shell -> RegattaClient -> unit) =
               yield "site-name", "lab"
               yield! [ "data-dir", fleet.Path "data"; "tables.names", "default,empty"; "disk.low-water-bytes", "0" ] ]
 
-        let options = OptionCatalog.Apply(NodeOptions(HeapBytes = (4L <<< 20), MaxStagedKeys = 5001L), dict settings).Options
+        let options =
+            OptionCatalog.Apply(NodeOptions(HeapBytes = (4L <<< 20), MaxKeysToEnableStaging = 5001L), dict settings).Options
+
         let reloadable = Startup.ReloadableSettings LogLevel.None
 
         let node =

@@ -44,7 +44,7 @@ let private precedence =
               Expect.equal settings.Options.RaftNodeId 4L "flag"
               Expect.equal settings.Options.LogLevel Microsoft.Extensions.Logging.LogLevel.Error "environment"
               Expect.equal settings.Options.ClusterName "f" "file"
-              Expect.equal settings.Options.MaxIterations 64L "default"
+              Expect.equal settings.Options.MaxOpenIterations 64L "default"
               Expect.equal (settings.GetSource "raft.node-id") "flag --raft.node-id" "source: flag"
               Expect.equal (settings.GetSource "log-level") "environment variable REGATTA_LOG_LEVEL" "source: environment"
               Expect.equal (settings.GetSource "site-name") "node.yaml, line 3" "source: file"

@@ -51,7 +51,7 @@ let contextWith (input: Stream) (setup: Setup) (output: Stream) (errors: TextWri
         Output = output,
         OutputIsTerminal = setup.Terminal,
         StandardError = errors,
-        ErrorIsTerminal = setup.Terminal,
+        IsStderrTerminal = setup.Terminal,
         Clock = setup.Clock,
         Environment = environment
     )

@@ -44,7 +44,7 @@ let private isTooLarge (transaction: TxnCommand) =
 
     let tooLarge =
         use view = table.Store.OpenView()
-        use load = new TxnCostEstimator(view, transaction, PageSize.Default)
+        use load = new TxnCostEstimator(view, transaction, PageSize.DefaultBytes)
         // In pieces, as a node does it.
         stepsUntil (fun () -> load.Advance 1_000_000L) |> ignore
         load.IsTooLarge
@@ -78,13 +78,13 @@ let private together =
             use view = table.Store.OpenView()
 
             let allHold compares =
-                use reader = new TxnReader(view, txn compares [] [], PageSize.Default)
+                use reader = new TxnReader(view, txn compares [] [], PageSize.DefaultBytes)
                 stepsUntil (fun () -> reader.Advance 1L) |> ignore
                 reader.TakeResult().Succeeded
 
             let expected = compares |> List.forall (List.singleton >> allHold)
             Expect.equal (allHold compares) expected "in pieces"
-            Expect.equal (TableQueries.Evaluate(view, txn compares [] [], PageSize.Default).Succeeded) expected "at once")
+            Expect.equal (TableQueries.Evaluate(view, txn compares [] [], PageSize.DefaultBytes).Succeeded) expected "at once")
 
 let tests =
     testList

@@ -27,8 +27,8 @@ let private reads =
           Expect.equal (options (query (single "a") 1L false true)) None "count")
 
       testCase "presence: the key is required, whatever the range end" (fun () ->
-          Expect.equal (presence (query (single "") 0L false false)) (Some ViolationKind.KeyMissing) "a single key"
-          Expect.equal (presence (query (from "") 0L false false)) (Some ViolationKind.KeyMissing) "with a range end"
+          Expect.equal (presence (query (single "") 0L false false)) (Some ViolationKind.EmptyKey) "a single key"
+          Expect.equal (presence (query (from "") 0L false false)) (Some ViolationKind.EmptyKey) "with a range end"
           Expect.equal (presence (query (single "\000") 0L false false)) None "a zero byte is a key")
 
       testCase "limits: key and range end to the byte" (fun () ->
@@ -38,8 +38,8 @@ let private reads =
 
 let private commands =
     [ testCase "presence: puts and deletes name a key, transactions and dummies do not" (fun () ->
-          Expect.equal (commandPresence (put "" "v")) (Some ViolationKind.KeyMissing) "put"
-          Expect.equal (commandPresence (delete (interval "" "b"))) (Some ViolationKind.KeyMissing) "delete"
+          Expect.equal (commandPresence (put "" "v")) (Some ViolationKind.EmptyKey) "put"
+          Expect.equal (commandPresence (delete (interval "" "b"))) (Some ViolationKind.EmptyKey) "delete"
           Expect.equal (commandPresence (put "a" "")) None "put"
           Expect.equal (commandPresence (txn [] [] [])) None "transaction"
           Expect.equal (commandPresence (DummyCommand())) None "dummy")
@@ -53,12 +53,12 @@ let private commands =
           Expect.equal (commandLimits (DummyCommand())) None "dummy")
 
       testCase "limits: every operation of both branches" (fun () ->
-          Expect.equal (inTxn (putOp "" "")) (both ViolationKind.KeyMissing) "put without a key"
+          Expect.equal (inTxn (putOp "" "")) (both ViolationKind.EmptyKey) "put without a key"
           Expect.equal (inTxn (putOp "abcd" "")) (both ViolationKind.KeyTooLong) "put"
           Expect.equal (inTxn (putOp "a" "12345")) (both ViolationKind.ValueTooLong) "value"
-          Expect.equal (inTxn (deleteOp (from ""))) (both ViolationKind.KeyMissing) "delete without a key"
+          Expect.equal (inTxn (deleteOp (from ""))) (both ViolationKind.EmptyKey) "delete without a key"
           Expect.equal (inTxn (deleteOp (interval "a" "abcd"))) (both ViolationKind.RangeEndTooLong) "delete"
-          Expect.equal (inTxn (rangeOp (single ""))) (both ViolationKind.KeyMissing) "range without a key"
+          Expect.equal (inTxn (rangeOp (single ""))) (both ViolationKind.EmptyKey) "range without a key"
           Expect.equal (inTxn (rangeOp (single "abcd"))) (both ViolationKind.KeyTooLong) "range"
           Expect.equal (inTxn (TxnOp.Range(single "a", -1L, false, false))) (both ViolationKind.NegativeLimit) "limit"
           Expect.equal (inTxn (TxnOp.Range(single "a", 0L, true, true))) (both ViolationKind.KeysOnlyAndCountOnly) "options"
@@ -66,7 +66,7 @@ let private commands =
 
       testCase "limits: compares" (fun () ->
           let compared compare = commandLimits (txn [ compare ] [] [])
-          Expect.equal (compared (compareValue (single "") CompareOperator.Equal "")) (Some ViolationKind.KeyMissing) "no key"
+          Expect.equal (compared (compareValue (single "") CompareOperator.Equal "")) (Some ViolationKind.EmptyKey) "no key"
           Expect.equal (compared (compareValue (single "abcd") CompareOperator.Equal "")) (Some ViolationKind.KeyTooLong) "key"
           Expect.equal (compared (compareValue (interval "a" "abcd") CompareOperator.Equal "")) (Some ViolationKind.RangeEndTooLong) "end"
           Expect.equal (compared (compareValue (single "a") CompareOperator.Equal "12345")) (Some ViolationKind.ValueTooLong) "value"
@@ -91,7 +91,7 @@ let private commands =
           Expect.equal (inBoth CompareTarget.Lease) (None, Some ViolationKind.UnknownCompare) "lease"
           Expect.equal (inBoth CompareTarget.Count) (Some ViolationKind.UnknownCompare, None) "count"
           let nested range = inTxn (TxnOp.Txn(etcd [] [ TxnOp.Select(EtcdRangeQuery range) ]))
-          Expect.equal (nested (interval "" "abcd")) (both ViolationKind.KeyMissing) "no key"
+          Expect.equal (nested (interval "" "abcd")) (both ViolationKind.EmptyKey) "no key"
           Expect.equal (nested (single "abcd")) (both ViolationKind.KeyTooLong) "key")
 
       testCase "limits: the number of compares and of operations in each branch" (fun () ->
@@ -106,18 +106,18 @@ let private commands =
 let private order =
     [ testCase "order: presence, key, range end, value, then what follows; options before all of a range" (fun () ->
           let compare range value = commandLimits (txn [ compareValue range CompareOperator.Equal value ] [] [])
-          Expect.equal (compare (interval "" "abcd") "12345") (Some ViolationKind.KeyMissing) "compare: presence before the range end"
+          Expect.equal (compare (interval "" "abcd") "12345") (Some ViolationKind.EmptyKey) "compare: presence before the range end"
           Expect.equal (compare (single "abcd") "12345") (Some ViolationKind.KeyTooLong) "compare: key before value"
-          Expect.equal (inTxn (putOp "" "12345")) (both ViolationKind.KeyMissing) "put: presence before value"
+          Expect.equal (inTxn (putOp "" "12345")) (both ViolationKind.EmptyKey) "put: presence before value"
           Expect.equal (inTxn (putOp "abcd" "12345")) (both ViolationKind.KeyTooLong) "put: key before value"
-          Expect.equal (inTxn (deleteOp (interval "" "abcd"))) (both ViolationKind.KeyMissing) "delete: presence before the range end"
+          Expect.equal (inTxn (deleteOp (interval "" "abcd"))) (both ViolationKind.EmptyKey) "delete: presence before the range end"
 
           Expect.equal
               (inTxn (TxnOp.Range(interval "" "abcd", -1L, false, false)))
               (both ViolationKind.NegativeLimit)
               "range: options before presence"
 
-          Expect.equal (inTxn (rangeOp (interval "" "abcd"))) (both ViolationKind.KeyMissing) "range: presence before the range end"
+          Expect.equal (inTxn (rangeOp (interval "" "abcd"))) (both ViolationKind.EmptyKey) "range: presence before the range end"
 
           Expect.equal
               (commandLimits (txn [] [ putOp "abcd" "" ] [ putOp "" "" ]))

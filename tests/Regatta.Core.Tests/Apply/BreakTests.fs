@@ -33,12 +33,12 @@ let private margins =
             revision, now + HistoryBreak.GetProposalDelay(revision, now, 0L)
 
         let revision, now = List.fold next (14L, DateTimeOffset(2027, 1, 1, 0, 0, 0, TimeSpan.Zero)) [ 1..1000 ]
-        Expect.equal revision (RevisionClock.At now) "the last break")
+        Expect.equal revision (RevisionClock.RevisionAt now) "the last break")
 
 let private skew =
     testCase "a break has the small margin and waits only while the revisions follow the clock with its offset" (fun () ->
         let now, offset = DateTimeOffset(2027, 1, 1, 0, 0, 0, TimeSpan.Zero), 500L
-        let time = RevisionClock.At now + offset
+        let time = RevisionClock.RevisionAt now + offset
 
         for lead, added, milliseconds in
             [ -9_000L, 10_000L, 10.

@@ -246,7 +246,7 @@ let private answers =
 
           let results =
               { new ICommandResultSink with
-                  member _.Set(_, result) = seen.Add result }
+                  member _.SetResultAt(_, result) = seen.Add result }
 
           let ops = [ putOp "a" "first"; putOp "a" "second"; deleteOp allKeys; putOp "b" "third"; rangeOp (single "b") ]
           let bytes = (payload [ txnOf ops ]).ToArray()

@@ -75,7 +75,7 @@ let private forgotten =
 
         let touch keys = [ for key in keys -> (let _, exists = pending.GetOrAddSlot(bytes key) in exists) ]
         touch [ "d"; "b"; "c"; "a" ] |> ignore
-        pending.Delete(interval "b" "d")
+        pending.MarkPendingKeysDeleted(interval "b" "d")
         Expect.equal (touched ()) [ "a"; "d" ] "the others"
         Expect.equal (touch [ "c"; "e"; "a" ]) [ false; false; true ] "known"
         Expect.equal (touched ()) [ "a"; "c"; "d"; "e" ] "in order")

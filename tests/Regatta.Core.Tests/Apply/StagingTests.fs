@@ -52,14 +52,14 @@ let private commands =
                 n[1],
                 StagedRevisionScheme(slot, n[2], n[3]),
                 RevertsAbortedRelease = retracts,
-                Epoch = SiteEpoch(n[4], localSite, remoteSite),
+                NewEpoch = SiteEpoch(n[4], localSite, remoteSite),
                 HiddenRecords = records.ToImmutableArray(),
                 Operations = operations.ToImmutableArray()
             )
     }
 
 let private fields (command: ReleaseCommand) =
-    (command.Incarnation, command.BaseRevision, command.Revision, command.Staging, command.RevertsAbortedRelease, command.Epoch),
+    (command.Incarnation, command.BaseRevision, command.NewRevision, command.Staging, command.RevertsAbortedRelease, command.NewEpoch),
     [ for record in command.HiddenRecords -> record.Id, text record.Value ],
     Decoded.command (txnOf command.Operations)
 

@@ -51,7 +51,7 @@ let private reading =
 
       testCase "the keys of a range delete are in a part that names its change" (fun () ->
           let removed = ChangeCodec.ReadRemovedKeys(everyKind () |> snd |> List.item 1)
-          Expect.equal removed.Position 3 "position of the change"
+          Expect.equal removed.ChangeIndex 3 "position of the change"
           Expect.equal (removed.Keys |> Seq.map keyOf |> List.ofSeq) [ "b", 1L; "c", 1L ] "keys")
 
       testCase "a change has the revision that it replaced, which may be its own" (fun () ->
@@ -148,20 +148,21 @@ let private reading =
           let all = [ for struct (_, part, record) in table.Memory.Changes 301L -> part, record ]
 
           let parts =
-              all |> List.filter (fun (part, record) -> ChangeCodec.MatchesFilter(part, ReadOnlySpan record, ChangeParts.RemovedKeys))
+              all
+              |> List.filter (fun (part, record) -> ChangeCodec.MatchesFilter(part, ReadOnlySpan record, ChangeParts.WithRemovedKeys))
 
           let removed = parts |> List.tail |> List.map (fun (_, record) -> ChangeCodec.ReadRemovedKeys(ReadOnlyMemory record))
           Expect.equal (List.map fst all) [ 0 .. all.Length - 1 ] "parts, with those that save the older half of the records"
           Expect.equal (parts.Length, all.Length) (6, 9) "parts"
           Expect.all all (fun (_, record) -> record.Length < (64 <<< 10) + 1_100) "each part is about 64 KiB at most"
-          Expect.all removed (fun part -> part.Position = 0) "all belong to the one change"
+          Expect.all removed (fun part -> part.ChangeIndex = 0) "all belong to the one change"
           Expect.equal (removed |> List.collect (fun part -> part.Keys |> Seq.map (keyOf >> fst) |> List.ofSeq)) keys "keys"
           Expect.equal ((lastRecord table).Changes |> Seq.map describe |> List.ofSeq) [ "delete \000.. 300" ] "the record itself")
 
       testCase "a range delete whose last key fills a part has no empty part after it" (fun () ->
           let table = TableUnderTest()
           // As long as a part may get.
-          table.ApplyOne(put (String('k', ChangeWriter.PartBytes)) "v") |> ignore
+          table.ApplyOne(put (String('k', ChangeWriter.RemovedKeysChunkBytes)) "v") |> ignore
           table.ApplyOne(delete allKeys) |> ignore
           Expect.equal [ for struct (_, part, _) in table.Memory.Changes 2L -> part ] [ 0; 1 ] "the record and one part")
 
@@ -233,7 +234,7 @@ let private chain =
 
       testCase "a hash is read as it was written" (fun () ->
           let hash = ChainHash.Seed incarnation
-          let bytes = Array.zeroCreate ChainHash.Bytes
+          let bytes = Array.zeroCreate ChainHash.SizeInBytes
           hash.WriteTo(Span bytes)
           Expect.equal (ChainHash.ReadFrom(ReadOnlySpan bytes)) hash "hash"
           Expect.equal ((string hash).Length) 32 "hex digits") ]

@@ -101,7 +101,10 @@ let private roundTrips =
           let written = payload [ first; put "a" "2"; batch ]
           let measured = Seq.sumBy EntryWriter.Measure [ first; put "a" "2"; batch ]
           Expect.equal (int64 written.Length) (int64 EntryWriter.HeaderBytes + measured) "bytes"
-          let origin (command: TableCommand) = command.Origin |> Option.ofObj |> Option.map (fun origin -> origin.Author, origin.Time)
+
+          let origin (command: TableCommand) =
+              command.Origin |> Option.ofObj |> Option.map (fun origin -> origin.Author, origin.UnixTimeMs)
+
           let alice = Some("Ålice", 1_777_000_000_123L)
 
           match Decoded.entry written with

@@ -14,7 +14,7 @@ let private describe (record: KeyRecord | null) =
 
 let private historyOf key (table: TableUnderTest) =
     let history, found = KeyHistorySearch(table.Store, bytes key, 1L), ResizeArray()
-    stepsUntil (fun () -> not (history.Advance(1, found))) |> ignore
+    stepsUntil (fun () -> not (history.TrySearchMore(1, found))) |> ignore
     [ for change in found -> change.Revision, describe change.Record, Option.ofObj change.Origin ]
 
 let private logOf (log: RevisionSummaryReader) =
@@ -22,7 +22,9 @@ let private logOf (log: RevisionSummaryReader) =
           match log.Advance() with
           | null -> ()
           | found ->
-              found.Revision, found.ChangeCount, [ for change in found.Keys -> (if change.IsDeleted then "-" else "+") + text change.Key ] ]
+              found.Revision,
+              found.ChangeCount,
+              [ for change in found.FirstKeyChanges -> (if change.IsDeleted then "-" else "+") + text change.Key ] ]
 
 /// Revision 2 deletes a range whose keys take several reads.
 let private hugeDelete () =
@@ -31,7 +33,7 @@ let private hugeDelete () =
 
 let private pastOf (table: TableUnderTest) revision until =
     let past = PastRecordReconstructor(table.Store, revision, until)
-    stepsUntil (fun () -> not (past.Advance 1)) |> ignore
+    stepsUntil (fun () -> not (past.TryReadMore 1)) |> ignore
     [ for KeyValue(key, record) in past.Records -> text key, describe record ], past.KeyBytes, past.ValueBytes
 
 /// The changelog starts at revision 3. Revision 3 has not saved the value that it replaced; revision 6 has.
@@ -131,7 +133,7 @@ let tests =
               let view = new PastView(table.Store.OpenView(), 1L, fun range -> replaced.Store.LatestView.Scan range)
 
               let read range keysOnly =
-                  let page = TableQueries.Range(view, RangeQuery(range, 0L, keysOnly, false), PageSize.Default)
+                  let page = TableQueries.Range(view, RangeQuery(range, 0L, keysOnly, false), PageSize.DefaultBytes)
                   [ for record in page.Records -> text record.Key, describe record ]
 
               Expect.equal (read allKeys false) [ for key in "abcdf" -> string key, "old@1" ] "a range"

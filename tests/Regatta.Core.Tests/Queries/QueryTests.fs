@@ -45,7 +45,7 @@ let private paging =
       testCase "keys_only needs less space and returns no values" (fun () ->
           Expect.equal (pages (RangeQuery(allKeys, 0L, true, false)) (32 + 5 * 49)) [ "abcde", false, 5L ] "pages"
           use view = filled().Store.OpenView()
-          let page = TableQueries.Range(view, RangeQuery(allKeys, 0L, true, false), PageSize.Default)
+          let page = TableQueries.Range(view, RangeQuery(allKeys, 0L, true, false), PageSize.DefaultBytes)
           Expect.all page.Records (fun record -> record.Value.IsEmpty) "values")
 
       testCase "a count covers the whole range, independent of the page size, and stops at the limit" (fun () ->
@@ -93,7 +93,7 @@ let private paging =
 let private points =
     let point key (query: RangeQuery) =
         let read = filled().Store.Get((bytes key).Span, true)
-        let page = TableQueries.Point(&read, query)
+        let page = TableQueries.ToSingleKeyPage(&read, query)
         [ for r in page.Records -> text r.Key, r.Header.ModRevision, r.Value.Length ], page.More, page.Count
 
     [ testCase "a point read answers a query for a single key" (fun () ->
@@ -115,20 +115,20 @@ let private transactions =
               TableQueries.Evaluate(
                   view,
                   txn compares [ rangeOp (single "a") ] [ rangeOp (single "b"); rangeOp (single "x") ],
-                  PageSize.Default
+                  PageSize.DefaultBytes
               )
 
           let success, other = evaluate [ exists "a" ], evaluate [ exists "x" ]
           Expect.equal (success.Revision, success.Succeeded, [ for r in success.Responses -> keysOf r ]) (5L, true, [ [ "a" ] ]) "success"
           Expect.equal (other.Succeeded, [ for r in other.Responses -> keysOf r ]) (false, [ [ "b" ]; [] ]) "failure"
-          let empty = TableQueries.Evaluate(view, txn [] [] [], PageSize.Default)
+          let empty = TableQueries.Evaluate(view, txn [] [] [], PageSize.DefaultBytes)
           Expect.equal (empty.Revision, empty.Succeeded, empty.Responses.Length) (5L, true, 0) "no operations")
 
       testCase "a transaction that writes is not evaluated" (fun () ->
           use view = filled().Store.OpenView()
 
           Expect.throwsT<ArgumentException>
-              (fun () -> TableQueries.Evaluate(view, txn [] [] [ putOp "a" "" ], PageSize.Default) |> ignore)
+              (fun () -> TableQueries.Evaluate(view, txn [] [] [ putOp "a" "" ], PageSize.DefaultBytes) |> ignore)
               "a put") ]
 
 let tests = testList "reading" (paging @ points @ transactions)

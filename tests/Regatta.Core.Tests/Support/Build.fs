@@ -50,7 +50,7 @@ type private ResultCollector() =
     member _.Results = List.ofSeq results
 
     interface ICommandResultSink with
-        member _.Set(position, result) =
+        member _.SetResultAt(position, result) =
             Expect.equal position results.Count "positions are set in order"
             results.Add result
 
@@ -58,9 +58,9 @@ type private ResultCollector() =
 type TableUnderTest(pageBytes: int, site: Guid) =
     let store = MemoryTableStore incarnation
     let mutable machine = TableStateMachine(store, pageBytes, site)
-    new(site: Guid) = TableUnderTest(PageSize.Default, site)
+    new(site: Guid) = TableUnderTest(PageSize.DefaultBytes, site)
     new(pageBytes: int) = TableUnderTest(pageBytes, Guid.Empty)
-    new() = TableUnderTest PageSize.Default
+    new() = TableUnderTest PageSize.DefaultBytes
     member _.Store = store :> ITableStore
     member _.Memory = store
     member _.Machine = machine

@@ -244,16 +244,16 @@ type FaultyHost(inner: IGroupHost) =
         member _.Pins = inner.Pins
         member _.add_LeaderChanged handler = inner.add_LeaderChanged handler
         member _.remove_LeaderChanged handler = inner.remove_LeaderChanged handler
-        member _.Site = inner.Site
+        member _.PeerRpc = inner.PeerRpc
         member _.Membership = inner.Membership
         member _.Purges = inner.Purges
         member _.Repairs = inner.Repairs
         member _.GroupsOnDisk = inner.GroupsOnDisk
         member _.CanServeLocalCopy(groupId, withWholeLog) = inner.CanServeLocalCopy(groupId, withWholeLog)
         member host.MustFetchBeforeStart _ = host.HasLostDisk
-        member _.Disks = inner.Disks
+        member _.NodeDisks = inner.NodeDisks
         member _.DiskShortage = inner.DiskShortage
-        member _.CurrentLogPassDuration = inner.CurrentLogPassDuration
+        member _.CurrentRaftLoopPassDuration = inner.CurrentRaftLoopPassDuration
         member _.IsLogSlow = inner.IsLogSlow
         member _.GetCurrentApplyDuration groupId = inner.GetCurrentApplyDuration groupId
         member _.ReplacedCopies = inner.ReplacedCopies
@@ -261,7 +261,9 @@ type FaultyHost(inner: IGroupHost) =
         member _.StageRemoteSnapshotAsync(groupId, remote, minRevision, copied, token) =
             inner.StageRemoteSnapshotAsync(groupId, remote, minRevision, copied, token)
 
-        member _.StageCompactedAsync(groupId, remote, minRevision, token) = inner.StageCompactedAsync(groupId, remote, minRevision, token)
+        member _.StageRemoteSnapshotIfSmallerAsync(groupId, remote, minRevision, token) =
+            inner.StageRemoteSnapshotIfSmallerAsync(groupId, remote, minRevision, token)
+
         member _.GetDiskRefusal(groupId, command) = inner.GetDiskRefusal(groupId, command)
         member _.OpenReplacedCopy(replaced, table) = inner.OpenReplacedCopy(replaced, &table)
 

@@ -116,7 +116,9 @@ type RunningNode(node: RegattaNode, host: FaultyHost, loggers: RecordingLoggers)
     member _.Clients = clients
     member internal _.Served = served
     member internal _.Iterations = node.Services.GetRequiredService<Regatta.Server.Kv.Reads.LocalReads>().RangeStreamLimiter
-    member internal _.Snapshots = node.Services.GetRequiredService<Regatta.Server.Sites.Feed.ReplicationSource>().SnapshotLimit
+
+    member internal _.Snapshots =
+        node.Services.GetRequiredService<Regatta.Server.Sites.Feed.ReplicationSource>().SnapshotViewLimiter
 
     /// A part of the server that is the node's own but for these arguments.
     member internal _.CreateService<'part>([<ParamArray>] arguments: obj array) =

@@ -47,16 +47,16 @@ type Cluster() =
             match message.Kind with
             | MessageKind.PreVote -> $"would you vote for me? My log ends with {entry message.Index message.LogTerm}"
             | MessageKind.Vote -> $"vote for me; my log ends with {entry message.Index message.LogTerm}"
-            | MessageKind.PreVoteReply -> if message.IsGranted then "I would" else "I would not"
-            | MessageKind.VoteReply -> if message.IsGranted then "you have my vote" else "no vote"
+            | MessageKind.PreVoteReply -> if message.IsGrantedOrAccepted then "I would" else "I would not"
+            | MessageKind.VoteReply -> if message.IsGrantedOrAccepted then "you have my vote" else "no vote"
             | MessageKind.Append when message.Entries.IsEmpty ->
-                $"nothing after {entry message.Index message.LogTerm}; committed {message.Commit}"
+                $"nothing after {entry message.Index message.LogTerm}; committed {message.CommitIndex}"
             | MessageKind.Append ->
                 let entries = describeEntries (message.Index + 1L) message.Entries
-                $"after {entry message.Index message.LogTerm} append {entries}; committed {message.Commit}"
-            | MessageKind.AppendReply when message.IsGranted ->
+                $"after {entry message.Index message.LogTerm} append {entries}; committed {message.CommitIndex}"
+            | MessageKind.AppendReply when message.IsGrantedOrAccepted ->
                 $"durable up to {message.Index}" + (if message.IsMember then "" else "; I am no member")
-            | MessageKind.AppendReply -> $"I have no such entry {message.Index}; go on after {message.Commit}"
+            | MessageKind.AppendReply -> $"I have no such entry {message.Index}; go on after {message.CommitIndex}"
             | MessageKind.Snapshot -> $"fetch a snapshot of {message.Index} or later"
             | MessageKind.Campaign -> "take over"
             | MessageKind.NotLeading -> "I do not lead"
@@ -68,8 +68,8 @@ type Cluster() =
     let headers (log: LogTermIndex) = log.GetHeaders(log.SnapshotIndex + 1L, log.LastIndex)
 
     let isWritten id =
-        headers disks[id] |> Seq.length = (headers nodes[id].Log |> Seq.length)
-        && nodes[id].DurableIndex = nodes[id].Log.LastIndex
+        headers disks[id] |> Seq.length = (headers nodes[id].LogTerms |> Seq.length)
+        && nodes[id].DurableIndex = nodes[id].LogTerms.LastIndex
 
     /// What of a node others can see, line by line.
     let visibleState id =
@@ -80,20 +80,22 @@ type Cluster() =
             | Role.Leader -> "leads"
             | Role.Candidate -> "is a candidate"
             | Role.PreCandidate -> "asks whether it would be elected"
-            | _ when core.Leader <> 0 -> $"follows {core.Leader}"
+            | _ when core.LeaderId <> 0 -> $"follows {core.LeaderId}"
             | _ -> "follows nobody"
 
         let entries =
-            if core.Log.LastIndex = core.Log.SnapshotIndex then
+            if core.LogTerms.LastIndex = core.LogTerms.SnapshotIndex then
                 []
             else
-                [ describeEntries (core.Log.SnapshotIndex + 1L) (headers core.Log |> Seq.map (fun header -> EntryHeader header.Term)) ]
+                [ describeEntries
+                      (core.LogTerms.SnapshotIndex + 1L)
+                      (headers core.LogTerms |> Seq.map (fun header -> EntryHeader header.Term)) ]
 
         let start =
-            if core.Log.SnapshotIndex = 0L then
+            if core.LogTerms.SnapshotIndex = 0L then
                 []
             else
-                [ $"a snapshot up to {entry core.Log.SnapshotIndex (core.Log.TermAt core.Log.SnapshotIndex)}" ]
+                [ $"a snapshot up to {entry core.LogTerms.SnapshotIndex (core.LogTerms.TermAt core.LogTerms.SnapshotIndex)}" ]
 
         [ $"{role} in term {core.Term}"
           (match start @ entries with
@@ -143,8 +145,8 @@ type Cluster() =
             message.Term,
             Index = message.Index,
             LogTerm = message.LogTerm,
-            Commit = message.Commit,
-            IsGranted = message.IsGranted,
+            CommitIndex = message.CommitIndex,
+            IsGrantedOrAccepted = message.IsGrantedOrAccepted,
             IsMember = message.IsMember,
             Entries = ImmutableArray.CreateRange headers
         )
@@ -158,15 +160,15 @@ type Cluster() =
             let received = core.Receive(read message)
             if received.HasDiverged then print $"    {message.To} has committed entries that node {message.From} contradicts"
 
-            if received.SnapshotIndex > 0L then
-                let source = nodes[message.From].Log
+            if received.RequiredSnapshotIndex > 0L then
+                let source = nodes[message.From].LogTerms
                 let index = nodes[message.From].CommitIndex
                 let members = membershipSeenBy message.To (disksAt source index) (source.MembershipAt index)
                 core.OnSnapshotInstalled(index, source.TermAt index, members, nodes[message.From].Term) |> ignore)
 
     let sync id =
         act id (fun core ->
-            disks[id] <- LogTermIndex core.Log
+            disks[id] <- LogTermIndex core.LogTerms
             core.OnPersisted core.LogEnd)
 
     let start id membership =
@@ -209,11 +211,11 @@ type Cluster() =
 
     let propose (core: RaftCore) members =
         let previous = core.Membership.All
-        let disks = disksAt core.Log core.Log.LastIndex
+        let disks = disksAt core.LogTerms core.LogTerms.LastIndex
 
         match core.ProposeMembership members with
         | null ->
-            joined[(core.Log.LastIndex, core.Term)] <-
+            joined[(core.LogTerms.LastIndex, core.Term)] <-
                 Map
                     [ for id in diskCounts.Keys do
                           if members.All.Contains id then id, (if previous.Contains id then disks[id] else diskCounts[id]) ]
@@ -236,7 +238,7 @@ type Cluster() =
         | [ "elect"; id ] ->
             // As in the first scenario.
             for other in nodes.Keys do
-                nodes[other].OnLeaderTimeout()
+                nodes[other].MarkLeaderSilent()
 
             act (number id) _.Campaign()
             settle ()
@@ -266,12 +268,12 @@ type Cluster() =
         | [ "restart"; id ] -> restart (number id)
         | "miss-leader" :: ids ->
             for id in ids do
-                act (number id) _.OnLeaderTimeout()
+                act (number id) _.MarkLeaderSilent()
         | [ "step-down"; id ] -> act (number id) _.StepDown()
         | [ "transfer"; id; successor ] -> act (number id) _.TransferLeadership(number successor)
         | [ "compact"; id; index ] ->
             act (number id) _.Compact(int64 index)
-            disks[number id] <- LogTermIndex nodes[number id].Log
+            disks[number id] <- LogTermIndex nodes[number id].LogTerms
         | "members" :: id :: "voters" :: members -> act (number id) (fun core -> propose core (membership members))
         | [ "show"; id ] ->
             for line in visibleState (number id) do

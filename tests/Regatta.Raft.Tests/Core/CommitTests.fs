@@ -13,13 +13,15 @@ let private committed (terms: int64 list) proposes (durable: int64 list) =
     core.Receive(Message(MessageKind.Campaign, 2, 1, 2L)) |> ignore
 
     for voter in 2 .. durable.Length do
-        core.Receive(Message(MessageKind.VoteReply, voter, 1, 3L, IsGranted = true)) |> ignore
+        core.Receive(Message(MessageKind.VoteReply, voter, 1, 3L, IsGrantedOrAccepted = true)) |> ignore
 
     if proposes then core.Propose() |> ignore
-    if durable.Head = core.Log.LastIndex then core.OnPersisted core.LogEnd
+    if durable.Head = core.LogTerms.LastIndex then core.OnPersisted core.LogEnd
 
     for voter in 2 .. durable.Length do
-        core.Receive(Message(MessageKind.AppendReply, voter, 1, 3L, IsGranted = true, IsMember = true, Index = durable[voter - 1]))
+        core.Receive(
+            Message(MessageKind.AppendReply, voter, 1, 3L, IsGrantedOrAccepted = true, IsMember = true, Index = durable[voter - 1])
+        )
         |> ignore
 
     core.CommitIndex

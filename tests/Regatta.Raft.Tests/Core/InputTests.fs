@@ -28,8 +28,8 @@ let private entries index terms =
     Message(MessageKind.Append, 2, 1, 2L, Index = index, LogTerm = 1L, Entries = ImmutableArray.CreateRange(List.map EntryHeader terms))
 
 let private snapshot index = Message(MessageKind.Snapshot, 2, 1, 2L, Index = index, LogTerm = 1L)
-let private accepted index = Message(MessageKind.AppendReply, 2, 1, 2L, IsGranted = true, IsMember = true, Index = index)
-let private refused index last = Message(MessageKind.AppendReply, 2, 1, 2L, Index = index, Commit = last)
+let private accepted index = Message(MessageKind.AppendReply, 2, 1, 2L, IsGrantedOrAccepted = true, IsMember = true, Index = index)
+let private refused index last = Message(MessageKind.AppendReply, 2, 1, 2L, Index = index, CommitIndex = last)
 
 /// It follows node 2 in term 2, and has committed entry 2.
 let private follower (name: string) body =
@@ -43,7 +43,7 @@ let private leader (name: string) body =
     testCase $"a leader {name}" (fun () ->
         let core = start 1L 1L
         repliesTo core (Message(MessageKind.Campaign, 2, 1, 1L)) |> ignore
-        repliesTo core (Message(MessageKind.VoteReply, 2, 1, 2L, IsGranted = true)) |> ignore
+        repliesTo core (Message(MessageKind.VoteReply, 2, 1, 2L, IsGrantedOrAccepted = true)) |> ignore
         body core)
 
 let private followers =
@@ -66,7 +66,7 @@ let private followers =
           repliesTo core (entries 3L [ 2L ]) |> ignore
           let written = core.LogEnd
           core.OnSnapshotInstalled(4L, 2L, members, 2L) |> ignore
-          Expect.equal (core.Log.SnapshotIndex, core.DurableIndex, core.LogEnd) (4L, 4L, written) "the log")
+          Expect.equal (core.LogTerms.SnapshotIndex, core.DurableIndex, core.LogEnd) (4L, 4L, written) "the log")
       follower "answers an acknowledgement with NotLeading" (fun core ->
           Expect.equal (repliesTo core (accepted 3L)) [ "NotLeading 0 to 2" ] "reply")
       follower "stops its campaign when it grants a vote" (fun core ->
@@ -83,7 +83,7 @@ let private followers =
           core.OnPersisted core.LogEnd
           Expect.stringContains (string (core.ProposeMembership members)) "does not lead" "refusal"
           Expect.isEmpty (repliesTo core (Message(MessageKind.NotLeading, 3, 1, 2L))) "messages"
-          Expect.equal (core.Leader, core.Transferee, core.HasCommittedInTerm) (2, 0, false) "state")
+          Expect.equal (core.LeaderId, core.Transferee, core.HasCommittedInTerm) (2, 0, false) "state")
       follower "doubts its leader after a reconnection, until the next message" (fun core ->
           core.OnMessagesLost 2
           Expect.isTrue core.IsLeaderSilent "before"
@@ -101,16 +101,16 @@ let private leaders =
           Expect.isEmpty (repliesTo core (refused 2L 1L)) "another probe"
           repliesTo core (accepted 3L) |> ignore
           Expect.isEmpty (repliesTo core (accepted 2L) @ repliesTo core (refused 3L 1L)) "messages"
-          Expect.equal core.Progress[0].Match 3L "match index")
+          Expect.equal core.Progress[0].MatchIndex 3L "match index")
       leader "ignores replies and pre-votes of a former term, and replies of strangers" (fun core ->
           for kind, sender, term in [ MessageKind.AppendReply, 2, 1L; MessageKind.PreVote, 2, 1L; MessageKind.AppendReply, 4, 2L ] do
               let before = core.Progress.ToArray()
-              core.Receive(Message(kind, sender, 1, term, IsGranted = true, Index = 3L)) |> ignore
+              core.Receive(Message(kind, sender, 1, term, IsGrantedOrAccepted = true, Index = 3L)) |> ignore
               Expect.equal (core.Progress.ToArray()) before "progress")
       leader "stops counting the entries that a member has lost" (fun core ->
           repliesTo core (accepted 2L) |> ignore
           repliesTo core (refused 3L 1L) |> ignore
-          Expect.equal (core.Progress[0].Match, core.Progress[0].IsMember) (1L, true) "progress")
+          Expect.equal (core.Progress[0].MatchIndex, core.Progress[0].HasConfirmedMembership) (1L, true) "progress")
       leader "offers a snapshot again only to a node that waits for one" (fun core ->
           Expect.isFalse (core.OfferSnapshots()) "before"
           Expect.equal (repliesTo core (refused 3L 0L)) [ "Snapshot 1 to 2" ] "first offer"

@@ -26,7 +26,7 @@ let private acknowledged (core: RaftCore) =
     core.TakeMessages messages
 
     [ for message in messages do
-          if message.IsGranted then message.Index ]
+          if message.IsGrantedOrAccepted then message.Index ]
 
 let private cases =
     [ "entries of another leader", (fun (core: RaftCore) -> core.Receive(append 3 2L (1L, 1L) [ 2L; 2L ]) |> ignore)

@@ -100,7 +100,7 @@ type Simulation(seed: int, settings: Settings, trace: string -> unit) =
 
     let check id =
         let core = nodes[id].Core
-        let log = core.Log
+        let log = core.LogTerms
 
         if not (log.SnapshotIndex <= core.CommitIndex && core.CommitIndex <= log.LastIndex && core.DurableIndex <= log.LastIndex) then
             fail
@@ -128,7 +128,7 @@ type Simulation(seed: int, settings: Settings, trace: string -> unit) =
                         fail "LeaderCompleteness" $"node {id} leads term {core.Term} without entry {index} of term {term}"
 
         for other in ids do
-            let otherLog = nodes[other].Core.Log
+            let otherLog = nodes[other].Core.LogTerms
             let mutable isSame = false
 
             for index in min log.LastIndex otherLog.LastIndex .. -1L .. max log.SnapshotIndex otherLog.SnapshotIndex do
@@ -149,7 +149,7 @@ type Simulation(seed: int, settings: Settings, trace: string -> unit) =
             if not (cut.Contains(pair message.From message.To)) then network.Add message
 
         trace
-            $"    {id}: {core.Role} of {core.Leader} in {core.Term}, log {core.Log.SnapshotIndex}..{core.Log.LastIndex} (term {core.Log.LastTerm}), commit {core.CommitIndex}, durable {core.DurableIndex}, matched {core.MatchIndex}, {core.Membership}"
+            $"    {id}: {core.Role} of {core.LeaderId} in {core.Term}, log {core.LogTerms.SnapshotIndex}..{core.LogTerms.LastIndex} (term {core.LogTerms.LastTerm}), commit {core.CommitIndex}, durable {core.DurableIndex}, matched {core.MatchIndex}, {core.Membership}"
 
         if core.Role = Role.Leader then
             for other in core.Progress.ToArray() do
@@ -171,23 +171,23 @@ type Simulation(seed: int, settings: Settings, trace: string -> unit) =
                     message.Term,
                     Index = message.Index,
                     LogTerm = message.LogTerm,
-                    Commit = message.Commit,
+                    CommitIndex = message.CommitIndex,
                     Entries = ImmutableArray.CreateRange entries
                 )
 
         let terms = String.Join(' ', message.Entries |> Seq.map _.Term)
 
         let text =
-            $"{message.From} -> {message.To} term {message.Term} {message.Kind} index {message.Index}/{message.LogTerm} commit {message.Commit} granted {message.IsGranted} [{terms}]"
+            $"{message.From} -> {message.To} term {message.Term} {message.Kind} index {message.Index}/{message.LogTerm} commit {message.CommitIndex} granted {message.IsGrantedOrAccepted} [{terms}]"
 
         act text message.To (fun core ->
             let received = core.Receive read
             if received.HasDiverged then fail "NoFalseAlarm" text
 
-            if received.SnapshotIndex > 0L then
+            if received.RequiredSnapshotIndex > 0L then
                 nodes[message.To] <-
                     { nodes[message.To] with
-                        Fetch = ValueSome(Requested(message.From, received.SnapshotIndex)) })
+                        Fetch = ValueSome(Requested(message.From, received.RequiredSnapshotIndex)) })
 
     let deliver isRepeated =
         if network.Count > 0 then
@@ -213,8 +213,8 @@ type Simulation(seed: int, settings: Settings, trace: string -> unit) =
     let beginWrite id =
         let core = nodes[id].Core
 
-        if nodes[id].Writing.IsNone && core.DurableIndex < core.Log.LastIndex then
-            nodes[id] <- { nodes[id] with Writing = ValueSome(core.LogEnd, LogTermIndex core.Log) }
+        if nodes[id].Writing.IsNone && core.DurableIndex < core.LogTerms.LastIndex then
+            nodes[id] <- { nodes[id] with Writing = ValueSome(core.LogEnd, LogTermIndex core.LogTerms) }
 
     let connect a b =
         if cut.Remove(pair a b) then
@@ -283,7 +283,12 @@ type Simulation(seed: int, settings: Settings, trace: string -> unit) =
                     { nodes[id] with
                         Fetch =
                             ValueSome(
-                                Received(from.CommitIndex, from.Log.TermAt from.CommitIndex, changeAt from.Log from.CommitIndex, from.Term)
+                                Received(
+                                    from.CommitIndex,
+                                    from.LogTerms.TermAt from.CommitIndex,
+                                    changeAt from.LogTerms from.CommitIndex,
+                                    from.Term
+                                )
                             ) }
         | ValueSome(Received(index, term, change, sourceTerm)) ->
             endWrite id
@@ -292,7 +297,7 @@ type Simulation(seed: int, settings: Settings, trace: string -> unit) =
             act $"restore {id} to {index} of term {term}" id (fun core ->
                 if core.OnSnapshotInstalled(index, term, members, sourceTerm) then
                     restores <- restores + 1
-                    nodes[id] <- { nodes[id] with Disk = upTo core.Log core.DurableIndex; Applied = index })
+                    nodes[id] <- { nodes[id] with Disk = upTo core.LogTerms core.DurableIndex; Applied = index })
 
             nodes[id] <- { nodes[id] with Fetch = ValueNone }
         | _ -> ()
@@ -301,7 +306,8 @@ type Simulation(seed: int, settings: Settings, trace: string -> unit) =
         let now = nodes[id].Core.Membership
         let other = 1 + random.Next 5
 
-        let isWritten = not settings.FirstMembersDiffer || (findChange nodes[id].Core.Log nodes[id].Core.Log.LastIndex).IsSome
+        let isWritten =
+            not settings.FirstMembersDiffer || (findChange nodes[id].Core.LogTerms nodes[id].Core.LogTerms.LastIndex).IsSome
 
         let next =
             match random.Next 4 with
@@ -313,12 +319,16 @@ type Simulation(seed: int, settings: Settings, trace: string -> unit) =
 
         /// As the nodes see to it: who does not know its membership yet would not vote.
         let activeMembers =
-            nodes[id].Core.Progress.ToArray() |> Seq.filter _.IsMember |> Seq.map _.Node |> Seq.append [ id ] |> NodeSet.Of
+            nodes[id].Core.Progress.ToArray()
+            |> Seq.filter _.HasConfirmedMembership
+            |> Seq.map _.Node
+            |> Seq.append [ id ]
+            |> NodeSet.Of
 
         let isSafe = not settings.FirstMembersDiffer || next.Voters = now.Voters || activeMembers.IsMajorityOf next.Voters
 
         if isSafe && (next <> now || not isWritten) && next.Voters.Intersect(next.Learners).Count = 0 then
-            let struct (previous, previousDisks) = changeAt nodes[id].Core.Log nodes[id].Core.Log.LastIndex
+            let struct (previous, previousDisks) = changeAt nodes[id].Core.LogTerms nodes[id].Core.LogTerms.LastIndex
 
             // Who stays is a member with the disk that it had when it was added.
             let disk member' = if previous.All.Contains member' then previousDisks[member'] else nodes[member'].DiskCount
@@ -326,7 +336,8 @@ type Simulation(seed: int, settings: Settings, trace: string -> unit) =
             act $"{id} changes the members to {next}" id (fun core ->
                 match core.ProposeMembership next with
                 | null ->
-                    changes[struct (core.Log.LastIndex, core.Term)] <- struct (next, Map [ for member' in ids -> member', disk member' ])
+                    changes[struct (core.LogTerms.LastIndex, core.Term)] <-
+                        struct (next, Map [ for member' in ids -> member', disk member' ])
                 | error -> trace $"    refused: {error}")
 
     /// Every member is one with its present disk, and one disk can be lost. No other one may be lost before that.
@@ -336,9 +347,9 @@ type Simulation(seed: int, settings: Settings, trace: string -> unit) =
         nodes
         |> Array.tail
         |> Array.forall (fun { Core = core } ->
-            let struct (members, disks) = changeAt core.Log core.Log.LastIndex
+            let struct (members, disks) = changeAt core.LogTerms core.LogTerms.LastIndex
 
-            core.Log.LastIndex < last
+            core.LogTerms.LastIndex < last
             || (members.Voters.Count >= 3
                 && ids |> List.forall (fun id -> not (members.All.Contains id) || nodes[id].DiskCount = disks[id])))
 
@@ -359,10 +370,10 @@ type Simulation(seed: int, settings: Settings, trace: string -> unit) =
            (fun id ->
                if nodes[id].Core.Role <> Role.Leader then
                    for other in ids do
-                       if chance 60 then nodes[other].Core.OnLeaderTimeout()
+                       if chance 60 then nodes[other].Core.MarkLeaderSilent()
 
                    act $"campaign {id}" id _.Campaign())
-           2, (fun id -> act $"miss-leader {id}" id _.OnLeaderTimeout())
+           2, (fun id -> act $"miss-leader {id}" id _.MarkLeaderSilent())
            2, (fun id -> disconnect id (1 + id % 5))
            2,
            preferLeader (fun id ->
@@ -433,9 +444,12 @@ type Simulation(seed: int, settings: Settings, trace: string -> unit) =
                 [ for id in leader.Membership.All do
                       let core = nodes[id].Core
 
-                      if core.Leader <> leader.Id then $"node {id} does not know its leader {leader.Id}"
-                      elif core.Log.LastIndex <> leader.Log.LastIndex then $"node {id} has no entry {leader.Log.LastIndex}"
-                      elif core.CommitIndex <> leader.Log.LastIndex then $"node {id} does not know that {leader.Log.LastIndex} is committed" ]
+                      if core.LeaderId <> leader.Id then
+                          $"node {id} does not know its leader {leader.Id}"
+                      elif core.LogTerms.LastIndex <> leader.LogTerms.LastIndex then
+                          $"node {id} has no entry {leader.LogTerms.LastIndex}"
+                      elif core.CommitIndex <> leader.LogTerms.LastIndex then
+                          $"node {id} does not know that {leader.LogTerms.LastIndex} is committed" ]
 
             if behind.IsEmpty then Ok() else Error behind.Head
 
@@ -468,7 +482,7 @@ type Simulation(seed: int, settings: Settings, trace: string -> unit) =
                 let id = 1 + random.Next 5
                 let core = nodes[id].Core
 
-                if core.Role <> Role.Leader && (core.Leader = 0 || core.IsLeaderSilent) then act $"campaign {id}" id _.Campaign()
+                if core.Role <> Role.Leader && (core.LeaderId = 0 || core.IsLeaderSilent) then act $"campaign {id}" id _.Campaign()
 
         match isSettled () with
         | Ok() -> ()

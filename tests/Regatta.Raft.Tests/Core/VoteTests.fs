@@ -13,11 +13,11 @@ let private learner = Membership(NodeSet.Of [ 2; 3 ], NodeSet.Of [ 1 ])
 let private replyTo kind membership vote leader isSilent (term: int64) (terms: int64 list) (index, logTerm) () =
     let core = RaftCore(1, HardState(2L, vote), LogTermIndex(0L, 0L, membership, List.map EntryHeader terms), 0L, options)
     if leader <> 0 then core.Receive(Message(MessageKind.Append, leader, 1, 2L)) |> ignore
-    if isSilent then core.OnLeaderTimeout()
+    if isSilent then core.MarkLeaderSilent()
     core.Receive(Message(kind, 2, 1, term, Index = index, LogTerm = logTerm)) |> ignore
     let replies = List<Message>()
     core.TakeMessages replies
-    (Seq.last replies).IsGranted
+    (Seq.last replies).IsGrantedOrAccepted
 
 let private vote = replyTo MessageKind.Vote
 let private preVote = replyTo MessageKind.PreVote
@@ -46,7 +46,7 @@ let tests =
           testCase "two leaders in one term, after older disks were restored: a new term decides" (fun () ->
               let core = RaftCore(1, HardState(2L, 0), LogTermIndex(0L, 0L, members, []), 0L, options)
               core.Receive(Message(MessageKind.Campaign, 2, 1, 2L)) |> ignore
-              core.Receive(Message(MessageKind.VoteReply, 2, 1, 3L, IsGranted = true)) |> ignore
+              core.Receive(Message(MessageKind.VoteReply, 2, 1, 3L, IsGrantedOrAccepted = true)) |> ignore
               Expect.equal core.Role Role.Leader "it leads term 3"
               core.Receive(Message(MessageKind.Append, 2, 1, 3L)) |> ignore
               Expect.equal (core.Role, core.Term) (Role.Follower, 4L) "role and term") ]

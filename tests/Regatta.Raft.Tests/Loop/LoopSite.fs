@@ -68,7 +68,7 @@ type Replica(node: int, group: int64) =
             entries.Add 0L
             replica.HasWork <- true
 
-        member replica.Write(first: int64, contents: ReadOnlySpan<byte[]>) =
+        member replica.QueueLogWrite(first: int64, contents: ReadOnlySpan<byte[]>) =
             entries.RemoveRange(int first - 1, entries.Count - int first + 1)
 
             for content in contents do
@@ -77,9 +77,9 @@ type Replica(node: int, group: int64) =
             replica.HasWork <- true
 
         member _.Read index = ReadOnlyMemory(BitConverter.GetBytes entries[int index - 1])
-        member replica.Commit index = replica.Committed <- index
-        member _.OnChanged _ = ()
-        member _.OnAcknowledged(_, _) = ()
+        member replica.OnCommitted index = replica.Committed <- index
+        member _.OnLeadershipChanged _ = ()
+        member _.OnAckSentToLeader(_, _) = ()
         member _.RefusesLeader(_, _) = false
         member _.OnDivergence(_, _) = failwith "no disk was put back"
         member replica.RequestSnapshot(_, _) = replica.SnapshotOfferCount <- replica.SnapshotOfferCount + 1
@@ -120,7 +120,7 @@ type LoopSite(count: int, options: ConsensusLoopOptions) =
     let groups =
         Map
             [ for KeyValue((node, group), replica) in replicas do
-                  let core = RaftCore(node, HardState(0L, 0), LogTermIndex(0L, 0L, members, []), 0L, loops[node].CoreOptions)
+                  let core = RaftCore(node, HardState(0L, 0), LogTermIndex(0L, 0L, members, []), 0L, loops[node].FlowControl)
                   (node, group), loops[node].Add(int64 group, core, replica) ]
 
     new(count) = LoopSite(count, options)

@@ -275,7 +275,7 @@ let tests =
 
           testCase "a message with the maximum term moves a group's term only a little" (fun () ->
               let loop = ConsensusLoop(1, [ silent 2; silent 3 ], options, Clock(), ignore)
-              let core = RaftCore(1, HardState(1L, 0), LogTermIndex(0L, 0L, Membership(NodeSet.Of [ 1; 2; 3 ]), []), 0L, loop.CoreOptions)
+              let core = RaftCore(1, HardState(1L, 0), LogTermIndex(0L, 0L, Membership(NodeSet.Of [ 1; 2; 3 ]), []), 0L, loop.FlowControl)
               let group = loop.Add(1L, core, Replica(1, 1L))
 
               for number in 1L .. 3L do

@@ -186,10 +186,10 @@ let private damage =
                   use failStop = new FailStop()
                   use store = openStore directory.Path failStop None
                   do! await (store.DropAsync 7L)
-                  Expect.isGreaterThan (Seq.sum (store.Verify())) 2_400_000L "the bytes that are checked"
+                  Expect.isGreaterThan (Seq.sum (store.VerifyChecksumsInSteps())) 2_400_000L "the bytes that are checked"
                   Needs.unix "changing an open file"
                   Directory.GetFiles(directory.Path, "*.sst") |> Array.exactlyOne |> flip 1_900_000L
-                  Expect.throwsT<InvalidDataException> (fun () -> Seq.iter ignore (store.Verify())) "the damage"
+                  Expect.throwsT<InvalidDataException> (fun () -> Seq.iter ignore (store.VerifyChecksumsInSteps())) "the damage"
               }
 
           taskCase "a missing table file is refused"

@@ -118,11 +118,11 @@ let private formats =
               for isConfiguration in [ true; false ] do
                   let record = LogRecord.Create(7L, isConfiguration, ReadOnlySpan [| 1uy |])
                   Expect.equal (LogRecord.IsConfiguration(ReadOnlySpan record)) isConfiguration "a record"
-                  let sent = Array.zeroCreate<byte>(LogRecord.BytesWithoutChecksum 1)
-                  LogRecord.WriteWithoutChecksum(Span sent, 7L, isConfiguration, ReadOnlySpan [| 1uy |])
+                  let sent = Array.zeroCreate<byte>(LogRecord.ContentBytes 1)
+                  LogRecord.WriteContent(Span sent, 7L, isConfiguration, ReadOnlySpan [| 1uy |])
                   Expect.equal sent record[8..] "what is sent is the record without its checksum"
-                  Expect.equal (LogRecord.IsConfigurationWithoutChecksum(ReadOnlySpan sent)) isConfiguration "what is sent"
-                  Expect.equal (LogRecord.TermWithoutChecksum(ReadOnlySpan sent)) 7L "its term"
+                  Expect.equal (LogRecord.IsConfigurationContent(ReadOnlySpan sent)) isConfiguration "what is sent"
+                  Expect.equal (LogRecord.ReadTermFromContent(ReadOnlySpan sent)) 7L "its term"
 
           testCase "a record of a later format is refused with its number"
           <| fun () ->

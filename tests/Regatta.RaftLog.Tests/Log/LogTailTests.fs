@@ -95,7 +95,7 @@ let tests =
                       member _.AllowNextEntry() = ()
                       member _.Completion = Task.CompletedTask
                     interface ICommandResultSink with
-                        member _.Set(_, _) = () }
+                        member _.SetResultAt(_, _) = () }
 
               let proposal = ProposedEntry noWaiters
 

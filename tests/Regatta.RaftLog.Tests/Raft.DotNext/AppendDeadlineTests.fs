@@ -164,6 +164,6 @@ let tests =
               let peer = Unchecked.defaultof<IPeer>
               let deadline = new AppendDeadline(peer, GroupOptions(), time)
               deadline.Begin(CancellationToken.None) |> ignore
-              deadline.TryEnd() |> ignore
+              deadline.TryStopForReuse() |> ignore
               deadline.Dispose()
               time.FireAll() ]

@@ -174,7 +174,7 @@ let private log =
               "its bytes"
 
           let found = RaftMessages.DecodeAppend(memory (append ()))
-          Expect.equal (found.Term, found.PreviousIndex, found.PreviousTerm, found.Commit) (7L, 41L, 5L, 40L) "what it says"
+          Expect.equal (found.Term, found.PreviousIndex, found.PreviousTerm, found.LeaderCommitIndex) (7L, 41L, 5L, 40L) "what it says"
 
           Expect.equal
               [ for entry in found.Entries -> entry.Term, entry.IsConfiguration, entry.Payload.ToArray() ]

@@ -137,7 +137,7 @@ type RecordingWaiters() =
     member _.Notifications = List.ofSeq notifications
 
     interface IProposalWaiters with
-        member _.Set(_, _) = ()
+        member _.SetResultAt(_, _) = ()
         member _.OnCommitted() = notifications.Enqueue "committed"
         member _.OnApplied() = notifications.Enqueue "applied"
         member _.OnOutcomeUnknown _ = notifications.Enqueue "lost"

@@ -41,7 +41,7 @@ type ScriptedGroup(incarnation: Incarnation) =
 
         let results =
             { new ICommandResultSink with
-                member _.Set(_, value) = result <- value }
+                member _.SetResultAt(_, value) = result <- value }
 
         TableStateMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(entries, 1L, writer.ToPayload(), results) |])
         group.Complete(index, ProposalOutcome.Applied(nonNull result))

@@ -204,7 +204,7 @@ let private incarnations =
           pull true [ forked; answer (FeedItem.UseSnapshot()) ] (fun (_, _, status) ->
               Expect.equal status.State PullState.Snapshot "after"))
       testCase "the leader site's revision is the one of the current stream, also if it is lower than before" (fun () ->
-          let endItem revision = PulledItem(FeedItem.End(), revision, Nullable incarnation)
+          let endItem revision = PulledItem(FeedItem.CaughtUp(), revision, Nullable incarnation)
 
           pull true [ [ item 1L incarnation; endItem 9L ]; [ endItem 1L ] ] (fun (_, leader, status) ->
               Expect.equal leader.OpenedCount 2 "streams"

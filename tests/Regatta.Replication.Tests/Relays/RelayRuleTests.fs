@@ -28,7 +28,7 @@ let private simulateMove (local: float list) (current: int) (offers: UpstreamOff
         |> Option.map (fun next -> next, now))
 
 let private choices =
-    let fetching = UpstreamOffer((offer [ 0. ]).StalenessByGroup, FetchingTables = HashSet [ 1L ])
+    let fetching = UpstreamOffer((offer [ 0. ]).StalenessByGroup, TablesStillSyncing = HashSet [ 1L ])
 
     [ "takes the first upstream that answers at once", simulateMove [ 9. ] -1 [ offer []; offer [ 0.5 ]; offer [ 0. ] ], Some(1, 0)
       "leaves an upstream that does not answer", simulateMove [ 1. ] 0 [ offer []; offer [ 0.5 ]; offer [ 0. ] ], Some(1, 1)
@@ -88,7 +88,7 @@ let private verdicts =
         let incarnation (number: int64) = Incarnation(Guid.Empty, number)
 
         let isBehind (answer: FeedItem) (tableEpoch: Nullable<SiteEpoch>) =
-            RelayRules.IsBehind(answer, FeedPosition(9L, Nullable(incarnation 5L), Nullable(), TableEpoch = tableEpoch), epoch 1)
+            RelayRules.MayBeRelayLag(answer, FeedPosition(9L, Nullable(incarnation 5L), Nullable(), TableEpoch = tableEpoch), epoch 1)
 
         let ahead = [ Nullable(epoch 0); Nullable(epoch 1); Nullable() ] |> List.map (isBehind (FeedItem.LeaderBehind()))
         Expect.equal ahead [ false; true; true ] "the caller's table has an earlier epoch, the same, an unknown one"

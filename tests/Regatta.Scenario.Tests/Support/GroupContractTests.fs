@@ -83,7 +83,7 @@ let private restarted =
             let! _ = proposeAndApply group (put "kept")
             let! granted = proposeAndApply group (GrantLeaseCommand(5L, 60L))
             Expect.equal granted.Revision 1L "a lease takes no revision"
-            let! _ = proposeAndApply group (RetireCommand())
+            let! _ = proposeAndApply group (MarkRetiringCommand())
             let waiting = group.WaitForRevisionAsync(2L, noCancellation).AsTask()
             do! host.DisposeAsync()
             do! expectThrows<TableClosedException> "a wait ends with the group" (fun () -> waiting)
@@ -93,8 +93,8 @@ let private restarted =
 
             let! host, group = start node
             do! waitForBarrier group
-            let leases = [ for lease in group.Reader.ReadLeases false -> lease.Id, lease.Ttl ]
-            Expect.equal (valueAt group, leases, group.Reader.IsRetiring) ("kept", [ 5L, 60L ], true) "after the restart"
+            let leases = [ for lease in group.Reader.ReadLeases false -> lease.Id, lease.TtlSeconds ]
+            Expect.equal (valueAt group, leases, group.Reader.IsPendingDeleteOrReplace) ("kept", [ 5L, 60L ], true) "after the restart"
             do! host.DropAsync(group.GroupId, noCancellation)
             Expect.isEmpty host.GroupsOnDisk "groups on the disk after a drop"
         })
@@ -113,11 +113,14 @@ let private closed =
             Expect.throwsT<TableClosedException> (fun () -> valueAt group |> ignore) "a key"
             Expect.throwsT<TableClosedException> (fun () -> reader.OpenView().Dispose()) "a view"
             Expect.throwsT<TableClosedException> (fun () -> reader.ReadChainHash 1L |> ignore) "an earlier hash"
-            Expect.throwsT<TableClosedException> (fun () -> reader.OpenChanges(3L, ChangeParts.Effects).Read 1 |> ignore) "changes"
+
+            Expect.throwsT<TableClosedException>
+                (fun () -> reader.OpenChanges(3L, ChangeParts.ChangesAndOrigin).Read 1 |> ignore)
+                "changes"
 
             let freshness = Regatta.Replication.Freshness.TableFreshness group
             let earlier = Regatta.Replication.Freshness.FreshnessWatermark(1L, ChainHash(), 5L)
-            freshness.AddRemoteWatermark &earlier
+            freshness.AddLeaderSiteWatermark &earlier
             Expect.equal freshness.FreshAsOf Int64.MinValue "a watermark that cannot be compared does not count"
         })
 
@@ -151,7 +154,9 @@ let private pinned =
 
             for number in 1..10 do
                 do! proposeAndApply group (put $"{number}") :> Task
-                if number = 3 then do! host.StageRemoteSnapshotAsync(7L, RemoteSiteCall serve, 1L, Nullable(), noCancellation) :> Task
+
+                if number = 3 then
+                    do! host.StageRemoteSnapshotAsync(7L, RemoteSnapshotRpc serve, 1L, Nullable(), noCancellation) :> Task
 
             do! until "the changelog is compacted up to the snapshot" (fun () -> Task.FromResult(group.Status.OldestRevision = 3L))
             source.Pins.Release(7L, 3L)
@@ -181,13 +186,13 @@ let private snapshot =
         task {
             let! source, original = start (singleHost fleet)
             let! _ = proposeAndApply original (put "copied")
-            let! _ = proposeAndApply original (RetireCommand())
+            let! _ = proposeAndApply original (MarkRetiringCommand())
 
             let stage (host: IGroupHost) =
                 let requester = Guid.NewGuid()
 
                 let remote =
-                    RemoteSiteCall(fun call request token -> source.ServeSnapshotAsync(requester, 7L, call, request, token).AsTask())
+                    RemoteSnapshotRpc(fun call request token -> source.ServeSnapshotAsync(requester, 7L, call, request, token).AsTask())
 
                 host.StageRemoteSnapshotAsync(7L, remote, 1L, Nullable(), noCancellation)
 
@@ -205,7 +210,7 @@ let private snapshot =
                 ("copied", original.Reader.ReadChainHash(1L).Chain)
                 "the copy"
 
-            Expect.isFalse group.Reader.IsRetiring "only the original is retiring"
+            Expect.isFalse group.Reader.IsPendingDeleteOrReplace "only the original is retiring"
             do! expectThrows<IOException> "the same snapshot is refused" (fun () -> stage host)
             let! other, _ = startAs (specOf 2L) (singleHost fleet)
             do! expectThrows<InvalidDataException> "another incarnation is refused" (fun () -> stage other)
@@ -242,7 +247,7 @@ let private exactRepair (name: string) (extra: TableCommand) =
                 do! proposeAndApply original command :> Task
 
             let remote =
-                RemoteSiteCall(fun call request token -> source.ServeSnapshotAsync(Guid.Empty, 7L, call, request, token).AsTask())
+                RemoteSnapshotRpc(fun call request token -> source.ServeSnapshotAsync(Guid.Empty, 7L, call, request, token).AsTask())
 
             let upstream = Repairs.RepairUpstream((fun _ -> remote), (fun _ _ -> Task.FromResult(Nullable 0L)))
             let repair () = Task.WhenAll [ for host, _ in nodes -> host.Repairs.RepairAsync(7L, upstream, noCancellation) ]

@@ -22,7 +22,13 @@ let private bob, node = Caller("bob", array [ "dev"; "ops" ]), Caller("node-1", 
 
 let private policy (rules: AccessRule list) (placements: (string * string list) list) =
     let bySites = dict [ for sites, tables in placements -> sites, Placement(sites, array tables) ]
-    AccessPolicy(1L, array rules, AccessPolicy.Unrestricted.Tokens, PlacementsBySitePattern = ImmutableDictionary.CreateRange bySites)
+
+    AccessPolicy(
+        1L,
+        array rules,
+        AccessPolicy.Unrestricted.OwnersByTokenId,
+        PlacementsBySitePattern = ImmutableDictionary.CreateRange bySites
+    )
 
 /// The kind and message of the error contain the text; "allowed" stands for no error.
 let private expectError (text: string) (error: ServerError | null) =
@@ -76,7 +82,7 @@ let private advice =
               rule "node-1" "*" Right.Read, [], Right.Follow, "grant node-1 '*' read,follow`"
               rule "node-1" "*" Right.Follow, [ "*", [ "t" ] ], Right.Forward, "any client except administrators to its tables"
               rule "node-1" "*" Right.Follow, [], Right.Promote, "'promote', which is only for sites that are trusted" ] do
-            expectError expected ((policy [ given ] placements).CheckAccess(node, RequiredAccess.ForSite right)))
+            expectError expected ((policy [ given ] placements).CheckAccess(node, RequiredAccess.OfCallingSite right)))
 
 let private placements =
     testCase "the most specific placement limits a site, unless the site may lead or was forgotten" (fun () ->
@@ -95,12 +101,12 @@ let private placements =
 let private limits =
     testCase "a limited site may connect and use its tables, but not lead" (fun () ->
         for tables, access, expected in
-            [ [ "a" ], RequiredAccess.ForSite Right.Follow, "allowed"
-              [ "a" ], RequiredAccess.ForSite Right.Forward, "allowed"
+            [ [ "a" ], RequiredAccess.OfCallingSite Right.Follow, "allowed"
+              [ "a" ], RequiredAccess.OfCallingSite Right.Forward, "allowed"
               [ "a" ], RequiredAccess.Replicate "a", "allowed"
               [ "a" ], RequiredAccess.Replicate "b", "is not allowed to replicate table 'b'"
-              [ "a" ], RequiredAccess.ForSite Right.Promote, "is not allowed to be promoted"
-              [], RequiredAccess.ForSite Right.Follow, "is not allowed to connect" ] do
+              [ "a" ], RequiredAccess.OfCallingSite Right.Promote, "is not allowed to be promoted"
+              [], RequiredAccess.OfCallingSite Right.Follow, "is not allowed to connect" ] do
             expectError expected (AccessPolicy.CheckPlacement(Placement("eu", array tables), access)))
 
 let private commands =

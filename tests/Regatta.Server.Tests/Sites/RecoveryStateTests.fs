@@ -40,9 +40,9 @@ let private startups =
       "a site refuses", StartupFacts(leader, Refusal = refusal, HasTimedOut = true), "RefusedBySite"
       "a site is ahead", StartupFacts(leader, SitesAhead = us, HasTimedOut = true), "NewerDataElsewhere"
       "a site is ahead of its copy", StartupFacts(leader, SitesAhead = us, IsCopy = true), "NewerDataElsewhere"
-      "a peer has found newer data", StartupFacts(leader, PeerKnowsNewerData = true, HasTimedOut = true), "PeerHoldsWrites"
+      "a peer has found newer data", StartupFacts(leader, SiblingNodeKnowsNewerData = true, HasTimedOut = true), "PeerHoldsWrites"
       "it has pulled its own promotion onto a copy", StartupFacts(siteIn forced, IsCopy = true), "Recovering OldData"
-      "its copy lacks a handover", StartupFacts(follower, IsCopy = true, HasLiveLeaderSite = true, IsHandingOver = true), "AskingSites"
+      "its copy lacks a handover", StartupFacts(follower, IsCopy = true, HasLiveLeaderSite = true, IsEnteringOwnEpoch = true), "AskingSites"
       "a peer accepts writes", StartupFacts(leader, SilentSites = us, PeerAcceptsWrites = true), "none"
       "a peer accepts writes on old disks", StartupFacts(leader, SitesAhead = us, PeerAcceptsWrites = true), "Recovering OldData"
       "it leads on a copy", StartupFacts(leader, IsCopy = true), "Recovering OldData"
@@ -130,8 +130,10 @@ let private siteBlocks =
             Expect.equal (nameOf (state.SiteBlock(site, hasLease, hasMissedWitnesses))) expected "the block")
 
 let private tables =
-    let withBreak revision = TableEpochState(first, true, 0L, false, PredatesRecovery = true, BreakFloor = 9L, LastBreak = revision)
-    let created predates = TableEpochState(first, true, 5L, false, PredatesRecovery = predates)
+    let withBreak revision =
+        TableEpochState(first, true, 0L, false, IsCreatedBeforeRecovery = true, BreakFloor = 9L, LastBreakRevision = revision)
+
+    let created predates = TableEpochState(first, true, 5L, false, IsCreatedBeforeRecovery = predates)
 
     [ "at its floor", leader, withBreak 9L, TableMarker.None, "none"
       "below its floor", leader, withBreak 8L, TableMarker.Break, "AwaitingBreak"
@@ -143,7 +145,7 @@ let private tables =
       "that looks new on old disks", siteIn appointed, created true, TableMarker.EpochAndBreak, "AwaitingEpoch" ]
     |> List.map (fun (name, site, table, marker, block) ->
         testCase $"a table {name} gets the marker {marker}" (fun () ->
-            let actual = started.MarkerFor(site, table), nameOf (RecoveryState.TableBlock(site, table))
+            let actual = started.MarkerFor(site, table), nameOf (RecoveryState.GetTableWriteBlock(site, table))
             Expect.equal actual (marker, block) "marker and block"
             Expect.equal (RecoveryState().MarkerFor(site, table)) TableMarker.None "during the startup check"
             Expect.equal ((request RecoveryCause.OldData).MarkerFor(site, table)) marker "when the floors are committed"))

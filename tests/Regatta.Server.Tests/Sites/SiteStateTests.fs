@@ -79,7 +79,7 @@ let private announcements =
     |> List.map (fun (name, inputs, expected, addresses) ->
         testCase $"an announcement {name}" (fun () ->
             let state, effects = run follower inputs
-            Expect.equal (effects, List.ofSeq state.AnnouncedAddresses) (expected, addresses) "effects and addresses"))
+            Expect.equal (effects, List.ofSeq state.AnnouncedLeaderSiteAddresses) (expected, addresses) "effects and addresses"))
 
 let private tables =
     let complete reached = TableEpochState(reached, true, 0L, false)
@@ -117,25 +117,25 @@ let private upstreams =
     let choose = just (SiteEvent.UpstreamChosen relay)
 
     let direct, relayed =
-        UpstreamState(IsChosen = true, Epoch = foreign), UpstreamState(IsChosen = true, Epoch = foreign, Relay = relay)
+        UpstreamChoice(IsChosen = true, Epoch = foreign), UpstreamChoice(IsChosen = true, Epoch = foreign, Relay = relay)
 
     let none = SiteEffects.None
 
-    [ "is chosen", [ follow foreign; choose ], relayed, SiteEffects.Reconnect ||| SiteEffects.CheckReachability
-      "is abandoned", [ choose; just (SiteEvent.UpstreamDropped()) ], UpstreamState(), SiteEffects.Reconnect
-      "stays in another site's epoch", [ choose; follow later ], UpstreamState(IsChosen = true, Epoch = later, Relay = relay), none
+    [ "is chosen", [ follow foreign; choose ], relayed, SiteEffects.Reconnect ||| SiteEffects.CheckDirectRoute
+      "is abandoned", [ choose; just (SiteEvent.UpstreamDeselected()) ], UpstreamChoice(), SiteEffects.Reconnect
+      "stays in another site's epoch", [ choose; follow later ], UpstreamChoice(IsChosen = true, Epoch = later, Relay = relay), none
       "that leads is no relay", [ choose; follow foreign ], direct, none
       "that leads at an unknown address is a relay", [ choose; just (SiteEvent.EpochFollowed(foreign, false, true)) ], relayed, none
       "is no relay if none may be used", [ choose; just (SiteEvent.EpochFollowed(foreign, false, false)) ], direct, none
       "carries calls to an unreachable leader site",
       [ just (SiteEvent.ReachabilityChanged false) ],
-      UpstreamState(ForwardsViaRelay = true),
+      UpstreamChoice(ForwardsViaRelay = true),
       none
-      "that closes a cycle is noted", [ just (SiteEvent.CycleChecked "a, b") ], UpstreamState(CycleWarning = "a, b"), none ]
+      "that closes a cycle is noted", [ just (SiteEvent.CycleChecked "a, b") ], UpstreamChoice(CycleWarning = "a, b"), none ]
     |> List.map (fun (name, inputs, upstream, expected) ->
         testCase $"an upstream {name}" (fun () ->
             let state, effects = run follower inputs
-            Expect.equal (state.Upstream, effects) (upstream, expected) "upstream and effects"))
+            Expect.equal (state.UpstreamChoice, effects) (upstream, expected) "upstream and effects"))
 
 let private handover =
     testCase "an upstream has handed over only if it was the leader site and began the next epoch" (fun () ->
@@ -149,7 +149,7 @@ let private handover =
 
 let private actions =
     testCase "an applied epoch has the model's name, and decides whose changes the site needs" (fun () ->
-        let read applied = follower.EventOf(applied).GetType().Name, Option.ofNullable (after follower [ apply applied ]).SourceSite
+        let read applied = follower.EventOf(applied).GetType().Name, Option.ofNullable (after follower [ apply applied ]).WriteOriginSiteId
         Expect.equal (read first) ("PullCatalogue", None) "the first"
         Expect.equal (read appointed) ("PullCatalogue", Some low) "appointed"
         Expect.equal (read handedOver) ("Appoint", Some high) "handed over"

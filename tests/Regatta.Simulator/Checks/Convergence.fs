@@ -169,7 +169,8 @@ let conclude (fleet: Fleet) (oracle: Oracle) (revocations: (string * Answer) lis
         let kept = fleet.Table(leader, Layout.permanentTable).Value
         let! lease = fleet.Await(convergenceTimeout, fun () -> Task.FromResult(Seq.tryHead (kept.ReadLeases false)))
 
-        lease |> Option.iter (fun lease -> fleet.Journal.Fail("leases", $"a lease of {lease.Ttl} s has not expired in the end"))
+        lease
+        |> Option.iter (fun lease -> fleet.Journal.Fail("leases", $"a lease of {lease.TtlSeconds} s has not expired in the end"))
 
         /// Records what is still wrong when the time is up.
         let expect (by: string) (wrong: unit -> Task<Event option>) =

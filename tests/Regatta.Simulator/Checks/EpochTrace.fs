@@ -14,7 +14,7 @@ type EpochTrace(fleet: Fleet, oracle: Oracle) =
     let numberOf (id: Guid) = (List.sort ids |> List.findIndex ((=) id)) - (List.sort ids |> List.findIndex ((=) ids.Head))
 
     /// Forced epochs jump to the clock. Without the seconds before this run, they fit into TLC's integers.
-    let skipped = RevisionClock.At(fleet.World.Clock.GetUtcNow().AddHours -1.0) / RevisionClock.RevisionsPerSecond
+    let skipped = RevisionClock.RevisionAt(fleet.World.Clock.GetUtcNow().AddHours -1.0) / RevisionClock.RevisionsPerSecond
 
     let show (epoch: SiteEpoch) =
         $"[number |-> {epoch.Number % skipped}, site |-> {numberOf epoch.Site}, by |-> {numberOf epoch.PromotedBy}]"

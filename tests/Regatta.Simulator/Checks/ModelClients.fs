@@ -40,7 +40,7 @@ type ModelClients(fleet: Fleet, lineage: Lineage) =
 
     let effectsAt (store: Regatta.Core.ITableStore) =
         let records =
-            store.OpenChanges(store.Revision, Regatta.Core.ChangeParts.Effects).Read 1 :?> Regatta.Core.ChangelogRead.Records
+            store.OpenChanges(store.Revision, Regatta.Core.ChangeParts.ChangesAndOrigin).Read 1 :?> Regatta.Core.ChangelogRead.Records
 
         [ for change in ChangeCodec.Read(records.Items[0].Record).Changes do
               match change with

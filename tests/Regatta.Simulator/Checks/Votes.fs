@@ -16,7 +16,7 @@ type private Vote =
       Request: VoteRequest
       At: float }
 
-    member vote.Epoch: SiteEpoch = CommandMessages.FromProto vote.Request.Epoch
+    member vote.Epoch: SiteEpoch = CommandProtoMapper.FromProto vote.Request.Epoch
     member vote.IsPromise = vote.Request.Kind = VoteRequest.Types.Kind.Promise
     member vote.IsHandover = vote.Epoch.Number > 0L && vote.Request.Epoch.Site <> vote.Request.Site
 
@@ -33,7 +33,7 @@ type Votes(fleet: Fleet, oracle: Oracle) =
     let sets = List<WitnessSet>()
 
     let isOlder (set: WitnessSet) (other: WitnessSet) =
-        (CommandMessages.FromProto(set.Epoch).CompareTo(CommandMessages.FromProto other.Epoch), set.Version) < (0, other.Version)
+        (CommandProtoMapper.FromProto(set.Epoch).CompareTo(CommandProtoMapper.FromProto other.Epoch), set.Version) < (0, other.Version)
 
     /// Whether the votes for one set of witnesses are from most nodes of most of its sites, and of most of its former sites.
     let isQuorum (granted: Vote seq) =

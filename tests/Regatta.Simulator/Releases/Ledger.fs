@@ -87,7 +87,7 @@ type Ledger(fleet: Fleet) =
 
     let read (entry: AppliedEntry) =
         use view = entry.Store.OpenView()
-        let staging, record = entry.Store.Staging, view.GetHiddenRecord(0L).ToArray()
+        let staging, record = entry.Store.RevisionScheme, view.GetHiddenRecord(0L).ToArray()
 
         { Ring = entry.Table.Name[Flags.table.Length + 1 ..]
           Position = entry.Store.Applied
@@ -151,7 +151,7 @@ type Ledger(fleet: Fleet) =
 
         if entry.Table.Name = Flags.draft then
             drafts[(site, revision)] <- contentOf entry.Store
-        elif entry.Table.Name = Flags.table || entry.Store.Staging.IsRingCopy then
+        elif entry.Table.Name = Flags.table || entry.Store.RevisionScheme.IsRingCopy then
             if not (versions.ContainsKey revision) then
                 add site (if entry.IsSnapshot then None else find entry.Before.Revision) (read entry)
 
@@ -197,4 +197,4 @@ type Ledger(fleet: Fleet) =
     /// What a node has of the staged table and its rings.
     member _.At(node: Node) =
         [ for struct (name, store) in node.Tables do
-              if name = Flags.table || store.Staging.IsRingCopy then yield! Option.toList (find store.Revision) ]
+              if name = Flags.table || store.RevisionScheme.IsRingCopy then yield! Option.toList (find store.Revision) ]

@@ -27,7 +27,7 @@ type Triggers(fleet: Fleet, oracle: Oracle) =
         | (:? VoteRequest as request), (:? VoteResponse as reply) when caller <> node.Site ->
             if request.Kind = VoteRequest.Types.Kind.Reserve then
                 occur (if reply.Refusal = "" then LeaseReserved else VoteRefused) caller node.Site
-            elif (CommandMessages.FromProto request.Epoch: SiteEpoch).CompareTo oracle.LatestEpoch > 0 then
+            elif (CommandProtoMapper.FromProto request.Epoch: SiteEpoch).CompareTo oracle.LatestEpoch > 0 then
                 occur EpochPromised caller node.Site
         | _ -> ()
 

@@ -85,7 +85,7 @@ let private directories =
 
               using (open' copied) (fun copy ->
                   Expect.isTrue (copy.IsCopy && not copy.IsOriginal) "copied"
-                  copy.AcceptCopy()
+                  copy.AcceptCopiedDirectory()
                   Expect.isTrue copy.IsOriginal "taken")
 
               use again = open' copied
@@ -183,7 +183,7 @@ let private files =
 
           test "a node keeps its store id from the first start on, and joins its site once" (fun scratch ->
               let path = scratch.Path "node"
-              let openInSite () = NodeDirectory.OpenInSite(path, NodeRole.Leader, 2L)
+              let openInSite () = NodeDirectory.OpenOrCreate(path, NodeRole.Leader, 2L)
               let history = Guid.NewGuid()
               let store = using (openInSite ()) (fun directory -> directory.Identity.StoreId)
 
@@ -198,14 +198,14 @@ let private files =
 
           test "a node whose store id is not a founder's recovers first" (fun scratch ->
               let path = scratch.Path "node"
-              let openInSite () = NodeDirectory.OpenInSite(path, NodeRole.Leader, 2L)
+              let openInSite () = NodeDirectory.OpenOrCreate(path, NodeRole.Leader, 2L)
 
               using (openInSite ()) (fun directory ->
                   directory.Join(Guid.NewGuid(), ImmutableArray.Create(Guid.NewGuid()))
-                  Expect.equal directory.Identity.State NodeState.Recovering "another disk")
+                  Expect.equal directory.Identity.State NodeState.RecoveringLostDisk "another disk")
 
               using (openInSite ()) (fun directory ->
-                  Expect.equal directory.Identity.State NodeState.Recovering "stored"
+                  Expect.equal directory.Identity.State NodeState.RecoveringLostDisk "stored"
                   directory.CompleteRecovery())
 
               using (openInSite ()) (fun directory -> Expect.equal directory.Identity.State NodeState.Member "admitted"))

@@ -75,7 +75,7 @@ let private identity =
         3L,
         Guid "6f0e9d5c-3a41-4c5e-9a1b-2f7d8c3b4a59",
         Guid "0a1b2c3d-4e5f-4061-8293-a4b5c6d7e8f9",
-        NodeState.Recovering,
+        NodeState.RecoveringLostDisk,
         ImmutableArray.Create(Guid "11111111-4e5f-4061-8293-a4b5c6d7e8f9", Guid "22222222-4e5f-4061-8293-a4b5c6d7e8f9")
     )
 
@@ -126,18 +126,23 @@ let tests =
                       Compacted = 4L,
                       Break = HistoryBreak(7L, 6L, 5L),
                       Staging = StagedRevisionScheme(31, 8L, 9L),
-                      IsRetiring = true
+                      IsPendingDeleteOrReplace = true
                   )
 
-              let encode hasHistory = AppliedRecord.Encode(Span(Array.zeroCreate AppliedRecord.Bytes), &ring, hasHistory).ToArray()
-              let decode (bytes: byte array) : bool * AppliedState = AppliedRecord.TryDecode(ReadOnlySpan bytes)
-              let fields (state: AppliedState) = state, state.Epoch, state.Compacted, state.Break, state.Staging, state.IsRetiring
+              let encode hasHistory =
+                  AppliedStateCodec.Encode(Span(Array.zeroCreate AppliedStateCodec.EncodedBytes), &ring, hasHistory).ToArray()
+
+              let decode (bytes: byte array) : bool * AppliedState = AppliedStateCodec.TryDecode(ReadOnlySpan bytes)
+
+              let fields (state: AppliedState) =
+                  state, state.Epoch, state.Compacted, state.Break, state.Staging, state.IsPendingDeleteOrReplace
+
               golden "applied" (encode true)
               Expect.equal (readGolden "applied" |> decode |> snd |> fields) (fields ring) "the state"
               refusesEveryFlip (encode true) (decode >> fst)
 
               for hasHistory in [ false; true ] do
-                  Expect.equal (AppliedRecord.HasHistory(ReadOnlySpan(encode hasHistory))) hasHistory "keeps earlier versions")
+                  Expect.equal (AppliedStateCodec.HasHistory(ReadOnlySpan(encode hasHistory))) hasHistory "keeps earlier versions")
 
           testCase "a hidden record" (fun () ->
               let bytes = MetaRecord.EncodeHidden(258L, ReadOnlySpan value)

@@ -154,7 +154,7 @@ let tests =
                           Store.put store (ascending number) "value"
                           store.Flush()
                           waitForCompactions store
-                          store.Database.ReserveOpenFiles(dataFiles store.Directory)
+                          store.Database.AdjustOpenFileLimit(dataFiles store.Directory)
 
                   expectAll first 30
                   expectAll second 30

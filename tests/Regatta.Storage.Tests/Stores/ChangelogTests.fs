@@ -45,7 +45,7 @@ let private readAll parts maxBytes (store: TableStore) =
 
     pages []
 
-let private revisions store = readAll ChangeParts.Effects 1_000_000 store |> List.concat |> List.map _.Revision
+let private revisions store = readAll ChangeParts.ChangesAndOrigin 1_000_000 store |> List.concat |> List.map _.Revision
 
 /// Revisions with parts: revision r has r mod 4 of them, of 10 r bytes each.
 let private growParts upTo (store: TableStore) =
@@ -92,7 +92,7 @@ let tests =
                       Expect.equal (item.Record.ToArray()) (Array.create (10 * int item.Revision) (byte item.Part)) "record"
 
                   Expect.equal
-                      (readAll ChangeParts.Effects maxBytes store |> List.concat |> List.map _.Revision)
+                      (readAll ChangeParts.ChangesAndOrigin maxBytes store |> List.concat |> List.map _.Revision)
                       [ 1L .. 40L ]
                       "without parts")
 
@@ -111,7 +111,7 @@ let tests =
 
           test "the remaining bytes are exact at both ends and estimated in between" (fun directory environment _ ->
               use store = Store.openAt directory environment
-              let left from = ChangelogReader(store, from, ChangeParts.Effects).BytesLeft
+              let left from = ChangelogReader(store, from, ChangeParts.ChangesAndOrigin).UnreadBytes
               Expect.equal (left 1L) 0L "an empty table"
 
               for _ in 1..100 do
@@ -141,7 +141,11 @@ let tests =
                   Expect.throwsC (fun () -> read 0L |> ignore) (fun e -> (e :?> StorageCorruptionException).Message)
 
               Expect.stringContains (missing 1L ChangeParts.All) "is missing revision 7 part 2" "a part"
-              Expect.stringContains (missing 1L ChangeParts.Effects) "is missing revision 7 part 2" "a part that was not asked for"
+
+              Expect.stringContains
+                  (missing 1L ChangeParts.ChangesAndOrigin)
+                  "is missing revision 7 part 2"
+                  "a part that was not asked for"
 
               Expect.stringContains
                   (missing 8L ChangeParts.All)

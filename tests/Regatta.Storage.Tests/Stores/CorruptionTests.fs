@@ -80,7 +80,8 @@ let private verifies directory environment =
     use store = Store.openAt directory environment
 
     let byFile =
-        passes (fun () -> store.VerifyMetadata() |> Array.iter (fun file -> store.VerifyFile(file, directory + ".scrub") |> ignore))
+        passes (fun () ->
+            store.VerifyMetadataAndListSsts() |> Array.iter (fun file -> store.VerifyFile(file, directory + ".scrub") |> ignore))
 
     Expect.equal (isNull store.Damage) byFile "the store remembers damage"
     Expect.equal byFile (passes store.Verify) "a scrub finds what a check of the whole table finds"

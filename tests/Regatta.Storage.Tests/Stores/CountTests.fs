@@ -27,9 +27,12 @@ let private apply (store: TableStore) (command: TableCommand) =
     TableStateMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(store.Applied.Index + 1L, 1L, writer.ToPayload(), null) |])
 
 let private write (store: TableStore) (operations: TxnOp list) =
-    if store.Staging.IsStaged then
-        let next = store.Staging.NextRevision store.Revision
-        apply store (ReleaseCommand(Store.incarnation, store.Revision, next, store.Staging, Operations = operations.ToImmutableArray()))
+    if store.RevisionScheme.IsStaged then
+        let next = store.RevisionScheme.NextRevision store.Revision
+
+        apply
+            store
+            (ReleaseCommand(Store.incarnation, store.Revision, next, store.RevisionScheme, Operations = operations.ToImmutableArray()))
     else
         apply store (TxnCommand(ImmutableArray.Empty, operations.ToImmutableArray(), ImmutableArray.Empty))
 
@@ -94,8 +97,8 @@ let private exact =
             | _ when round = rounds * 3 / 4 ->
                 let since = StagedRevisionScheme().NextRevision store.Revision
                 apply store (ReleaseCommand(Store.incarnation, store.Revision, since, StagedRevisionScheme(0, since, 0L)))
-                Expect.isTrue store.Staging.IsStaged "the table is staged"
-            | 0 when not store.Staging.IsStaged ->
+                Expect.isTrue store.RevisionScheme.IsStaged "the table is staged"
+            | 0 when not store.RevisionScheme.IsStaged ->
                 apply
                     store
                     (BreakCommand(store.Revision + 100L, SiteEpoch(), Store.incarnation, PreviousBreakRevision = store.Break.Revision))
@@ -173,7 +176,10 @@ let private inTransaction =
         let steps = ref 0L
         use view = new CountingView(store.OpenView(), steps)
         let counts = [ for start in 0..9 -> TxnOp.Range(from start, 0L, false, true) :> TxnOp ].ToImmutableArray()
-        let result = TableQueries.Evaluate(view, TxnCommand(ImmutableArray.Empty, counts, ImmutableArray.Empty), PageSize.Default)
+
+        let result =
+            TableQueries.Evaluate(view, TxnCommand(ImmutableArray.Empty, counts, ImmutableArray.Empty), PageSize.DefaultBytes)
+
         Expect.equal [ for read in result.Responses -> (read :?> TxnOpResult.Range).Count ] [ 3000L .. (-1L) .. 2991L ] "counts"
         Expect.isLessThan steps.Value 4000L "scanned records")
 

@@ -27,7 +27,7 @@ let private operation (random: Random) : TxnOp =
     match random.Next 8 with
     | 0 -> TxnOp.DeleteRange(KeyRange.Single key, false, true)
     | 1 -> TxnOp.DeleteRange(KeyRange.Interval(key, bytes (pick random keys)), false, true)
-    | 2 -> TxnOp.Put(key, bytes $"v{random.Next 100}", false, Lease = int64 (random.Next 4))
+    | 2 -> TxnOp.Put(key, bytes $"v{random.Next 100}", false, LeaseId = int64 (random.Next 4))
     | _ -> TxnOp.Put(key, bytes $"v{random.Next 100}", false)
 
 /// Commands of both APIs. Some are refused, some change nothing.
@@ -48,7 +48,7 @@ type private ResultReceiver() =
     member val Result: CommandResult = Unchecked.defaultof<_> with get, set
 
     interface ICommandResultSink with
-        member resultReceiver.Set(_, result) = resultReceiver.Result <- result
+        member resultReceiver.SetResultAt(_, result) = resultReceiver.Result <- result
 
 /// A table whose process ends now and then; what was not flushed is applied again.
 type RestartingTable(directory: string, environment: StorageEnvironment) =
@@ -107,7 +107,7 @@ let private checkRandomHistory (random: Random) =
         // The follower site gets what it lacks, as the changelog has it.
         if random.Next 5 = 0 then
             let before = follower.Store.Revision
-            let reader = ChangelogReader(leader.Store, before + 1L, ChangeParts.Effects)
+            let reader = ChangelogReader(leader.Store, before + 1L, ChangeParts.ChangesAndOrigin)
 
             match reader.Read 1_000_000 with
             | :? ChangelogRead.Records as read ->

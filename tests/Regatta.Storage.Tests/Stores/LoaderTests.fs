@@ -30,7 +30,7 @@ let private load (records: (string * byte array) list) =
         Expect.isTrue (cursor.Value.SequenceEqual(ReadOnlySpan value)) $"the value of {key}"
 
     Expect.isFalse (cursor.MoveNext()) "further keys"
-    [ for number in store.VerifyMetadata() -> store.VerifyFile(number, scratch.Path "scrub") ]
+    [ for number in store.VerifyMetadataAndListSsts() -> store.VerifyFile(number, scratch.Path "scrub") ]
 
 let tests =
     testList

@@ -25,7 +25,7 @@ let private contentAt (store: TableStore) revision =
     try
         let past = PastRecordReconstructor(store, revision, store.Revision)
 
-        while past.Advance 500 do
+        while past.TryReadMore 500 do
             ()
 
         (content store, past.Records)
@@ -56,7 +56,7 @@ let private apply (store: TableStore) (command: TableCommand) =
 
 /// Applies the changelog of one store to another, in pages of a random size.
 let private follow (draw: Random) (leader: TableStore) (follower: TableStore) =
-    let reader = leader.OpenChanges(follower.Revision + 1L, ChangeParts.Effects)
+    let reader = leader.OpenChanges(follower.Revision + 1L, ChangeParts.ChangesAndOrigin)
 
     while follower.Revision < leader.Revision do
         match reader.Read(draw.Next(1, 200)) with
@@ -86,13 +86,13 @@ let private breaks =
                     let historyBreak =
                         BreakCommand(store.Revision + 1000L, SiteEpoch(), Store.incarnation, PreviousBreakRevision = latest.Revision)
 
-                    latest <- HistoryBreak(historyBreak.Revision, store.Revision, latest.Revision)
+                    latest <- HistoryBreak(historyBreak.TargetRevision, store.Revision, latest.Revision)
                     apply store historyBreak
 
                     apply
                         store
                         (BreakCommand(
-                            historyBreak.Revision + 5L,
+                            historyBreak.TargetRevision + 5L,
                             SiteEpoch(),
                             Store.incarnation,
                             PreviousBreakRevision = historyBreak.PreviousBreakRevision
@@ -100,10 +100,10 @@ let private breaks =
 
                     Expect.equal
                         (store.Revision, store.CompactRevision)
-                        (historyBreak.Revision, historyBreak.Revision)
+                        (historyBreak.TargetRevision, historyBreak.TargetRevision)
                         "a second proposer changes nothing"
 
-                    Expect.isNone (contentAt store (historyBreak.Revision - 1L)) "a skipped revision"
+                    Expect.isNone (contentAt store (historyBreak.TargetRevision - 1L)) "a skipped revision"
 
                     Expect.equal
                         (store.ReadChainHash(latest.RevisionBeforeBreak + 1L).Chain)

@@ -34,7 +34,7 @@ let private acrossRestart name (prepare: TableStore -> unit) (check: TableStore 
             store.Flush())
 
 let private revisionsFrom (store: TableStore) first =
-    match store.OpenChanges(first, ChangeParts.Effects).Read 100_000 with
+    match store.OpenChanges(first, ChangeParts.ChangesAndOrigin).Read 100_000 with
     | :? ChangelogRead.Records as records -> [ for record in records.Items -> record.Revision ]
     | other -> failtest $"from revision {first}: {other}"
 
@@ -50,7 +50,7 @@ let tests =
                   Expect.equal (hidden earlier) [ "first"; "deleted"; "" ] "an earlier view")
               (fun store ->
                   use view = store.OpenView()
-                  Expect.equal (view.Revision, store.Staging, hidden view) (128L, staging, [ "second"; ""; "added" ]) "the state"
+                  Expect.equal (view.Revision, store.RevisionScheme, hidden view) (128L, staging, [ "second"; ""; "added" ]) "the state"
                   Expect.isEmpty (Store.content view) "keys")
 
           acrossRestart

@@ -119,7 +119,7 @@ let tests =
           test "a disposed store opens no new views, also while others are being read" (fun directory environment ->
               let store = Store.openAt directory environment
               Store.put store "a" "1"
-              let changes = store.OpenChanges(1L, ChangeParts.Effects)
+              let changes = store.OpenChanges(1L, ChangeParts.ChangesAndOrigin)
               let view = store.OpenView()
               store.Dispose()
 

@@ -63,7 +63,7 @@ let private cutting =
                   use directory = new TemporaryDirectory()
                   let disk = Disk()
                   let time = FakeTimeProvider()
-                  let options = GroupOptions(FlushInterval = TimeSpan.FromMinutes 5.)
+                  let options = GroupOptions(MaxUnflushedAge = TimeSpan.FromMinutes 5.)
                   use run = new GroupRun(directory.Path, disk, options, time, WriteGate())
                   let! group = run.Start()
                   let! _ = put group "a" "1"

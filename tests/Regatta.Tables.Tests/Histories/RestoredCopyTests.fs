@@ -98,7 +98,7 @@ type private Operator(directory: TemporaryDirectory) =
                   let history = state.History
 
                   Expect.hasLength
-                      (Directory.GetFiles(state.Directory, "CURRENT", SearchOption.AllDirectories))
+                      (Directory.GetFiles(state.QuarantineDirectory, "CURRENT", SearchOption.AllDirectories))
                       1
                       "the former state is kept"
 

@@ -156,7 +156,7 @@ let private lifecycle =
                       file.Position <- 250_000L
                       file.Write(ReadOnlySpan "rotten"B))
 
-                  Expect.throwsT<InvalidDataException> (fun () -> Seq.iter ignore (host.Context.Log.Verify())) "the check"
+                  Expect.throwsT<InvalidDataException> (fun () -> Seq.iter ignore (host.Context.Log.VerifyChecksumsInSteps())) "the check"
                   let! cause = awaitResult host.FatalFailure
                   Expect.stringContains cause "it then repairs the log" "why it stops"
                   do! host.DisposeAsync()

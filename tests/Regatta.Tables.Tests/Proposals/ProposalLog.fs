@@ -82,7 +82,7 @@ let apply (proposed: PendingEntry) (firstRevision: int) =
     let count = (numbers proposed).Length
 
     for position in 0 .. count - 1 do
-        proposed.Waiters.Set(position, PutResult(int64 (firstRevision + position), null))
+        proposed.Waiters.SetResultAt(position, PutResult(int64 (firstRevision + position), null))
 
     proposed.Waiters.OnCommitted()
     proposed.Waiters.OnApplied()

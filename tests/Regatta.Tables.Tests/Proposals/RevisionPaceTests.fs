@@ -12,7 +12,7 @@ open Regatta.RaftLog.Engines
 open Regatta.Tables.Proposals
 
 let private now = DateTimeOffset(2027, 1, 1, 0, 0, 0, TimeSpan.Zero)
-let private clock = RevisionClock.At now
+let private clock = RevisionClock.RevisionAt now
 let private write = DummyCommand() :> TableCommand
 
 /// The revisions that a table takes in a second, if it gets so many commands each millisecond and commits take no time.

@@ -175,7 +175,7 @@ let private changes =
 
                   let store () =
                       using
-                          (Regatta.Storage.DataDirectory.NodeDirectory.OpenInSite(
+                          (Regatta.Storage.DataDirectory.NodeDirectory.OpenOrCreate(
                               site.PathOf 4L,
                               Regatta.Storage.DataDirectory.NodeRole.Leader,
                               4L
@@ -493,7 +493,12 @@ let private encodings =
           let members metadata = GroupMembers(Membership(NodeSet.Of [ 1; 63 ], NodeSet.Of [ 4 ]), ReadOnlyMemory metadata)
           let decode (metadata: byte array) = NodeList.Decode(GroupMembers.Decode(ReadOnlyMemory((members metadata).Encode())))
           let read = nonNull (decode (list.Encode()))
-          Expect.equal (List.ofSeq read.Nodes, read.RemovedIds, read.LastGroupId) (nodes, list.RemovedIds, list.LastGroupId) "the same"
+
+          Expect.equal
+              (List.ofSeq read.Nodes, read.RemovedIds, read.LastGroupIdAtVoterChange)
+              (nodes, list.RemovedIds, list.LastGroupIdAtVoterChange)
+              "the same"
+
           Expect.isNull (decode [||]) "no list"
 
           for length in 1 .. list.Encode().Length - 1 do

@@ -20,7 +20,7 @@ open Regatta.Tables.Tests.HostedSite
 /// Stands for election as long as a transfer lasts. True: it leads.
 let private campaign (site: HostedSite) (id: int64) =
     task {
-        let endpoint = site.Table(id, 7L).Endpoint
+        let endpoint = site.Table(id, 7L).RpcHandler
         let! reply = awaitResult (endpoint.HandleAsync(id, PeerMethod.Campaign, ReadOnlyMemory(), CancellationToken.None).AsTask())
         return PeerMessageCodec.DecodeNumber reply = 1L
     }
@@ -54,7 +54,7 @@ let private recovers =
             let! _ = awaitResult (site.StartGroup(c, 7L))
             // It learns about the site from C.
             do! site.StartNode b
-            Expect.equal (site.Node b).Directory.Identity.State NodeState.Recovering "another disk than the founder's"
+            Expect.equal (site.Node b).Directory.Identity.State NodeState.RecoveringLostDisk "another disk than the founder's"
             let recovering = site.StartGroup(b, 7L)
             let! leads = campaign site c
             Expect.isFalse leads "nobody votes for C but itself"
@@ -82,7 +82,7 @@ let private votes =
             site.ExpectedViolation <- Some RaftTraceCheck.TakesPartWithoutItsDisk
 
             // The rule taken out: the new disk is taken for a founder's.
-            using (NodeDirectory.OpenInSite(site.PathOf b, NodeRole.Leader, b)) (fun fresh ->
+            using (NodeDirectory.OpenOrCreate(site.PathOf b, NodeRole.Leader, b)) (fun fresh ->
                 fresh.Join(history, founders.Add fresh.Identity.StoreId))
 
             do! site.StartNode c

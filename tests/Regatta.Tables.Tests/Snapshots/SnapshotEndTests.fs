@@ -47,7 +47,7 @@ let tests =
                           Expect.equal peer.InFlightCount 0 "no call is under way"
 
                   Expect.isGreaterThan endCount 3 "it was cancelled"
-                  Expect.equal (contentOf result.Value.Paths.CompleteFiles) (sourceNode.ContentAt 60L) "whole"
+                  Expect.equal (contentOf result.Value.Paths.CompleteFilesDirectory) (sourceNode.ContentAt 60L) "whole"
               }
 
           taskCase "because a call is not answered in time names the call"

@@ -15,10 +15,10 @@ open Regatta.Tables.Tests.SnapshotFixtures
 let private expectComplete (sourceNode: SourceNode) (fetched: FetchedSnapshot) =
     let expected = sourceNode.ContentAt fetched.Applied.Index
     Expect.equal fetched.Applied expected.Applied "the state that it says"
-    Expect.equal (contentOf fetched.Paths.CompleteFiles) expected "the state that it holds"
+    Expect.equal (contentOf fetched.Paths.CompleteFilesDirectory) expected "the state that it holds"
 
     Expect.equal
-        (Regatta.Storage.Stores.TableStore.ReadFlushed fetched.Paths.CompleteFiles)
+        (Regatta.Storage.Stores.TableStore.ReadFlushed fetched.Paths.CompleteFilesDirectory)
         expected.Applied
         "all of its files are of that state"
 
@@ -85,7 +85,7 @@ let private broken =
 
                       let! fetched, cuts = fetchUntilDone directory.Path peer nothing
                       expectComplete sourceNode fetched
-                      let limit = withHeaders (size fetched.Paths.CompleteFiles) + int64 cuts * inFlightBytes
+                      let limit = withHeaders (size fetched.Paths.CompleteFilesDirectory) + int64 cuts * inFlightBytes
                       Expect.isLessThan peer.SentBytes limit $"bytes with {cuts} cuts, seed {Seed.current}, round {round}"
               }
 
@@ -146,7 +146,7 @@ let private resumed =
 
                   Expect.isLessThan
                       peer.SentBytes
-                      (withHeaders (size fetched.Paths.CompleteFiles) + inFlightBytes)
+                      (withHeaders (size fetched.Paths.CompleteFilesDirectory) + inFlightBytes)
                       $"after {before} bytes before the cut"
               }
 
@@ -158,18 +158,18 @@ let private resumed =
                   let peer = DirectPeer(sourceNode, 2L)
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
                   let! first = node.Fetch peer
-                  let fullBytes, firstFiles = peer.SentBytes, files first.Paths.CompleteFiles
+                  let fullBytes, firstFiles = peer.SentBytes, files first.Paths.CompleteFilesDirectory
                   sourceNode.Write 1
                   let! second = node.Fetch(peer, first.Applied.Index + 1L, CancellationToken.None)
                   expectComplete sourceNode second
                   Expect.isGreaterThan second.Applied.Index first.Applied.Index "newer"
                   // How many are shared is up to the store, which may have merged some in between.
-                  let fresh = files second.Paths.CompleteFiles - firstFiles |> Seq.sumBy snd
+                  let fresh = files second.Paths.CompleteFilesDirectory - firstFiles |> Seq.sumBy snd
 
                   Expect.isLessThan
                       (peer.SentBytes - fullBytes)
                       (withHeaders fresh)
-                      $"only {fresh} bytes of {size second.Paths.CompleteFiles} are new"
+                      $"only {fresh} bytes of {size second.Paths.CompleteFilesDirectory} are new"
               }
 
           taskCase "from another node does not mix files of the two, though they have the same names"
@@ -209,7 +209,7 @@ let private resumed =
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
                   let! first = node.Fetch peer
                   flipByte (directory.Sub $"snapshots/{group}/manifest")
-                  flipByte (Path.Combine(first.Paths.CompleteFiles, "CURRENT"))
+                  flipByte (Path.Combine(first.Paths.CompleteFilesDirectory, "CURRENT"))
                   let! again = node.Fetch peer
                   expectComplete sourceNode again
               } ]
@@ -240,7 +240,7 @@ let private damaged =
 
                   Expect.isLessThan
                       peer.SentBytes
-                      (withHeaders (size fetched.Paths.CompleteFiles) + int64 flips * withHeaders (int64 chunkBytes))
+                      (withHeaders (size fetched.Paths.CompleteFilesDirectory) + int64 flips * withHeaders (int64 chunkBytes))
                       "only those chunks"
               }
 
@@ -261,7 +261,7 @@ let private damaged =
 
                   Expect.isLessThan
                       (peer.SentBytes - before)
-                      (withHeaders (size fetched.Paths.CompleteFiles) - int64 (10 * chunkBytes))
+                      (withHeaders (size fetched.Paths.CompleteFilesDirectory) - int64 (10 * chunkBytes))
                       "it went on"
               }
 

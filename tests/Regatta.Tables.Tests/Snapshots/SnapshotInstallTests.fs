@@ -140,10 +140,10 @@ let private crashes =
                               Expect.isTrue (SnapshotInstall.Run(state, log, fetched, replaced)) "installed"
                               Expect.isLessThan state.Store.Revision view.Revision "it is shorter"
                               Expect.isTrue view.Closing.IsCancellationRequested "readers of the wrong state are ended"
-                              Expect.isNull state.NewestStaged "not while it is read"
+                              Expect.isNull state.NewestStagedInstall "not while it is read"
                               view.Dispose()
                               state.RemoveObsolete()
-                              Expect.isNull state.NewestStaged "nor later"
+                              Expect.isNull state.NewestStagedInstall "nor later"
                               Expect.equal (countStates directory.Path) 1 "it is in quarantine"
                           })
               }
@@ -155,7 +155,7 @@ let private crashes =
                   use directory = new TemporaryDirectory()
                   let _, priorLog, _ = priorLogs.Head
                   let! fetched = prepare directory.Path sourceNode priorLog
-                  copyDirectory fetched.Paths.CompleteFiles (directory.Sub "obsolete")
+                  copyDirectory fetched.Paths.CompleteFilesDirectory (directory.Sub "obsolete")
 
                   do!
                       withState directory.Path null (fun state log ->

@@ -89,7 +89,7 @@ let private sharing =
                   Expect.equal sourceNode.Checkpoints 1 "one checkpoint"
 
                   for snapshot in fetched do
-                      Expect.equal (contentOf snapshot.Paths.CompleteFiles) (sourceNode.ContentAt snapshot.Applied.Index) "whole"
+                      Expect.equal (contentOf snapshot.Paths.CompleteFilesDirectory) (sourceNode.ContentAt snapshot.Applied.Index) "whole"
 
                   Expect.equal (sourceNode.SnapshotsOnDisk, sourceNode.Source.OpenCount) (0, 0) "nothing is left"
               }
@@ -196,7 +196,7 @@ let private limits =
           taskCase "other sites get snapshots in the order of their requests, also after a retry, and hold up no node of this site"
           <| fun () ->
               task {
-                  use sourceNode = new SourceNode(4, SnapshotSourceOptions(MaxOpen = 1))
+                  use sourceNode = new SourceNode(4, SnapshotSourceOptions(MaxOpenSnapshots = 1))
                   let! first = openNow sourceNode -1L 1L
                   let early = openAt sourceNode -2L 2L 0L
                   sourceNode.Time.Advance(TimeSpan.FromSeconds 31.)
@@ -219,7 +219,7 @@ let private limits =
               taskCase $"a slow site's snapshot lets the next table begin after a minute, and {result}"
               <| fun () ->
                   task {
-                      use sourceNode = new SourceNode(4, SnapshotSourceOptions(MaxOpen = 1, MinFreeBytes = minFree))
+                      use sourceNode = new SourceNode(4, SnapshotSourceOptions(MaxOpenSnapshots = 1, MinFreeBytes = minFree))
                       let! slow = openNow sourceNode -1L 2L
                       sourceNode.Time.Advance(TimeSpan.FromSeconds 50.)
                       let next = openNow sourceNode -2L 3L

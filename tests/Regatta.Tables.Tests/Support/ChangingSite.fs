@@ -83,8 +83,11 @@ type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
     /// With these nodes in its configuration.
     member site.StartNode(id: int64, configuredIds: int64 list, joins: bool) =
         task {
-            let directory = NodeDirectory.OpenInSite(site.PathOf id, NodeRole.Leader, id)
-            if configuredIds = [ id ] && directory.Identity.State = NodeState.New then directory.Bootstrap(Guid.NewGuid())
+            let directory = NodeDirectory.OpenOrCreate(site.PathOf id, NodeRole.Leader, id)
+
+            if configuredIds = [ id ] && directory.Identity.State = NodeState.New then
+                directory.BootstrapSingleNodeSite(Guid.NewGuid())
+
             let members = ImmutableDictionary.CreateRange [ for id in configuredIds -> KeyValuePair(id, address id) ]
             let found = if joins then null else Func<_, _>(fun (_: CancellationToken) -> Task.FromResult(Guid.NewGuid()))
             let others = SiteOptions(Name = "north", Members = members, ListenAddress = address id, GetHistoryId = found)
@@ -118,7 +121,7 @@ type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
                     [| for group in groups.Keys do
                            if group <> 1L then site.StartGroup(id, group) |]
 
-            if nodes[id].Directory.Identity.State = NodeState.Recovering then nodes[id].Directory.CompleteRecovery()
+            if nodes[id].Directory.Identity.State = NodeState.RecoveringLostDisk then nodes[id].Directory.CompleteRecovery()
         }
 
     /// A table is created, and all nodes that run open it.

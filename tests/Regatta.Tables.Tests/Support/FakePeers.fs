@@ -93,7 +93,7 @@ type GroupWithFakePeers(directory: string, count: int, options: GroupOptions, lo
                     )
             | PeerMethod.Compare ->
                 compared.Enqueue (HistoryPoint.Decode request).Index
-                return HistoryPoint.EncodeVerdict HistoryVerdict.Same
+                return HistoryPoint.EncodeVerdict HistoryVerdict.Matches
             | _ -> return raise (PeerUnavailableException(node, false, "a puppet does not do that"))
         }
 
@@ -174,7 +174,7 @@ type GroupWithFakePeers(directory: string, count: int, options: GroupOptions, lo
 
     /// A call of another node.
     member fake.Receive(from: int64, method: PeerMethod, request: byte array) =
-        awaitResult (fake.Group.Endpoint.HandleAsync(from, method, ReadOnlyMemory request, CancellationToken.None).AsTask())
+        awaitResult (fake.Group.RpcHandler.HandleAsync(from, method, ReadOnlyMemory request, CancellationToken.None).AsTask())
 
     /// Stands for election now, until it leads: its first entry is committed then.
     member fake.BecomeLeader() =

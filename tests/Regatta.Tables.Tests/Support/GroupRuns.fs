@@ -78,7 +78,7 @@ type MemoryState(disk: Disk) =
     interface IGroupStorage with
         member this.Store = FailingStore(store, (fun () -> this.WriteFailure), (fun state -> this.OnWritten state)) :> ITableStore
         member _.Flushed = appliedOf disk.State
-        member _.Bytes = 0L
+        member _.EstimatedBytes = 0L
         member _.OldestRevision = 0L
         member this.HasManyDeletions = this.ManyDeletions
         member this.BackgroundError = this.Error
@@ -87,7 +87,7 @@ type MemoryState(disk: Disk) =
             disk.FlushCount <- disk.FlushCount + 1
             disk.State <- store.State
 
-        member _.CompactChangelog() = false
+        member _.CompactAndCheckPending() = false
         member _.RecordSkippedBatch(_, _) = ()
         member _.TryInstallSnapshot(_, _, _, _) = false
         member this.Closed = this.Closed

@@ -39,10 +39,10 @@ type HistoryRecorder(site: Site, group: int64, seed: int) =
 
         match query with
         | Query.Range(op, filter) ->
-            let page = Core.Queries.TableQueries.Range(view, Translation.rangeQuery op filter, Core.PageSize.Default)
+            let page = Core.Queries.TableQueries.Range(view, Translation.rangeQuery op filter, Core.PageSize.DefaultBytes)
             Outcome.Answered { Revision = view.Revision; Response = Response.Range(Translation.rangeReply page) }
         | Query.Txn txn ->
-            Outcome.Answered(Translation.reply (Core.Queries.TableQueries.Evaluate(view, Translation.txn txn, Core.PageSize.Default)))
+            Outcome.Answered(Translation.reply (Core.Queries.TableQueries.Evaluate(view, Translation.txn txn, Core.PageSize.DefaultBytes)))
 
     let read (table: ITableGroup) query (token: CancellationToken) =
         task {

@@ -83,7 +83,7 @@ type HostedSite(root: string, count: int64, engine: ConsensusEngine) =
     /// Completes when the node belongs to the site: for the first ones, when enough of them are there.
     member site.StartNode(id: int64) =
         task {
-            let directory = NodeDirectory.OpenInSite(pathOf id, NodeRole.Leader, id)
+            let directory = NodeDirectory.OpenOrCreate(pathOf id, NodeRole.Leader, id)
             let others = SiteOptions(Name = "north", Members = addresses, ListenAddress = addresses[id])
             progress[id] <- StartupStatus()
 

@@ -165,7 +165,7 @@ type SiteNode
     interface IPeerHandler with
         member node.HandleAsync(from, group, method, request, token) =
             match groups.TryGetValue group with
-            | true, found -> found.Endpoint.HandleAsync(from, method, request, token)
+            | true, found -> found.RpcHandler.HandleAsync(from, method, request, token)
             | _ when method = PeerMethod.Frame ->
                 context.Consensus.Receive(from, method, request)
                 ValueTask<ReadOnlyMemory<byte>>()

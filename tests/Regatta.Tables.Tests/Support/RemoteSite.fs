@@ -76,7 +76,7 @@ type RemoteSite(incarnation: Incarnation, seed: int) =
     member _.ReadCount = Volatile.Read &reads
 
     member site.Call =
-        RemoteSiteCall(fun call request token ->
+        RemoteSnapshotRpc(fun call request token ->
             task {
                 let method = LanguagePrimitives.EnumOfValue<byte, PeerMethod> call
                 if method = PeerMethod.SnapshotRead then Interlocked.Increment &reads |> ignore

@@ -69,7 +69,7 @@ internal sealed class Replica : ICommandResultSink
         Flush();
     }
 
-    void ICommandResultSink.Set(int position, CommandResult result) => _result = result;
+    void ICommandResultSink.SetResultAt(int position, CommandResult result) => _result = result;
 
     private void Install(InstallCommand install, long index, long term)
     {
@@ -77,7 +77,7 @@ internal sealed class Replica : ICommandResultSink
         MemoryState state = install.IsErasure
             ? next.State.At(next.State.Position with { Compacted = Applied.Revision })
             : _host.Snapshots[install.FilesHash];
-        next.State = state.At(state.Position with { Index = index, Term = term, IsRetiring = false });
+        next.State = state.At(state.Position with { Index = index, Term = term, IsPendingDeleteOrReplace = false });
         ReplacedHistory? surplus = ReplacedHistory.FindLostRevisions(Spec.Name, Store, next, _host.Machine.GetUtcNow());
         if (surplus is not null)
             _host.Disk.Quarantine(Spec.GroupId, Store.State, surplus);

@@ -8,11 +8,11 @@ internal sealed partial class SimulatedHost : IGroupPurges
 {
     public IGroupPurges Purges => this;
 
-    public IEnumerable<string> QuarantinePaths => ReplacedCopies.Select(static one => one.Directory).Distinct();
+    public IEnumerable<string> QuarantinePaths => ReplacedCopies.Select(static one => one.QuarantineDirectory).Distinct();
 
     public long? GetPurgedRevision(long groupId) => _groups.GetValueOrDefault(groupId)?.Replica.PurgedThrough;
 
-    public bool IsPurged(long groupId) => !Disk.Tables.ContainsKey(groupId);
+    public bool IsDeletedGroupPurged(long groupId) => !Disk.Tables.ContainsKey(groupId);
 
     public IEnumerable<string> ListExtraCopies(long groupId) => [];
 

@@ -96,7 +96,7 @@ internal sealed partial class SimulatedHost : IGroupRepairs
     private async Task FromUpstreamAsync(GroupSpec spec, SimulatedGroup? group, RepairUpstream upstream, CancellationToken token)
     {
         AppliedState known = CopyOf(spec.GroupId).Position;
-        var files = upstream.Connect(known.Epoch);
+        var files = upstream.CreateSnapshotCall(known.Epoch);
         long min = await upstream.VerifyHistory(known, token) ?? throw new IOException(OtherHistory);
         await Snapshots.FetchAsync(files, min, machine, token);
         group?.SuspendApplying(true);
@@ -119,7 +119,7 @@ internal sealed partial class SimulatedHost : IGroupRepairs
             throw new IOException("the table must first follow the new leader site");
         if (await upstream.VerifyHistory(state, token) is not { } valid || valid > state.Revision)
             throw new IOException("it has aborted a release or changed its history during the transfer");
-        MemoryState rebased = snapshot.At(state with { Index = last.Index, Term = last.Term, IsRetiring = false });
+        MemoryState rebased = snapshot.At(state with { Index = last.Index, Term = last.Term, IsPendingDeleteOrReplace = false });
         await InstallAsync(spec, own, rebased, isContained, token);
     }
 

@@ -45,7 +45,7 @@ internal sealed partial class SimulatedHost(
     /// <summary>The consensus loop hangs with the disk. The node's connections and its other threads still work.</summary>
     public bool IsHung => Disk.HungSince is not null;
 
-    public ISitePeerRpc Site => this;
+    public ISitePeerRpc PeerRpc => this;
 
     public ISiteMembership Membership => this;
 
@@ -55,13 +55,13 @@ internal sealed partial class SimulatedHost(
 
     public Task<string> FatalFailure { get; } = new TaskCompletionSource<string>().Task;
 
-    public IReadOnlyList<NodeDiskStatus> Disks =>
+    public IReadOnlyList<NodeDiskStatus> NodeDisks =>
         [.. Nodes.Select(
             node => DiskShortage is null ? new NodeDiskStatus(node, DiskLevel.Normal, 1L << 40) : new(node, DiskLevel.Full, 0))];
 
     public string? DiskShortage => cluster.DiskSpace == DiskSpace.Enough ? null : "all disks of the site are full";
 
-    public TimeSpan CurrentLogPassDuration => (Scheduler.Now - Disk.HungSince) ?? TimeSpan.Zero;
+    public TimeSpan CurrentRaftLoopPassDuration => (Scheduler.Now - Disk.HungSince) ?? TimeSpan.Zero;
 
     public bool IsLogSlow => false;
 
@@ -129,12 +129,12 @@ internal sealed partial class SimulatedHost(
             ? $"Disk space is short: {shortage}; nothing was written."
             : null;
 
-    public Task<InstallCommand> StageCompactedAsync(
-        long groupId, RemoteSiteCall remote, long minRevision, CancellationToken cancellationToken) =>
+    public Task<InstallCommand> StageRemoteSnapshotIfSmallerAsync(
+        long groupId, RemoteSnapshotRpc remote, long minRevision, CancellationToken cancellationToken) =>
         StageRemoteSnapshotAsync(groupId, remote, minRevision, sourceTable: null, cancellationToken);
 
     public async Task<InstallCommand> StageRemoteSnapshotAsync(
-        long groupId, RemoteSiteCall remote, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken)
+        long groupId, RemoteSnapshotRpc remote, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken)
     {
         ThrowUnlessSnapshotFits(_groups.GetValueOrDefault(groupId)?.Replica.Spec);
         MemoryState fetched = await Snapshots.FetchAsync(remote, minRevision, machine, cancellationToken);
@@ -161,8 +161,8 @@ internal sealed partial class SimulatedHost(
         await foreach (var ((key, header, value), ttl) in pages.SelectMany(static page => page).WithCancellation(cancellationToken))
         {
             batch.Put(key.Span, header, value.Span);
-            if (header.Lease != 0)
-                batch.SetLease(header.Lease, ttl, grantIndex: 1);
+            if (header.LeaseId != 0)
+                batch.SetLease(header.LeaseId, ttl, grantIndex: 1);
         }
         store.Write(batch, new AppliedState(1, 0, revision, incarnation, new((ulong)Scheduler.Random.NextInt64())) { Epoch = epoch });
         built.CompactChangelog(0);

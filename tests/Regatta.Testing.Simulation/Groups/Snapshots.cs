@@ -24,7 +24,7 @@ internal sealed class Snapshots
             Epoch = state.Position.Epoch,
         };
 
-    public async Task<MemoryState> FetchAsync(RemoteSiteCall remote, long leastRevision, TimeProvider time, CancellationToken token)
+    public async Task<MemoryState> FetchAsync(RemoteSnapshotRpc remote, long leastRevision, TimeProvider time, CancellationToken token)
     {
         SnapshotRpcClient calls = new(new RemoteSitePeer(remote), group: 0, new SnapshotFetchOptions(), time);
         SnapshotManifest manifest = (await calls.OpenAsync(new SnapshotOpenRequest(0, leastRevision), token)).Manifest
@@ -39,7 +39,7 @@ internal sealed class Snapshots
             return new SnapshotOpenReply(SnapshotOpenStatus.Behind, null).Encode();
         SingleFile files = Files(
             (PeerMethod)call == PeerMethod.SnapshotRead
-                ? BitConverter.ToInt32(SnapshotReadRequest.Decode(request.Span).Id.ToByteArray())
+                ? BitConverter.ToInt32(SnapshotReadRequest.Decode(request.Span).SnapshotId.ToByteArray())
                 : Add(state));
         return await new ExternalSnapshotServer(files.Manifest, files.ReadAsync).HandleAsync(call, request, CancellationToken.None);
     }

@@ -18,7 +18,7 @@ internal sealed class Listener(Sockets sockets, ListenAddress address, TlsPort? 
 
     public Machine Machine => sockets.Machine;
 
-    public bool Trusts(CertificateStore client) => tls?.Security is not { } own || (client.Current.Certificate is null
+    public bool Trusts(CertificateStore client) => tls?.TlsSettings is not { } own || (client.Current.Certificate is null
         ? !own.NeedsClientCertificate
         : client.Current.Authorities == own.Certificates.Current.Authorities);
 

@@ -17,7 +17,7 @@ let private byRevision changes =
         Expect.equal (List.map fst parts) [ 0 .. parts.Length - 1 ] $"parts of revision {revision}"
 
         let removed (part, record: byte array) =
-            part > 0 && Core.Changes.ChangeCodec.MatchesFilter(part, ReadOnlySpan record, Core.ChangeParts.RemovedKeys)
+            part > 0 && Core.Changes.ChangeCodec.MatchesFilter(part, ReadOnlySpan record, Core.ChangeParts.WithRemovedKeys)
 
         { Revision = revision
           Record = snd parts.Head
@@ -31,7 +31,7 @@ let private effects (written: Dictionary<Bytes, int64>) logged =
 
     let keysOf position =
         [ for part in removed do
-              if part.Position = position then yield! part.Keys ]
+              if part.ChangeIndex = position then yield! part.Keys ]
 
     let replace key revision =
         let before =

@@ -131,7 +131,7 @@ and private toOp op : Core.TxnOp =
             put.PrevKv,
             IgnoreValue = put.Value.IsNone,
             IgnoreLease = put.Lease.IsNone,
-            Lease = defaultArg put.Lease 0L
+            LeaseId = defaultArg put.Lease 0L
         )
     | Op.Delete(keys, prevKv) -> Core.TxnOp.DeleteRange(Translation.range keys, prevKv, true)
     | Op.Txn txn -> Core.TxnOp.Txn(toTxn txn)
@@ -148,7 +148,7 @@ let private record (header: Core.RecordHeader) value =
       Create = header.CreateRevision
       Mod = header.ModRevision
       Version = header.Version
-      Lease = header.Lease }
+      Lease = header.LeaseId }
 
 let private pair (kv: Core.KeyRecord) = Translation.bytes kv.Key, record kv.Header kv.Value
 let private pairs kvs = kvs |> Seq.map pair |> List.ofSeq
@@ -218,7 +218,7 @@ let run (store: unit -> Core.ITableStore) (execute: Core.TableCommand -> Core.Co
     Expect.equal (store().CompactRevision) state.Compacted "what was compacted"
 
     let leases =
-        [ for lease in store().ReadLeases true -> lease.Id, lease.Ttl, [ for key in lease.Keys -> Translation.bytes key ] ]
+        [ for lease in store().ReadLeases true -> lease.Id, lease.TtlSeconds, [ for key in lease.Keys -> Translation.bytes key ] ]
 
     let ofLease id =
         [ for KeyValue(key, record) in records state do

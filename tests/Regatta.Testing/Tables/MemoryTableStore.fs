@@ -54,7 +54,7 @@ type private MemoryBatch(handles: HandleCounter, growth: TableSizeCounter | null
 
     interface ITableBatch with
         member _.Put(key, header, value) = add (PutRow { Key = key.ToArray(); Header = header; Value = value.ToArray() })
-        member _.RecordReplaced(key, revision, replaced) = add (Replace(key.ToArray(), revision, replaced))
+        member _.RecordOldVersion(key, revision, replaced) = add (Replace(key.ToArray(), revision, replaced))
         member _.SizeDelta = growth
         member _.SetLease(id, ttl, granted) = add (SetLease(id, ttl, granted))
         member _.Delete key = add (DeleteRow(key.ToArray()))
@@ -92,7 +92,7 @@ type MemoryTableStore(incarnation: Incarnation) =
 
     let keysOf (snapshot: MemoryState) lease =
         [| for row in snapshot.Rows do
-               if row.Header.Lease = lease then ReadOnlyMemory row.Key |]
+               if row.Header.LeaseId = lease then ReadOnlyMemory row.Key |]
 
     let latest =
         lazy
@@ -275,8 +275,8 @@ type MemoryTableStore(incarnation: Incarnation) =
         member _.Epoch = state.Applied.Epoch
         member _.CompactRevision = state.Applied.Compacted
         member _.Break = state.Applied.Break
-        member _.Staging = state.Applied.Staging
-        member _.IsRetiring = state.Applied.IsRetiring
+        member _.RevisionScheme = state.Applied.Staging
+        member _.IsPendingDeleteOrReplace = state.Applied.IsPendingDeleteOrReplace
 
         member _.Get(key, withValue) =
             let read = current ()
@@ -322,7 +322,7 @@ type MemoryTableStore(incarnation: Incarnation) =
             if leaseChanges = 0L && not state.Leases.IsEmpty then leaseChanges <- state.Applied.Index + 1L
             leaseChanges
 
-        member _.Size = size
+        member _.SizeCounter = size
 
         member store.StartCountingSize counter =
             size <- counter
@@ -356,7 +356,7 @@ type MemoryTableStore(incarnation: Incarnation) =
             let next, opened = ref (struct (from, 0)), replacements
 
             { new IChangeReader with
-                member _.BytesLeft = changesFrom next.Value |> List.sumBy (fun (_, record) -> int64 record.Length)
+                member _.UnreadBytes = changesFrom next.Value |> List.sumBy (fun (_, record) -> int64 record.Length)
 
                 member _.Read maxBytes =
                     let snapshot, struct (nextRevision, _) = current (), next.Value

@@ -12,7 +12,7 @@ type private Results(count: int) =
     member _.All = slots |> Seq.mapi (fun position slot -> Expect.wantSome slot $"position {position} is answered") |> List.ofSeq
 
     interface Core.Apply.ICommandResultSink with
-        member _.Set(position, result) =
+        member _.SetResultAt(position, result) =
             Expect.isNone slots[position] $"position {position} is answered once"
             slots[position] <- Some result
 
@@ -125,7 +125,7 @@ type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
         let store = environment.Store
         let past = Core.Queries.PastRecordReconstructor(store, earlier.Revision, store.Revision)
 
-        while past.Advance 100 do
+        while past.TryReadMore 100 do
             ()
 
         let put content (KeyValue(key: ReadOnlyMemory<byte>, record: Core.KeyRecord | null)) =

@@ -22,7 +22,7 @@ type Step =
 type Script = { PageBytes: int; Steps: Step list }
 
 module Script =
-    let pageSizes = [ 1; 64; 200; 600; 6_000; Regatta.Core.PageSize.Default ]
+    let pageSizes = [ 1; 64; 200; 600; 6_000; Regatta.Core.PageSize.DefaultBytes ]
     let private pageBytes = Gen.elements pageSizes
 
     let commands script =

@@ -42,7 +42,7 @@ internal sealed record HttpParameter(ParameterLocation Location, string Name, Ty
     public static readonly HttpParameter LongPollWait = Query<string>(
         "wait", "Wait up to this long, such as 30s, for the ETag to differ from If-None-Match. Without it, wait for the key to exist.");
 
-    public static readonly HttpParameter CachedETag = Query<string>("etag", "Overrides If-None-Match, which a caching proxy may remove.");
+    public static readonly HttpParameter ETagQuery = Query<string>("etag", "Overrides If-None-Match, which a caching proxy may remove.");
 
     public static readonly HttpParameter Consistency = Query<ReadConsistency>(
         "consistency", "Which writes the read must see: this node's (the default), this site's, or those of all sites.");
@@ -80,16 +80,17 @@ internal sealed record HttpParameter(ParameterLocation Location, string Name, Ty
         SessionToken.MetadataName, "A session token. Send the last one that you received to read your own writes anywhere.");
 
     public static readonly HttpParameter ForwardToLeaderHeader = Header<string>(
-        CallHeaders.AllowForwardHeader, "Send true to let the leader site answer if this site is too stale.");
+        ForwardedCallHeaders.AllowForwardHeader, "Send true to let the leader site answer if this site is too stale.");
 
     public static readonly HttpParameter ObserverOnlyHeader = Header<string>(
-        CallHeaders.ObserverOnlyHeader, "Send true if this request must not count for or against a staged release.");
+        ForwardedCallHeaders.ObserverOnlyHeader, "Send true if this request must not count for or against a staged release.");
 
     public static readonly HttpParameter ApplicationHeader = Header<string>(
-        CallHeaders.ApplicationNameHeader, "The percent-encoded name that you acknowledge releases under. They then wait for your answer.");
+        ForwardedCallHeaders.ApplicationNameHeader,
+        "The percent-encoded name that you acknowledge releases under. They then wait for your answer.");
 
     public static readonly HttpParameter WriteMessageHeader =
-        Header<string>(CallHeaders.WriteMessageHeader, "A percent-encoded note for the key's history.");
+        Header<string>(ForwardedCallHeaders.WriteMessageHeader, "A percent-encoded note for the key's history.");
 
     public static readonly HttpParameter ETag = Header<string>("ETag", "Identifies this state of the key or page, at every site.");
 

@@ -16,7 +16,7 @@ namespace Regatta.Api.Http.Kv;
 internal sealed class KvHttpApi(
     PortCallPolicy port, bool requiresAuth, HostHeaderAllowlist hosts, KvHttpHandlers handlers, Authorizer access, TimeProvider time)
 {
-    private readonly PortCallPolicy _port = port with
+    private readonly PortCallPolicy _callPolicy = port with
     {
         AdmissionCheck = call =>
         {
@@ -74,7 +74,7 @@ internal sealed class KvHttpApi(
     private async Task RunAsync(KvHttpRoute route, RawUrlParts target, HttpContext http)
     {
         JsonCallContext call = new(http, route.FullName, time.GetUtcNow());
-        RpcMethodMiddleware guarded = _port.CreateMiddleware(route);
+        RpcMethodMiddleware guarded = _callPolicy.CreateMiddleware(route);
         try
         {
             if (route.StreamHandler is { } stream)

@@ -85,7 +85,7 @@ internal sealed class KvHttpHandlers(
         TxnOp.Put put = new(request.GetKey(), await request.ReadBodyAsync(options.MaxRequestBytes), WantPrevious: false);
         WriteResult writeResult = await (condition is not null ? conditional.ExecuteAsync(call, request.Table, put, condition, ttl)
             : ttl > 0 ? leases.PutWithTtlAsync(call, request.Table, put, ttl)
-            : writes.ExecuteAsync(call, request.Table, Commands.Put(put)));
+            : writes.ExecuteAsync(call, request.Table, CommandHelpers.Put(put)));
         return KvHttpReply.Of(writeResult) with
         {
             ETag = ETagPreconditions.Quote(RecordETag.Compute(writeResult.Header.Revision, put.Value.Span)),
@@ -114,7 +114,7 @@ internal sealed class KvHttpHandlers(
             : request.GetString(HttpParameter.AfterEventId);
         WatchResumePoint? from = id is null ? null : ResumeTokens.ParseEventId(id);
         WatchCommand.Create watch = new(
-            Id: 1, request.Table, new WatchedKeys(keys, WithPrevious: false), from?.Start ?? default, WantsProgress: true,
+            Id: 1, request.Table, new WatchSubscription(keys, WithPrevious: false), from?.Start ?? default, WantsProgress: true,
             from?.Incarnation);
         return streams.RunAsync(request.Context, token => watches.RunAsync(request.Call, new SseWatchStream(request.Http, watch), token));
     }

@@ -12,7 +12,7 @@ namespace Regatta.Api.Http.Kv;
 /// An HTTP response before serialization. Serialization is deferred so that memory can be reserved for it first. Immutable.
 /// </summary>
 /// <param name="Body">The raw bytes of a stored value, an object that <see cref="KvJson"/> can serialize, or null for no body.</param>
-internal sealed record KvHttpReply(int Status, object? Body, long Bytes = 0) : INonProtobufReply
+internal sealed record KvHttpReply(int Status, object? Body, long EstimatedBodyBytes = 0) : INonProtobufReply
 {
     public static readonly KvHttpReply NotModified = new(StatusCodes.Status304NotModified, Body: null);
 
@@ -63,7 +63,7 @@ internal sealed record KvHttpReply(int Status, object? Body, long Bytes = 0) : I
         else if (Body is not null)
         {
             response.ContentType = Body is Problem ? MediaTypeNames.Application.ProblemJson : HttpBodies.JsonContentType;
-            if (HttpCompression.NegotiateGzip(http, Bytes))
+            if (HttpCompression.NegotiateGzip(http, EstimatedBodyBytes))
                 await HttpCompression.CompressAsync(http, Body, WriteJson);
             else if (sendsBody)
                 await WriteJsonAsync(response, Body, http.RequestAborted);

@@ -37,7 +37,7 @@ internal sealed class KvHttpRequest
                 throw InvalidArgumentError($"the query parameter {name} may appear only once");
         }
 
-        Preconditions = new ETagPreconditions(route, Http.Request.Headers, GetString(HttpParameter.CachedETag));
+        Preconditions = new ETagPreconditions(route, Http.Request.Headers, GetString(HttpParameter.ETagQuery));
     }
 
     public ServerCallContext Context { get; }

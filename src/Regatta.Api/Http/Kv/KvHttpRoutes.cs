@@ -41,7 +41,7 @@ internal static class KvHttpRoutes
     private const string TablePath = "/v1/kv/{table}";
 
     private static readonly HttpParameter[] ReadParameters =
-        [LongPollWait, CachedETag, Consistency, MinRevision, MaxStaleness, IfNoneMatch, Prefer, SessionTokenHeader, ForwardToLeaderHeader,
+        [LongPollWait, ETagQuery, Consistency, MinRevision, MaxStaleness, IfNoneMatch, Prefer, SessionTokenHeader, ForwardToLeaderHeader,
             ObserverOnlyHeader, ApplicationHeader];
 
     public static KvHttpRoute[] All { get; } =

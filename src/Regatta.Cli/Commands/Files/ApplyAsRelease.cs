@@ -30,7 +30,7 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
         CommandInvocation run, TableReleaseClient table, FileApplyPlan plan, bool prune, CancellationToken token)
     {
         ReleaseChanges unreleased = await table.DiffAsync(new ReleaseDiffRequest(), token);
-        if ((ulong)unreleased.Summary.DraftRevision != plan.BaseState.Revision)
+        if ((ulong)unreleased.FirstPage.DraftRevision != plan.BaseState.Revision)
             throw table.DraftChangedError();
         KeyFolder folder = plan.BaseState.Folder;
         HashSet<ByteString> otherKeys =

@@ -42,8 +42,8 @@ internal static class ApplyFilesCommand
             // Use one session for the read and the write, so that the write fails if the table is replaced in between. The transaction's
             // compares are not enough, because they could also succeed on the new table.
             Session session = Session.Begin();
-            using RegattaClient client = new(run.Connection with { Session = session });
-            TableReleaseClient stagedTable = TableReleaseClient.FromDraftOption(run) ?? new(run, run.Table);
+            using RegattaClient client = new(run.ConnectionOptions with { Session = session });
+            TableReleaseClient stagedTable = TableReleaseClient.FindIfTableIsDraft(run) ?? new(run, run.Table);
             if (run.Get(wait) && !run.Get(release))
                 throw CommandException.UsageError("--wait needs --release, because it waits for the release to finish");
             if (run.Get(wait))
@@ -136,7 +136,7 @@ internal static class ApplyFilesCommand
         string? leaderSite = null;
         try
         {
-            leaderSite = run.Hints.ForLeaderSite(await client.Site.SitesAsync(token));
+            leaderSite = run.SuggestedFlags.ForLeaderSite(await client.Site.SitesAsync(token));
         }
         catch (Exception e) when (e is RegattaException or CommandException or OperationCanceledException)
         {
@@ -144,8 +144,9 @@ internal static class ApplyFilesCommand
         }
 
         await run.Context.StandardError.WriteLineAsync("to undo this and all later changes to the table: "
-            + $"regatta table revert {UntrustedText.ShellQuote(run.Table)} --to {revision - 1}{leaderSite ?? run.Hints.CurrentFlagsText}");
-        if (TableReleaseClient.FromDraftOption(run) is { } stagedTable)
+            + $"regatta table revert {UntrustedText.ShellQuote(run.Table)} --to "
+            + $"{revision - 1}{leaderSite ?? run.SuggestedFlags.CurrentFlagsText}");
+        if (TableReleaseClient.FindIfTableIsDraft(run) is { } stagedTable)
             await run.Context.StandardError.WriteLineAsync(
                 $"readers of {stagedTable.TableName} see no change until you run: {stagedTable.FormatCommand("start")}");
     }

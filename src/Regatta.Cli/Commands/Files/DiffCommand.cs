@@ -95,7 +95,7 @@ internal sealed class DiffCommand
     private async Task<string> CompareStatesAsync(
         CommandInvocation run, KeyFolder folder, RangeRequest read, DiffPrinter printer, CancellationToken token)
     {
-        ClientOptions connection = LongRunningCall.WithStepTimeout(run) with { Session = run.Connection.Session ?? Session.Begin() };
+        ClientOptions connection = LongRunningCall.WithStepTimeout(run) with { Session = run.ConnectionOptions.Session ?? Session.Begin() };
         // Read the --to-endpoints site in a separate session. In a shared session, it would wait to catch up with the first site instead of
         // returning its current data.
         ClientOptions targetOptions = run.Get(_toEndpointsOption) is { } endpoints ? CreateTargetClientOptions(run, endpoints) : connection;
@@ -138,7 +138,8 @@ internal sealed class DiffCommand
             ClientOptions targetOptions =
                 LongRunningCall.WithStepTimeout(run) with { Endpoints = ClientOptions.Of(endpoints).Endpoints, Session = Session.Begin() };
             return run.IdTokenProvider is null
-                || new SignInFile(run.Context).Read().Exists(saved => saved.IsValidFor(run.Connection) && saved.IsValidFor(targetOptions))
+                || new SignInFile(run.Context).Read()
+                    .Exists(saved => saved.IsValidFor(run.ConnectionOptions) && saved.IsValidFor(targetOptions))
                 ? targetOptions
                 : throw CommandException.UsageError(
                     $"you have not signed in at {endpoints} with the same account; "

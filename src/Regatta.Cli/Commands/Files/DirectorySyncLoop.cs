@@ -51,7 +51,7 @@ internal sealed class DirectorySyncLoop : IDisposable
         directory.RemoveOldSnapshotsAndLinks();
         _consistencySession = Session.Resume(state?.Session ?? "");
         string application = hook is null ? "" : $"sync@{Environment.MachineName}:{directory.Root}";
-        _client = new RegattaClient(run.Connection with { Session = _consistencySession, Application = application });
+        _client = new RegattaClient(run.ConnectionOptions with { Session = _consistencySession, Application = application });
         _acknowledger = new SyncReleaseAcknowledger(_client, run.Table, application);
     }
 

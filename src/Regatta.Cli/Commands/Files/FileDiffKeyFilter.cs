@@ -11,7 +11,7 @@ internal sealed class FileDiffKeyFilter(KeyFolder folder, Func<ByteString, bool>
     // The ignore rules are slow to apply. For a key that is skipped anyway, they only decide which note counts it.
     private const int MaxKeysCheckedForIgnore = 100_000;
 
-    private readonly List<string> _ignoredNames = [];
+    private readonly List<string> _ignoredKeyNames = [];
     private long _skippedLeasedKeyCount;
     private long _ignoredCount;
     private long _keysNotInSourceCount;
@@ -49,7 +49,7 @@ internal sealed class FileDiffKeyFilter(KeyFolder folder, Func<ByteString, bool>
         if (_skippedLeasedKeyCount > 0)
             yield return $"ignoring {AffectedKeyCount.Format(_skippedLeasedKeyCount)} with a lease";
         if (_ignoredCount > 0)
-            yield return "ignoring keys that match the ignore rules: " + FileApplyPlan.FormatShortList(_ignoredNames, _ignoredCount);
+            yield return "ignoring keys that match the ignore rules: " + FileApplyPlan.FormatShortList(_ignoredKeyNames, _ignoredCount);
         if (_keysNotInSourceCount > 0)
             yield return $"ignoring {AffectedKeyCount.Format(_keysNotInSourceCount)} not in {DefiningSource?.Path}; "
                 + "--prune includes such keys as deletions";
@@ -58,6 +58,6 @@ internal sealed class FileDiffKeyFilter(KeyFolder folder, Func<ByteString, bool>
     private void AddIgnored(ByteString key)
     {
         if (++_ignoredCount <= FileApplyPlan.MaxListedNames)
-            _ignoredNames.Add(folder.FormatKey(key));
+            _ignoredKeyNames.Add(folder.FormatKey(key));
     }
 }

@@ -36,7 +36,7 @@ internal sealed class ImportCommand
         [
             new(_replaceFlag, ImportWithReplace.RunAsync),
             new(_pruneFlag, (import, token) =>
-                ImportWithPrune.RunAsync(import, import.Run.Get(_concurrencyOption), GetRetryTimeout(import.Run), token)),
+                ImportWithPrune.RunAsync(import, import.Invocation.Get(_concurrencyOption), GetRetryTimeout(import.Invocation), token)),
         ];
         Command command = new("import",
             "Write the records of a file from `regatta export` in batches. Stops at the first error and prints its line number. "
@@ -103,11 +103,11 @@ internal sealed class ImportCommand
     }
 
     private Task<(PutPipelineResult Result, int Unsettled)> WriteAsync(
-        CommandInvocation run, ImportRecordReader reader, long? bytes, CancellationToken token) => TableReplacementGuard.RunAsync(
+        CommandInvocation run, ImportRecordReader reader, long? bytes, CancellationToken token) => TableIncarnationPin.RunAsync(
         run, "the import", "records that were already imported may be lost; import the file again from its first line",
         async (session, sessionAborted) =>
         {
-            using RegattaClient client = new(run.Connection with { Session = session });
+            using RegattaClient client = new(run.ConnectionOptions with { Session = session });
             PutPipeline pipeline =
                 new(client, run.Table, run.Get(_concurrencyOption)) { RetryFor = GetRetryTimeout(run), UsesBatches = true };
             PutPipelineResult result = await ProgressDisplay.RunAsync(

@@ -16,16 +16,16 @@ namespace Regatta.Cli.Commands.Files;
 /// </summary>
 internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient client, BulkWritePolicy policy)
 {
-    private readonly CommandInvocation _invocation = import.Run;
+    private readonly CommandInvocation _invocation = import.Invocation;
 
     // A restored or recreated table can have the same mod revisions, so compares alone would not protect it.
     public static Task RunAsync(WholeTableImport import, int concurrency, TimeSpan retryTimeout, CancellationToken token) =>
-        TableReplacementGuard.RunAsync(
-            import.Run, "the import", "run the command again to compare the input with the new content",
+        TableIncarnationPin.RunAsync(
+            import.Invocation, "the import", "run the command again to compare the input with the new content",
             async (session, sessionAborted) =>
             {
-                using RegattaClient client = new(import.Run.Connection with { Session = session });
-                await new ImportWithPrune(import, client, new BulkWritePolicy(import.Run.Context.Clock, retryTimeout))
+                using RegattaClient client = new(import.Invocation.ConnectionOptions with { Session = session });
+                await new ImportWithPrune(import, client, new BulkWritePolicy(import.Invocation.Context.Clock, retryTimeout))
                     .PlanAndWriteDiffAsync(concurrency, sessionAborted);
                 return true;
             },

@@ -14,11 +14,11 @@ internal sealed class ImportWithReplace(WholeTableImport import, ReplaceResponse
 {
     private const string ConfirmationWord = "replace";
 
-    private readonly CommandInvocation _invocation = import.Run;
+    private readonly CommandInvocation _invocation = import.Invocation;
     private long _sentRecordCount;
 
     public static async Task RunAsync(WholeTableImport import, CancellationToken token) =>
-        await new ImportWithReplace(import, await DryRunAsync(import.Run, token)).ReplaceAsync(token);
+        await new ImportWithReplace(import, await DryRunAsync(import.Invocation, token)).ReplaceAsync(token);
 
     /// <summary>Gets every refusal that does not depend on the records, because sorting them can take minutes.</summary>
     private static async Task<ReplaceResponse> DryRunAsync(CommandInvocation run, CancellationToken token)

@@ -7,27 +7,27 @@ namespace Regatta.Cli.Commands.Files;
 /// <param name="InputName">The input's name, for messages.</param>
 /// <param name="MaxDeletePercent">The share of the table's keys that the import may remove.</param>
 internal sealed record WholeTableImport(
-    CommandInvocation Run, Stream Input, string InputName, ConfirmationPrompt Confirmation, int MaxDeletePercent)
+    CommandInvocation Invocation, Stream Input, string InputName, ConfirmationPrompt Confirmation, int MaxDeletePercent)
 {
     public const string MaxDeleteOptionName = "--max-delete-percent";
 
     public string TemporaryDirectory =>
-        Run.Context.Environment.GetValueOrDefault("TMPDIR") is { Length: > 0 } directory ? directory : Path.GetTempPath();
+        Invocation.Context.Environment.GetValueOrDefault("TMPDIR") is { Length: > 0 } directory ? directory : Path.GetTempPath();
 
     /// <summary>Reads and sorts all input. This can take minutes, so check the table and the caller's rights first.</summary>
     /// <exception cref="CommandException">The table is staged, a line is malformed, or the temporary directory is full.</exception>
     public async Task<SortedImportRecords> ReadAndSortInputAsync(CancellationToken token)
     {
-        if (Run.Table.Contains('@', StringComparison.Ordinal) || await Run.IsStagedAsync(Run.Table, token))
+        if (Invocation.Table.Contains('@', StringComparison.Ordinal) || await Invocation.IsStagedAsync(Invocation.Table, token))
         {
             throw new CommandException(
                 ExitCode.Failed,
-                $"cannot prune or replace table {Run.Table}, because it uses staged releases; nothing was changed",
+                $"cannot prune or replace table {Invocation.Table}, because it uses staged releases; nothing was changed",
                 "use `regatta apply --prune --release`, or a plain import into the draft");
         }
         ImportRecordReader reader = new(Input, fromLine: 1, skipMalformed: false);
         return await ProgressDisplay.RunAsync(
-            Run.Context,
+            Invocation.Context,
             Input.CanSeek ? Input.Length : null,
             () => (reader.BytesRead, reader.LinesRead),
             () => SortedImportRecords.ReadAndSortAsync(
@@ -41,7 +41,7 @@ internal sealed record WholeTableImport(
         {
             throw new CommandException(
                 ExitCode.Failed,
-                $"the import would delete {deleteCount} of {AffectedKeyCount.Format(keyCount)} in table {Run.Table}, "
+                $"the import would delete {deleteCount} of {AffectedKeyCount.Format(keyCount)} in table {Invocation.Table}, "
                     + $"which is more than {MaxDeletePercent} %; nothing was changed",
                 $"check that {InputName} is complete; if it is, add {MaxDeleteOptionName} {(deleteCount * 100 + keyCount - 1) / keyCount}");
         }

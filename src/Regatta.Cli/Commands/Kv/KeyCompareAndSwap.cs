@@ -12,7 +12,7 @@ internal sealed class KeyCompareAndSwap(CommandInvocation run, ByteString key) :
 {
     // Always use a session, so that the write fails if the table is recreated after the read. Comparing revisions is not enough, because
     // the new table's revisions are unrelated to the old ones.
-    private readonly RegattaClient _client = new(run.Connection with { Session = run.Connection.Session ?? Session.Begin() });
+    private readonly RegattaClient _client = new(run.ConnectionOptions with { Session = run.ConnectionOptions.Session ?? Session.Begin() });
 
     public string DisplayKey => ByteEscaping.Escape(key.Span);
 

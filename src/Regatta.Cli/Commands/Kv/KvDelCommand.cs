@@ -35,7 +35,7 @@ internal static class KvDelCommand
             };
             DeleteRangeResponse? reply = keys.RangeEnd.IsEmpty && !confirmation.IsDryRun(run)
                 ? await run.Client.Kv.DeleteRangeAsync(request, token)
-                : await TableReplacementGuard.RunAsync(
+                : await TableIncarnationPin.RunAsync(
                     run, "the delete", "check the table's new content before you run the command again", PlanAndDeleteAsync, token);
             if (reply is null)
                 return;
@@ -47,7 +47,7 @@ internal static class KvDelCommand
             {
                 AffectedKeyCount keyCount =
                     await AffectedKeyCount.ReadAsync(
-                        run, run.Connection with { Session = session }, run.Table, keys, Consistency.Global, sessionAborted);
+                        run, run.ConnectionOptions with { Session = session }, run.Table, keys, Consistency.Global, sessionAborted);
                 if (!await confirmation.ConfirmAsync(run, [.. DescribePlan(run.Table, keyCount)], run.Table, sessionAborted))
                     return null;
                 // Counting the deleted keys requires read permission, which the user may lack.

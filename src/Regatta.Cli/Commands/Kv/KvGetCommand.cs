@@ -20,7 +20,7 @@ internal static class KvGetCommand
             RangeRequest request = range.CreateRequest(run, keys.GetSelection(run), readOptions.CreateRequest(run, Consistency.Local));
             RangePrintMode view = range.GetPrintMode(run);
             KeyValuePrinter printer = new(new BufferedOutput(run.Context.Output), run.GetFormat(), view);
-            ClientOptions options = run.Connection with { Answered = printer.SetProvenance };
+            ClientOptions options = run.ConnectionOptions with { Answered = printer.SetProvenance };
             if (view.CountOnly)
             {
                 await printer.PrintPageAsync(await AffectedKeyCount.CountAsync(run, options, request, token), token);

@@ -28,11 +28,11 @@ internal static class ReleaseControlCommands
         common, "abort", "Take the release back in every ring. Does not ask for confirmation, and does not change the draft.",
         static calls => calls.AbortAsync);
 
-    public static Command BuildApprove(CommonCliOptions common) => BuildRingStep(
+    public static Command BuildApprove(CommonCliOptions common) => BuildAdvanceRingCommand(
         common, "approve", "Allow the release into the next ring. Its current ring still has to pass, for the whole bake time.",
         static calls => calls.ApproveAsync, static status => status.Phase == ReleasePhase.AwaitingApproval ? status.Ring : "");
 
-    public static Command BuildPromote(CommonCliOptions common) => BuildRingStep(
+    public static Command BuildPromote(CommonCliOptions common) => BuildAdvanceRingCommand(
         common, "promote", "Skip the rest of the current ring's bake time, whatever the evidence says. Does not approve the next ring.",
         static calls => calls.PromoteAsync, static status => status.Ring);
 
@@ -70,7 +70,7 @@ internal static class ReleaseControlCommands
     /// advance the release twice.
     /// </summary>
     /// <param name="getDefaultRing">Returns the ring to use if --from is not given.</param>
-    private static Command BuildRingStep(
+    private static Command BuildAdvanceRingCommand(
         CommonCliOptions common, string verb, string description, Func<ReleaseCalls, ReleaseControlRpc> call,
         Func<ReleaseStatus, string> getDefaultRing)
     {

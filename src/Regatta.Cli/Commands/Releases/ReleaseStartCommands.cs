@@ -31,8 +31,8 @@ internal static class ReleaseStartCommands
             }
 
             StartReleaseRequest request =
-                new() { DraftRevision = diff.Summary.DraftRevision, OverrideGuards = run.Get(overrideGuards), Insist = run.Get(insist) };
-            CommandException? error = table.GetInProgressError(status) ?? GetStartError(diff.Summary, request);
+                new() { DraftRevision = diff.FirstPage.DraftRevision, OverrideGuards = run.Get(overrideGuards), Insist = run.Get(insist) };
+            CommandException? error = table.GetInProgressError(status) ?? GetStartError(diff.FirstPage, request);
             bool isConfirmed =
                 await table.ShowAndConfirmAsync(confirmation, status, diff.Changes, diff.UserNotices, prompt: error is null, token);
             if (error is not null)
@@ -61,7 +61,7 @@ internal static class ReleaseStartCommands
             ReleaseStatus status = await table.GetStatusAsync(token);
             // Name the release to roll back to explicitly. The default, the release before the latest, can change while the user reviews
             // the plan.
-            RollbackRequest request = new() { Table = table.TableName, To = diff.Summary.RollbackTo, Now = run.Get(now) };
+            RollbackRequest request = new() { Table = table.TableName, To = diff.FirstPage.RollbackTo, Now = run.Get(now) };
             List<string> notes =
             [
                 diff.Changes.Count > 0 ? $"roll back to release {request.To}{(request.Now ? ", in all rings at once" : "")}"

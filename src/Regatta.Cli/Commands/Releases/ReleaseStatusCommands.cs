@@ -56,7 +56,7 @@ internal static class ReleaseStatusCommands
     private static object?[] ToRow(ReleaseEvent entry) =>
     [
         ResultPrinter.FormatTime(DateTimeOffset.FromUnixTimeMilliseconds(entry.TimeMs)), entry.Release > 0 ? entry.Release : null,
-        StateNames.Of(entry.Kind), NullIfEmpty(entry.Ring), entry.HasAuthor ? NullIfEmpty(entry.Author) : "(automatic)",
+        StateNames.ToSnakeCase(entry.Kind), NullIfEmpty(entry.Ring), entry.HasAuthor ? NullIfEmpty(entry.Author) : "(automatic)",
         NullIfEmpty(entry.Message),
     ];
 

@@ -18,10 +18,10 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
     [
         ("table", status.Table),
         ("release", _latestRelease.Id),
-        ("state", StateNames.Of(_latestRelease.State)),
-        ("phase", StateNames.Of(status.Phase)),
+        ("state", StateNames.ToSnakeCase(_latestRelease.State)),
+        ("phase", StateNames.ToSnakeCase(status.Phase)),
         ("ring", CurrentRing?.Name),
-        ("verdict", status.Judgement is { } judgement ? StateNames.Of(judgement.Verdict) : null),
+        ("verdict", status.Judgement is { } judgement ? StateNames.ToSnakeCase(judgement.Verdict) : null),
         ("bake_left_ms", RemainingBakeMs),
         ("stuck", status.IsStuck),
         ("stable", status.Stable),
@@ -65,7 +65,13 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
         : null;
 
     private IEnumerable<object?[]> HealthEvidenceRows => (status.Judgement?.Evidence ?? []).Select(static item =>
-        (object?[])[StateNames.Of(item.Kind), item.Ring, item.IsPending ? "pending" : StateNames.Of(item.Verdict), item.Detail]);
+        (object?[])
+        [
+            StateNames.ToSnakeCase(item.Kind),
+            item.Ring,
+            item.IsPending ? "pending" : StateNames.ToSnakeCase(item.Verdict),
+            item.Detail,
+        ]);
 
     private string ProgressText => status.Phase switch
     {
@@ -132,7 +138,7 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
         : ring.Release != status.Release
             ? (plan.Approve && !IsRollback && !(status.IsApproved && plan == NextRing) ? "needs_approval" : "waiting")
         : status.Phase == ReleasePhase.Interrupted ? "interrupted"
-        : ring.Name == status.Ring && status.Phase != ReleasePhase.AwaitingApproval ? StateNames.Of(status.Phase)
+        : ring.Name == status.Ring && status.Phase != ReleasePhase.AwaitingApproval ? StateNames.ToSnakeCase(status.Phase)
         : "released";
 
     private object?[] ToRow(RingStatus ring, RingPlan plan) =>

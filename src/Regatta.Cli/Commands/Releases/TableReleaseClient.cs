@@ -11,11 +11,11 @@ namespace Regatta.Cli.Commands.Releases;
 
 /// <summary>The changes of a release, combined from all pages of a <see cref="ReleaseDiff"/>.</summary>
 /// <param name="PreviouslyFailed">The changes that were also part of an earlier release that was aborted or rolled back.</param>
-/// <param name="Summary">The first page, which has the fields that describe the whole diff.</param>
-internal sealed record ReleaseChanges(IReadOnlyList<KeyDiff> Changes, IReadOnlyList<KeyDiff> PreviouslyFailed, ReleaseDiff Summary)
+/// <param name="FirstPage">The first page, which has the fields that describe the whole diff.</param>
+internal sealed record ReleaseChanges(IReadOnlyList<KeyDiff> Changes, IReadOnlyList<KeyDiff> PreviouslyFailed, ReleaseDiff FirstPage)
 {
-    public IEnumerable<string> UserNotices => Summary.Warnings.Select(static text => "warning: " + text)
-        .Concat(Summary.Violations.Select(static text => "guard violated: " + text)).Select(KeyFileTree.EscapeForDisplay);
+    public IEnumerable<string> UserNotices => FirstPage.Warnings.Select(static text => "warning: " + text)
+        .Concat(FirstPage.Violations.Select(static text => "guard violated: " + text)).Select(KeyFileTree.EscapeForDisplay);
 }
 
 internal sealed class TableReleaseClient(CommandInvocation run, string name)
@@ -33,16 +33,17 @@ internal sealed class TableReleaseClient(CommandInvocation run, string name)
 
     public string ResetDraftCommandLine =>
         $"regatta table revert {UntrustedText.ShellQuote(DraftTableName)} --like "
-        + $"{UntrustedText.ShellQuote(name)}{run.Hints.CurrentFlagsText}";
+        + $"{UntrustedText.ShellQuote(name)}{run.SuggestedFlags.CurrentFlagsText}";
 
     public static Positional<string> CreateTableArgument() => new("TABLE", "Name of the table, without @draft.");
 
     /// <summary>Returns the staged table if --table names its draft (TABLE@draft), and null otherwise.</summary>
-    public static TableReleaseClient? FromDraftOption(CommandInvocation run) =>
+    public static TableReleaseClient? FindIfTableIsDraft(CommandInvocation run) =>
         run.Table.EndsWith(DraftSuffix, StringComparison.Ordinal) ? new(run, run.Table[..^DraftSuffix.Length]) : null;
 
     public string FormatCommand(string verb, params string[] options) =>
-        string.Join(' ', ["regatta release", verb, .. options.Prepend(name).Select(UntrustedText.ShellQuote)]) + run.Hints.CurrentFlagsText;
+        string.Join(' ', ["regatta release", verb, .. options.Prepend(name).Select(UntrustedText.ShellQuote)])
+        + run.SuggestedFlags.CurrentFlagsText;
 
     public Task<ReleaseStatus> GetStatusAsync(CancellationToken token) =>
         run.Client.Releases.StatusAsync(new ReleaseStatusRequest { Table = name }, token);

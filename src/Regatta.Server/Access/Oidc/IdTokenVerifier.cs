@@ -101,7 +101,7 @@ internal sealed class IdTokenVerifier(OidcOptions options, IssuerKeyCache keys, 
     /// <returns>
     /// True if a token that <see cref="Verify"/> accepted earlier might now be invalid. Open streams must then be authorized again.
     /// </returns>
-    public bool EvictExpired() =>
+    public bool EvictInvalidatedTokens() =>
         _cache.Count(entry => !IsStillValid(entry.Value) && _cache.TryRemove(entry)) + Interlocked.Exchange(ref _cacheOverflowed, 0) > 0;
 
     private Caller ToRefusedCaller(Exception cause) => cause switch

@@ -35,7 +35,7 @@ internal sealed partial class IssuerKeyCache(
     /// <summary>
     /// How long a call waits for new keys. Shorter than a client's default timeout, so that the client learns why its token is refused.
     /// </summary>
-    private static readonly TimeSpan RefreshTimeout = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan RefreshWaitTimeout = TimeSpan.FromSeconds(2);
 
     private readonly Lock _gate = new();
     private readonly WakeAllSignal _refreshRequested = new();
@@ -75,7 +75,7 @@ internal sealed partial class IssuerKeyCache(
             fetched = _pendingRefresh.Task;
         }
 
-        await fetched.WaitAsync(RefreshTimeout, time)
+        await fetched.WaitAsync(RefreshWaitTimeout, time)
             .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
     }
 

@@ -57,8 +57,8 @@ internal sealed class OidcIssuerRegistry
         return refusal ?? IdTokenVerifier.UnknownIssuerRefusal;
     }
 
-    /// <inheritdoc cref="IdTokenVerifier.EvictExpired"/>
-    public bool EvictExpired() => _verifiers.Aggregate(false, static (anyEvicted, issuer) => issuer.EvictExpired() || anyEvicted);
+    /// <inheritdoc cref="IdTokenVerifier.EvictInvalidatedTokens"/>
+    public bool EvictExpired() => _verifiers.Aggregate(false, static (anyEvicted, issuer) => issuer.EvictInvalidatedTokens() || anyEvicted);
 
     /// <summary>Reads the <c>iss</c> claim without verifying it. Returns null if the token is malformed.</summary>
     private static string? ReadIssuerUrl(string token)

@@ -33,7 +33,7 @@ internal sealed class LongPollReads(ReadPipeline reads, WatchHub watches, TimePr
 
             WatchStart start = new(read.Header.Revision + 1, EventsToSkip: 0, Chain: null);
             WatchCommand.Create watch =
-                new(Id: 1, table, new WatchedKeys(query.Range.Keys, WithPrevious: false), start, WantsProgress: false);
+                new(Id: 1, table, new WatchSubscription(query.Range.Keys, WithPrevious: false), start, WantsProgress: false);
             using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, timeout.Token);
             FirstEventWatchClient client = new(watch, cancellation);
             try

@@ -25,7 +25,7 @@ internal sealed class KeyReverts(
     /// <summary>Returns what <see cref="RevertAsync"/> would change, without writing anything.</summary>
     /// <param name="state">The state to revert to, or null for the state before the key's last change.</param>
     /// <param name="previewRevision">The call fails if the key has changed after this revision. Null means the current revision.</param>
-    public async Task<(ReplyHeader Header, TableDifference Difference)> CompareAsync(
+    public async Task<(ReplyHeader Header, TableDifference Difference)> PreviewRevertAsync(
         Call call, ByteString table, ReadOnlyMemory<byte> key, DiffTarget? state, long? previewRevision)
     {
         if (state is DiffTarget.OtherTable)
@@ -58,13 +58,14 @@ internal sealed class KeyReverts(
         KeyDifference difference = new(key, read.Page!.Records.FirstOrDefault(), earlier.Record);
         if (difference is { Differs: true, IsLeased: true })
         {
-            throw new ServerException(ErrorKind.KeyLeased, difference.Current is { Header.Lease: not 0 }
+            throw new ServerException(ErrorKind.KeyLeased, difference.Current is { Header.LeaseId: not 0 }
                 ? "cannot revert: the key has a lease, so it belongs to a running program; use `regatta kv put --lease` to change it"
                 : $"cannot revert: the key had a lease at revision {earlier.Revision}, and restoring it would make it permanent; "
                     + $"{ChooseRevisionHint}");
         }
 
-        return (read.Header, new TableDifference(revision, earlier.Revision, difference.Differs ? [difference] : [], SkippedCount: 0));
+        return (read.Header, new TableDifference(
+            revision, earlier.Revision, difference.Differs ? [difference] : [], SkippedLeasedKeyCount: 0));
     }
 
     /// <summary>Writes nothing if the key changes in the meantime.</summary>
@@ -75,7 +76,7 @@ internal sealed class KeyReverts(
         (ReplyHeader Header, TableDifference Difference) plan;
         try
         {
-            plan = await CompareAsync(call, table, key, state, previewRevision);
+            plan = await PreviewRevertAsync(call, table, key, state, previewRevision);
         }
         catch (ServerException e)
         {
@@ -99,7 +100,7 @@ internal sealed class KeyReverts(
         await foreach ((KeyChange change, DateTimeOffset? estimatedTime) in
             pages.SelectMany(static page => page).TakeWhile(entry => entry.Change.Revision <= revision))
         {
-            long? writtenAtMs = change.Origin?.Time ?? estimatedTime?.ToUnixTimeMilliseconds();
+            long? writtenAtMs = change.Origin?.UnixTimeMs ?? estimatedTime?.ToUnixTimeMilliseconds();
             (chosen, isTimeKnown) = state switch
             {
                 null => (last, true),
@@ -116,13 +117,13 @@ internal sealed class KeyReverts(
                 + "check the key and the table name, or look for the key in a backup");
         if (last?.Revision > previewRevision)
             throw KeyChangedError.ToException();
-        KeyChange version = chosen ?? throw ServerError.Precondition(
+        KeyChange version = chosen ?? throw ServerError.FailedPrecondition(
             $"nothing to revert to: the key's available history starts at revision {oldest}. If the key was created at that revision, "
             + "delete the key instead; otherwise, look for the older value in a backup")
             .ToException();
         return isTimeKnown
             ? version
-            : throw ServerError.Precondition(
+            : throw ServerError.FailedPrecondition(
                 $"cannot tell which value the key had at that time: it changed at revision {version.Revision}, "
                 + $"and the time of that change is unknown; {ChooseRevisionHint}").ToException();
     }

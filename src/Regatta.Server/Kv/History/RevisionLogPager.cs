@@ -13,7 +13,7 @@ namespace Regatta.Server.Kv.History;
 internal sealed class RevisionLogPager(TableCatalogue catalogue, ReadScheduler scheduler, CallDeadlinePool deadlines)
 {
     private const uint MaxEntriesPerPage = 1000;
-    private const int PageBytes = 1 << 20;
+    private const int MaxPageBytes = 1 << 20;
 
     // The work limit for one page, in units of RevisionSummaryReader.WorkDoneBytes. Enough to scan about 15,000 small revisions.
     private const long MaxWorkPerPage = 16 << 20;
@@ -37,7 +37,7 @@ internal sealed class RevisionLogPager(TableCatalogue catalogue, ReadScheduler s
                 bytes += page.Entries[^1].CalculateSize();
             }
 
-            return page.Entries.Count < limit && bytes < PageBytes;
+            return page.Entries.Count < limit && bytes < MaxPageBytes;
         });
         page.NextBefore = log.NextRevision > 0 ? (ulong)log.NextRevision + 1 : 0;
         page.CompactedBefore = (ulong)log.CompactedBefore;
@@ -73,26 +73,28 @@ internal sealed class RevisionLogPager(TableCatalogue catalogue, ReadScheduler s
     }
 
     // A new or restored table also records the current epoch, although the leader site has not changed.
-    private static bool IsPromotion(RevisionSummary summary) => summary.Epoch.Number > CatalogueKeys.EpochOf(summary.Incarnation.Number);
+    private static bool IsPromotion(RevisionSummary summary) =>
+        summary.EnteredEpoch.Number > CatalogueKeys.EpochOf(summary.Incarnation.Number);
 
     private TableLogEntry ToLogEntry(RevisionSummary summary, IReadOnlyList<RevisionTime> times) => new()
     {
         Revision = (ulong)summary.Revision,
         // If the revision has no timestamp, estimate it from the next time that the node recorded for the table. Do not do so for a restore
         // or promotion: nodes often restart then, so the next recorded time can be much later.
-        TimeMs = summary.Origin?.Time ?? (DescribeSystemEvents(summary).Any()
+        TimeMs = summary.Origin?.UnixTimeMs ?? (DescribeSystemEvents(summary).Any()
             ? 0
             : RevisionTimes.TimeOf(summary.Revision, times, oldestRevision: 0)?.ToUnixTimeMilliseconds() ?? 0),
         Author = summary.Origin?.Author ?? "",
         Message = summary.Origin?.Message ?? string.Join("; ", DescribeSystemEvents(summary)),
-        Keys = { summary.Keys.Select(static key => new ChangedKey { Key = ByteString.CopyFrom(key.Key.Span), IsDeleted = key.IsDeleted }) },
+        Keys = { summary.FirstKeyChanges.Select(
+            static key => new ChangedKey { Key = ByteString.CopyFrom(key.Key.Span), IsDeleted = key.IsDeleted }) },
         Changes = (ulong)summary.ChangeCount,
     };
 
     private IEnumerable<string> DescribeSystemEvents(RevisionSummary summary)
     {
         if (IsPromotion(summary))
-            yield return $"the leader site is {catalogue.GetSiteName(summary.Epoch.Site)} from here on";
+            yield return $"the leader site is {catalogue.GetSiteName(summary.EnteredEpoch.Site)} from here on";
         if (summary.RevisionBeforeBreak is { } previous)
         {
             yield return previous == 0

@@ -9,7 +9,7 @@ namespace Regatta.Server.Kv.History;
 /// <param name="Earlier">The earlier record, or null if the key did not exist then.</param>
 internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecord? Current, KeyRecord? Earlier)
 {
-    public long Bytes => Key.Length + (Current?.Value.Length ?? 0) + (Earlier?.Value.Length ?? 0);
+    public long KeyAndValueBytes => Key.Length + (Current?.Value.Length ?? 0) + (Earlier?.Value.Length ?? 0);
 
     /// <summary>Whether the key's existence or value differs. Valid only if both records include their values.</summary>
     public bool Differs => Current is null ? Earlier is not null : Earlier is null || !Current.Value.Span.SequenceEqual(Earlier.Value.Span);
@@ -18,18 +18,19 @@ internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecor
     /// Whether the key has a lease in either state. Such a key is never reverted: deleting it could break a held lock, and restoring it
     /// would create a lock that never expires.
     /// </summary>
-    public bool IsLeased => Current is { Header.Lease: not 0 } || Earlier is { Header.Lease: not 0 };
+    public bool IsLeased => Current is { Header.LeaseId: not 0 } || Earlier is { Header.LeaseId: not 0 };
 }
 
 /// <param name="CurrentRevision">The table's revision at the time of the comparison.</param>
 /// <param name="EarlierRevision">The earlier revision, or 0 if the table was compared with another table.</param>
-/// <param name="SkippedCount">The differing keys that were left out because they have a lease in either state.</param>
-internal sealed record TableDifference(long CurrentRevision, long EarlierRevision, IReadOnlyList<KeyDifference> Keys, int SkippedCount);
+/// <param name="SkippedLeasedKeyCount">The differing keys that were left out because they have a lease in either state.</param>
+internal sealed record TableDifference(
+    long CurrentRevision, long EarlierRevision, IReadOnlyList<KeyDifference> Keys, int SkippedLeasedKeyCount);
 
 internal enum ComparisonMode
 {
     /// <summary>The keys that differ, with their earlier values. Keys that have or had a lease are left out.</summary>
-    Keys,
+    UnleasedKeys,
 
     /// <summary>The differing keys that have no lease, with both their earlier and their current values.</summary>
     WithCurrentValues,
@@ -69,7 +70,7 @@ internal sealed class TableDiffer(ReadScheduler scheduler, ServerOptions options
                     await scheduler.RunAsync(
                         _ =>
                         {
-                            bool isDone = !past.Advance(PageBytes);
+                            bool isDone = !past.TryReadMore(PageBytes);
                             return past.ChangedKeyCount > MaxDifferingKeys || past.KeyBytes > MaxTotalKeyBytes
                                 || past.ValueBytes > 2 * options.MaxRequestBytes
                                 ? throw LimitExceededError(
@@ -89,12 +90,12 @@ internal sealed class TableDiffer(ReadScheduler scheduler, ServerOptions options
                 }
                 catch (RevisionCompactedException e)
                 {
-                    throw ServerError.Precondition(
+                    throw ServerError.FailedPrecondition(
                         $"the table's content at revision {revision} is no longer available: {e.Message}; "
                         + "restore a backup under another name, and pass that name to `regatta table revert --like`").ToException();
                 }
 
-                return new TableDifference(view.Revision, revision, differences.Keys, differences.SkippedCount);
+                return new TableDifference(view.Revision, revision, differences.Differences, differences.SkippedLeasedKeyCount);
             },
             token);
 
@@ -110,7 +111,7 @@ internal sealed class TableDiffer(ReadScheduler scheduler, ServerOptions options
                 using ViewComparison comparison =
                     new(view, past, (current, earlier) => differences.Add((current ?? earlier)!.Key, current, earlier));
                 await scheduler.RunAsync(_ => comparison.Advance(PageBytes), isLarge: true, token);
-                return new TableDifference(view.Revision, 0, differences.Keys, differences.SkippedCount);
+                return new TableDifference(view.Revision, 0, differences.Differences, differences.SkippedLeasedKeyCount);
             },
             token);
 
@@ -126,7 +127,7 @@ internal sealed class TableDiffer(ReadScheduler scheduler, ServerOptions options
         string excess = keyCount > MaxDifferingKeys ? $"more than {MaxDifferingKeys} keys have changed"
             : maxBytes is null ? $"the changed keys exceed {MaxTotalKeyBytes >> 20} MiB"
             : $"the changes exceed {maxBytes} bytes (this limit depends on limits.max-request-bytes)";
-        return ServerError.Precondition(
+        return ServerError.FailedPrecondition(
             "there are too many differences to compare or revert: "
                 + $"{excess}; to get the earlier contents back, restore a backup").ToException();
     }
@@ -148,9 +149,9 @@ internal sealed class TableDiffer(ReadScheduler scheduler, ServerOptions options
     {
         private long _bytes;
 
-        public List<KeyDifference> Keys { get; } = [];
+        public List<KeyDifference> Differences { get; } = [];
 
-        public int SkippedCount { get; private set; }
+        public int SkippedLeasedKeyCount { get; private set; }
 
         public void Add(ReadOnlyMemory<byte> key, KeyRecord? current, KeyRecord? earlier)
         {
@@ -159,16 +160,16 @@ internal sealed class TableDiffer(ReadScheduler scheduler, ServerOptions options
                 return;
             if (mode != ComparisonMode.WithLeasedKeys && withValues.IsLeased)
             {
-                SkippedCount++;
+                SkippedLeasedKeyCount++;
                 return;
             }
 
             KeyDifference difference = new(
                 key, mode == ComparisonMode.WithCurrentValues || current is null ? current : new KeyRecord(key, current.Header, default),
                 earlier);
-            Keys.Add(difference);
-            if (Keys.Count > MaxDifferingKeys || (_bytes += difference.Bytes) > comparison.MaxResultBytes(mode))
-                throw comparison.LimitExceededError(Keys.Count, comparison.MaxResultBytes(mode));
+            Differences.Add(difference);
+            if (Differences.Count > MaxDifferingKeys || (_bytes += difference.KeyAndValueBytes) > comparison.MaxResultBytes(mode))
+                throw comparison.LimitExceededError(Differences.Count, comparison.MaxResultBytes(mode));
         }
     }
 }

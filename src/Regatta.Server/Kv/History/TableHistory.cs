@@ -38,7 +38,7 @@ internal sealed class TableHistory(
 
     private static readonly ServerError MissingTargetError = ServerError.Invalid(
         "the request does not say what to revert to or compare with; specify a revision, a time or another table");
-    private static readonly ServerError NotLeaderSiteError = ServerError.Precondition(
+    private static readonly ServerError NotLeaderSiteError = ServerError.FailedPrecondition(
         "this site cannot revert a whole table; send the request to a node of the leader site");
 
     /// <summary>Streams the keys that differ between the table and an earlier state, in pages. Always yields at least one page.</summary>
@@ -50,7 +50,7 @@ internal sealed class TableHistory(
         TableDifference? diff = await DiffAsync(source, state, ComparisonMode.WithCurrentValues, call.Cancellation);
         // All differences stay in memory until the client has read the last page. If they do not fit, drop them during the wait.
         long reservedBytes =
-            Math.Min(diff.Keys.Sum(static entry => entry.Bytes + PageSize.RecordOverheadBytes), call.ReplyMemory.MaxReplyBytes);
+            Math.Min(diff.Keys.Sum(static entry => entry.KeyAndValueBytes + PageSize.RecordOverheadBytes), call.ReplyMemory.MaxReplyBytes);
         if (reservedBytes > IReplyMemoryBudget.MaxUnreservedBytes && !call.ReplyMemory.TryReserve(reservedBytes))
         {
             diff = null;
@@ -64,7 +64,7 @@ internal sealed class TableHistory(
         foreach (KeyDifference entry in diff.Keys)
         {
             page.Add(entry);
-            if ((bytes += entry.Bytes) < PageBytes)
+            if ((bytes += entry.KeyAndValueBytes) < PageBytes)
                 continue;
             reauthorize();
             yield return (table.Header(diff.CurrentRevision), diff with { Keys = page });
@@ -93,11 +93,11 @@ internal sealed class TableHistory(
         using CallDeadline deadline = deadlines.Start(call);
         await readOnly.ThrowIfReadOnlyAsync(table, deadline);
         await table.Group.ReadBarrierOrThrowAsync(deadline);
-        await sessions.BeginAsync(call, name);
+        await sessions.WaitForSessionTableAsync(call, name);
         TableDifference diff;
         try
         {
-            diff = await DiffAsync(table, state, ComparisonMode.Keys, deadline.Token);
+            diff = await DiffAsync(table, state, ComparisonMode.UnleasedKeys, deadline.Token);
             if (previewRevision < diff.CurrentRevision)
                 diff = await WithoutChangesAfterAsync(previewRevision.Value, diff, table, deadline.Token);
         }
@@ -111,7 +111,8 @@ internal sealed class TableHistory(
         {
             TableCommand revert = origins.Stamp(CreateRevertTxn(remaining), call);
             using IDisposable? reservation = await quotas.AdmitAsync(call, table, revert, deadline);
-            ProposalOutcome outcome = await gate.ConfirmLeaseAsync(table.Group.ProposeAsync(revert, deadline.Token), deadline);
+            ProposalOutcome outcome =
+                await gate.AwaitAndConfirmWitnessLeaseAsync(table.Group.ProposeAsync(revert, deadline.Token), deadline);
             if (outcome.Result is not TxnResult result)
                 throw RaftErrors.FromProposal(outcome, deadline);
             if (result.Succeeded)
@@ -150,7 +151,7 @@ internal sealed class TableHistory(
             await scheduler.RunAsync(
                 _ =>
                 {
-                    isDone = !history.Advance(PageBytes, changes);
+                    isDone = !history.TrySearchMore(PageBytes, changes);
                     return isDone || changes.Count > 0;
                 },
                 isLarge: true, call.Cancellation);
@@ -225,7 +226,7 @@ internal sealed class TableHistory(
     {
         switch (state)
         {
-            case DiffTarget.AtRevision target when !table.Group.Reader.Staging.OwnsRevision(target.Revision):
+            case DiffTarget.AtRevision target when !table.Group.Reader.RevisionScheme.OwnsRevision(target.Revision):
                 throw ServerError.OtherRing(target.Revision).ToException();
             case DiffTarget.AtRevision target:
                 return await comparison.CompareToRevisionAsync(table.Group.Reader, target.Revision, mode, token);
@@ -254,7 +255,7 @@ internal sealed class TableHistory(
         long[] estimates = await Task.WhenAll(site.Members.Select(node => site.GetRevisionAtAsync(node, table, requestedTime, token)));
         long revision =
             await RefineRevisionAsync(table.Group.Reader, Math.Min(estimates.Max(), table.Group.Reader.Revision), unixTimeMs, token);
-        return revision > 0 ? revision : throw ServerError.Precondition(
+        return revision > 0 ? revision : throw ServerError.FailedPrecondition(
             table.Group.Reader.RevisionTimes is [var first, ..]
                 ? $"that time is too far back: the changelog begins at {first.Time.UtcDateTime:yyyy-MM-dd'T'HH:mm:ss'Z'}; "
                     + "restore a backup under another name, and pass that name to `regatta table revert --like`"
@@ -268,7 +269,7 @@ internal sealed class TableHistory(
     private async Task<long> RefineRevisionAsync(ITableReader table, long revision, long unixTimeMs, CancellationToken token)
     {
         IChangeReader changes =
-            table.OpenChanges(Math.Max(revision + 1, table.ReadChainHash(table.Revision).OldestRevision), ChangeParts.Effects);
+            table.OpenChanges(Math.Max(revision + 1, table.ReadChainHash(table.Revision).OldestRevision), ChangeParts.ChangesAndOrigin);
         await scheduler.RunAsync(
             _ =>
             {
@@ -278,7 +279,7 @@ internal sealed class TableHistory(
                 {
                     if (ChangeCodec.ReadOrigin(record.Record) is not { } origin)
                         continue;
-                    if (origin.Time > unixTimeMs)
+                    if (origin.UnixTimeMs > unixTimeMs)
                         return true;
                     revision = record.Revision;
                 }

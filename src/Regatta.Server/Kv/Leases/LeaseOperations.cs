@@ -58,7 +58,7 @@ internal sealed class LeaseOperations(
     }
 
     public async Task<ReplyHeader> RevokeAsync(Call call, ByteString table, long id) =>
-        (await writes.ExecuteAsync(call, table, new RevokeLeaseCommand(id, Term: 0, GrantIndex: 0))).Header;
+        (await writes.ExecuteAsync(call, table, new RevokeLeaseCommand(id, RequiredTerm: 0, GrantIndex: 0))).Header;
 
     /// <summary>
     /// Grants a new lease and puts a key with it. The put is validated first, so that an invalid put creates no lease. A follower site
@@ -67,15 +67,15 @@ internal sealed class LeaseOperations(
     /// <param name="condition">An optional condition for the put. If it does not hold, the lease expires unused.</param>
     public async ValueTask<WriteResult> PutWithTtlAsync(Call call, ByteString table, TxnOp.Put put, long ttl, Compare? condition = null)
     {
-        TableCommand withoutLease = Commands.Put(put);
+        TableCommand withoutLease = CommandHelpers.Put(put);
         access.Authorize(call, table, withoutLease);
         RequestValidation.ThrowIfMalformed(table, withoutLease);
         if (!router.MustForward(call))
             RequestValidation.ThrowIfOverLimits(withoutLease, options.LimitsOf(table.ToStringUtf8()));
         (_, long lease, _) = await GrantAsync(call, table, id: 0, ttl);
-        TxnOp.Put leased = put with { Lease = lease };
+        TxnOp.Put leased = put with { LeaseId = lease };
         return await writes.ExecuteAsync(
-            call, table, condition is { } compare ? Commands.ConditionalTxn(compare, leased) : Commands.Put(leased));
+            call, table, condition is { } compare ? CommandHelpers.ConditionalTxn(compare, leased) : CommandHelpers.Put(leased));
     }
 
     /// <param name="ids">The lease ids. Must not be empty.</param>
@@ -120,10 +120,10 @@ internal sealed class LeaseOperations(
         {
             Channel<long> received = Channel.CreateBounded<long>(MaxRenewalBatch);
             using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(token);
-            Task receiving = ReceiveAsync(receive, received.Writer, cancellation.Token);
+            Task receiving = PumpKeepAliveIdsAsync(receive, received.Writer, cancellation.Token);
             try
             {
-                await RenewAllAsync(call, table, received.Reader, send, token);
+                await ServeKeepAlivesAsync(call, table, received.Reader, send, token);
                 await receiving;
             }
             finally
@@ -145,9 +145,9 @@ internal sealed class LeaseOperations(
             return remaining > TimeSpan.Zero
                 && served.Group.Reader.ReadLeases(withKeys).FirstOrDefault(lease => lease.Id == id) is { } stored
                 ? new LeaseTtlResult(
-                    served.Header(), stored.Ttl, (long)remaining.TotalSeconds,
-                    withKeys ? leaseAccess.GetReadableKeys(call, served, stored) : [])
-                : new LeaseTtlResult(served.Header(), Ttl: 0, RemainingTtl: 0, []);
+                    served.Header(), stored.TtlSeconds, (long)remaining.TotalSeconds,
+                    withKeys ? leaseAccess.AuthorizeAndGetKeys(call, served, stored) : [])
+                : new LeaseTtlResult(served.Header(), GrantedTtl: 0, RemainingTtl: 0, []);
         },
         (forwarded, deadline) => leaderSite.GetLeaseAsync(forwarded, id, withKeys, deadline));
 
@@ -162,7 +162,7 @@ internal sealed class LeaseOperations(
         },
         leaderSite.ListLeasesAsync);
 
-    private static async Task ReceiveAsync(
+    private static async Task PumpKeepAliveIdsAsync(
         Func<CancellationToken, Task<long?>> receive, ChannelWriter<long> received, CancellationToken cancellationToken)
     {
         try
@@ -176,7 +176,7 @@ internal sealed class LeaseOperations(
         }
     }
 
-    private async Task RenewAllAsync(
+    private async Task ServeKeepAlivesAsync(
         Call call, ByteString table, ChannelReader<long> received, Func<ReplyHeader, long, long, CancellationToken, Task> send,
         CancellationToken cancellationToken)
     {
@@ -197,8 +197,8 @@ internal sealed class LeaseOperations(
         Func<ForwardedCall, CallDeadline, Task<T>> forward)
     {
         access.Authorize(call, required);
-        await sessions.BeginAsync(call, table);
-        RequestValidation.ThrowIfEmpty(table);
+        await sessions.WaitForSessionTableAsync(call, table);
+        RequestValidation.ThrowIfTableNameEmpty(table);
         return await router.RunAsync(
             call,
             table,
@@ -226,7 +226,7 @@ internal sealed class LeaseOperations(
                 ChangeWaiter waiter = new();
                 waiter.Register(elections.Changed, leadership.Changed);
                 long leader = table.Group.LeaderNodeId;
-                if (leader == options.RaftNodeId && await lessor.GetRemainingAsync(table, ids, renews, deadline) is { } remaining)
+                if (leader == options.RaftNodeId && await lessor.GetRemainingTtlsAsync(table, ids, renews, deadline) is { } remaining)
                     return remaining;
                 if (leader != options.RaftNodeId && leader != 0
                     && await rpc.TryCallAsync(leader, request, PeerTimeout, deadline) is { LeaseTime: { } response })

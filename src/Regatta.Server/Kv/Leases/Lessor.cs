@@ -36,7 +36,7 @@ internal sealed partial class Lessor(
     /// <summary>Extra time before a lease expires, because the client counts the TTL from when it receives the reply.</summary>
     private static readonly TimeSpan ExpiryGracePeriod = TimeSpan.FromSeconds(1);
 
-    private readonly ConcurrentDictionary<long, LeaseTimers> _timers = new();
+    private readonly ConcurrentDictionary<long, LeaseTimers> _timersByGroup = new();
     private int _idleTableCursor;
 
     /// <summary>Revokes expired leases until cancelled. A table that is waiting for a quorum does not delay other tables.</summary>
@@ -48,11 +48,11 @@ internal sealed partial class Lessor(
             long sleptAt = time.GetTimestamp();
             await Task.Delay(time.Align(ExpiryCheckInterval), time, cancellationToken)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (_timers.IsEmpty && HasFewTablesWithoutLeases())
+            if (_timersByGroup.IsEmpty && HasFewTablesAndNoLeases())
                 continue;
             if (time.GetElapsedTime(sleptAt) is var slept && slept > ProcessPauseThreshold)
             {
-                foreach (LeaseTimers timers in _timers.Values)
+                foreach (LeaseTimers timers in _timersByGroup.Values)
                     timers.ExtendAll(slept);
             }
 
@@ -70,7 +70,7 @@ internal sealed partial class Lessor(
 
     /// <summary>Returns the remaining time of each lease. Works only on the table's Raft leader.</summary>
     /// <returns>Zero for a lease that does not exist or cannot be renewed. Null if this node is not the table's leader.</returns>
-    public async Task<TimeSpan[]?> GetRemainingAsync(
+    public async Task<TimeSpan[]?> GetRemainingTtlsAsync(
         ServedTable table, IEnumerable<long> ids, bool renews, CancellationToken cancellationToken)
     {
         long requestedAt = time.GetTimestamp();
@@ -83,13 +83,13 @@ internal sealed partial class Lessor(
         return [.. ids.Select(id => timers.GetRemaining(id, renews ? requestedAt : null))];
     }
 
-    private bool HasFewTablesWithoutLeases() =>
+    private bool HasFewTablesAndNoLeases() =>
         tables.Snapshot.Tables is { Count: <= IdleTablesPerCheck } all && all.All(static table => table.Group.Reader.LeaseChangeCount == 0);
 
     /// <summary>Tables with lease timers on this node are always included. The others take turns, so that they cost little.</summary>
     private HashSet<ServedTable> GetTablesToCheck()
     {
-        (KeyValuePair<long, LeaseTimers>[] timed, ServedTableSet served) = (_timers.ToArray(), tables.Snapshot);
+        (KeyValuePair<long, LeaseTimers>[] timed, ServedTableSet served) = (_timersByGroup.ToArray(), tables.Snapshot);
         _idleTableCursor = _idleTableCursor + IdleTablesPerCheck < served.Tables.Count ? _idleTableCursor + IdleTablesPerCheck : 0;
         HashSet<ServedTable> due = new(served.Tables.Skip(_idleTableCursor).Take(IdleTablesPerCheck), ReferenceEqualityComparer.Instance);
         foreach ((long group, LeaseTimers timers) in timed)
@@ -97,7 +97,7 @@ internal sealed partial class Lessor(
             if (served.Find(timers.Incarnation) is { } table && table.Group.GroupId == group)
                 due.Add(table);
             else
-                _timers.TryRemove(group, out _);
+                _timersByGroup.TryRemove(group, out _);
         }
 
         return due;
@@ -142,20 +142,20 @@ internal sealed partial class Lessor(
     private async Task<LeaseTimers?> GetTimersAsync(ServedTable table, CancellationToken cancellationToken)
     {
         ITableGroup group = table.Group;
-        if (group.LeaderNodeId != options.RaftNodeId || !writeGate.CanWrite(table) || table.IsReadOnly)
+        if (group.LeaderNodeId != options.RaftNodeId || !writeGate.CanWrite(table) || table.IsReadOnlyForImport)
         {
-            _timers.TryRemove(group.GroupId, out _);
+            _timersByGroup.TryRemove(group.GroupId, out _);
             return null;
         }
 
-        if (_timers.TryGetValue(group.GroupId, out LeaseTimers? existing) && existing.Term == group.Term)
+        if (_timersByGroup.TryGetValue(group.GroupId, out LeaseTimers? existing) && existing.Term == group.Term)
             return existing;
         // Before starting timers, apply everything that earlier leaders committed, because they might have revoked leases.
         long term = group.Term;
         if (!(await group.ReadBarrierAsync(cancellationToken)).Succeeded || term != group.Term)
             return null;
         LeaseTimers timers = new(table.Incarnation.Number, term, time);
-        return _timers.AddOrUpdate(group.GroupId, timers, (_, current) => current.Term >= term ? current : timers);
+        return _timersByGroup.AddOrUpdate(group.GroupId, timers, (_, current) => current.Term >= term ? current : timers);
     }
 
     [LoggerMessage(LogLevel.Error, "Lease expiry failed for table {Table}. The node tries again")]
@@ -189,7 +189,8 @@ internal sealed partial class Lessor(
                 {
                     // Ids can be reused, so also compare the Raft index of the grant.
                     if (!_leases.TryGetValue(lease.Id, out LeaseTimer existing) || existing.GrantIndex != lease.GrantIndex)
-                        _leases[lease.Id] = new LeaseTimer(lease.GrantIndex, TimeSpan.FromSeconds(lease.Ttl), now, IsRevoking: false);
+                        _leases[lease.Id] =
+                            new LeaseTimer(lease.GrantIndex, TimeSpan.FromSeconds(lease.TtlSeconds), now, IsRevoking: false);
                 }
 
                 foreach (long removedId in _leases.Keys.Where(id => !stored.ContainsKey(id)).ToArray())

@@ -29,7 +29,7 @@ internal sealed class LockAndElectionQueue(
     /// <summary>If a caller supplies no lease, it gets a new one with this TTL in seconds, as in etcd.</summary>
     private const long DefaultLeaseTtlSeconds = 60;
 
-    private readonly FreshnessRequirement _linearizable = new(options.Etcd.Linearizable);
+    private readonly FreshnessRequirement _linearizable = new(options.Etcd.LinearizableReadConsistency);
     private readonly LocalLockWaiters _localWaiters = new();
 
     /// <summary>Adds the caller to the queue, and completes when the caller is first in line and so holds the lock.</summary>
@@ -51,7 +51,7 @@ internal sealed class LockAndElectionQueue(
         byte[] key = [.. name.Span, (byte)'/', .. Encoding.ASCII.GetBytes(lease.ToString("x", CultureInfo.InvariantCulture))];
         EtcdRangeQuery keySelection = new(KeyRange.Single(key));
         (_, TxnResult enqueued) = await WriteIfCreatedAtAsync(
-            call, table, key, 0, new TxnOp.Put(key, value, WantPrevious: false) { Lease = lease }, [new TxnOp.Select(keySelection)]);
+            call, table, key, 0, new TxnOp.Put(key, value, WantPrevious: false) { LeaseId = lease }, [new TxnOp.Select(keySelection)]);
         // That transaction's reply is not sent, so do not hold its memory during the wait.
         call.ReplyMemory.TrimReservation(0);
         KeyRecord? existing = enqueued.Succeeded ? null : ((TxnOpResult.Range)enqueued.Responses[0]).Records[0];
@@ -78,7 +78,7 @@ internal sealed class LockAndElectionQueue(
         }
         catch (Exception) when (leavesOnFailure && !mayHaveBeenFirst)
         {
-            await CleanUpAsync(call, table, entry);
+            await DeleteAbandonedKeyAsync(call, table, entry);
             throw;
         }
 
@@ -86,7 +86,8 @@ internal sealed class LockAndElectionQueue(
         // caller first, and no further read is needed.
         async Task WaitUntilFirstAsync()
         {
-            EtcdRangeQuery earlier = ByCreateRevision(name, EtcdSortOrder.Descending) with { MaxCreateRevision = entry.CreateRevision - 1 };
+            EtcdRangeQuery earlier =
+                FirstByCreateRevision(name, EtcdSortOrder.Descending) with { MaxCreateRevision = entry.CreateRevision - 1 };
             while (await reads.ExecuteAsync(
                 call, table, new Query.Sorted(earlier), _linearizable) is { Page.Records: [var predecessor] } read)
             {
@@ -100,7 +101,7 @@ internal sealed class LockAndElectionQueue(
     public async Task<(ReplyHeader Header, KeyRecord? First)> GetHolderAsync(Call call, ByteString table, ByteString name)
     {
         ReadResult read =
-            await reads.ExecuteAsync(call, table, new Query.Sorted(ByCreateRevision(name, EtcdSortOrder.Ascending)), _linearizable);
+            await reads.ExecuteAsync(call, table, new Query.Sorted(FirstByCreateRevision(name, EtcdSortOrder.Ascending)), _linearizable);
         return (read.Header, read.Page!.Records.FirstOrDefault());
     }
 
@@ -132,7 +133,7 @@ internal sealed class LockAndElectionQueue(
     /// <returns>The reply header, or null if the key has been deleted or now belongs to another caller.</returns>
     public async Task<ReplyHeader?> ProclaimAsync(Call call, ByteString table, LockQueueEntry entry, ReadOnlyMemory<byte> value)
     {
-        TxnOp.Put put = new(entry.Key, value, WantPrevious: false) { Lease = entry.Lease };
+        TxnOp.Put put = new(entry.Key, value, WantPrevious: false) { LeaseId = entry.Lease };
         (ReplyHeader header, TxnResult result) = await WriteIfCreatedAtAsync(call, table, entry.Key, entry.CreateRevision, put, []);
         return result.Succeeded ? header : null;
     }
@@ -146,8 +147,8 @@ internal sealed class LockAndElectionQueue(
     private static KeyRange KeysOf(ByteString name) =>
         KeyRange.Interval((byte[])[.. name.Span, (byte)'/'], (byte[])[.. name.Span, (byte)'/' + 1]);
 
-    private static EtcdRangeQuery ByCreateRevision(ByteString name, EtcdSortOrder order) =>
-        new(KeysOf(name), Limit: 1) { Target = EtcdSortTarget.CreateRevision, Order = order };
+    private static EtcdRangeQuery FirstByCreateRevision(ByteString name, EtcdSortOrder order) =>
+        new(KeysOf(name), Limit: 1) { SortTarget = EtcdSortTarget.CreateRevision, Order = order };
 
     private async Task<(ReplyHeader Header, TxnResult Result)> WriteIfCreatedAtAsync(
         Call call, ByteString table, ReadOnlyMemory<byte> key, long revision, TxnOp then, ImmutableArray<TxnOp> otherwise)
@@ -158,7 +159,7 @@ internal sealed class LockAndElectionQueue(
     }
 
     /// <summary>Deletes the key of a failed call, which would block other waiters as long as its lease is renewed.</summary>
-    private async Task CleanUpAsync(Call call, ByteString table, LockQueueEntry entry)
+    private async Task DeleteAbandonedKeyAsync(Call call, ByteString table, LockQueueEntry entry)
     {
         call.IsCleaningUp = true;
         try

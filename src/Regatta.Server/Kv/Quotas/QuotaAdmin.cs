@@ -17,13 +17,13 @@ internal sealed class QuotaAdmin(
     Authorizer access, TableCatalogue catalogue, ServedTables served, WriteGate gate, QuotaCache quotas, TableSizeMonitor sizes,
     CallDeadlinePool deadlines, TimeProvider time)
 {
-    private const int MaxNameLength = 512;
+    private const int MaxIdentityLength = 512;
 
     private static readonly TimeSpan SizeScanTimeout = TimeSpan.FromSeconds(1);
 
     private static readonly ServerError NegativeLimitError = ServerError.Invalid("a limit cannot be negative; use 0 to remove the limit");
 
-    private static readonly ServerError NotLeaderSiteError = ServerError.Precondition(
+    private static readonly ServerError NotLeaderSiteError = ServerError.FailedPrecondition(
         "table size and write rate limits can be changed only at the leader site; send the request to one of its nodes");
 
     public async Task<QuotaChanged> SetAsync(Call call, SizeQuota quota)
@@ -48,8 +48,9 @@ internal sealed class QuotaAdmin(
         AdmitChange(call, $"the rate of {rate.Who}: {rate.WritesPerSecond} writes and {rate.BytesPerSecond} bytes per second");
         if (rate.WritesPerSecond < 0 || rate.BytesPerSecond < 0)
             throw NegativeLimitError.ToException();
-        if (rate.Who.Length is 0 or > MaxNameLength || rate.Who.Any(char.IsControl))
-            throw ServerError.Invalid($"the identity must have 1 to {MaxNameLength} characters, and no control characters").ToException();
+        if (rate.Who.Length is 0 or > MaxIdentityLength || rate.Who.Any(char.IsControl))
+            throw ServerError.Invalid($"the identity must have 1 to {MaxIdentityLength} characters, and no control characters")
+                .ToException();
         if (rate.Who.StartsWith(AccessRule.GroupPrefix, StringComparison.Ordinal))
             throw ServerError.Invalid("a write rate limit cannot apply to a group; name one identity, or * for all identities")
                 .ToException();
@@ -67,7 +68,8 @@ internal sealed class QuotaAdmin(
         served.ThrowIfNoCatalogue();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.ReadBarrierOrThrowAsync(deadline);
-        await sizes.MeasureAsync().WaitAsync(SizeScanTimeout, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await sizes.StartTrackingAsync().WaitAsync(SizeScanTimeout, time, deadline.Token)
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         bool canReadAll = access.Allows(call, RequiredAccess.ReadAll(AccessRule.AllTables));
         string caller = access.GetCaller(call).Name;
         return new QuotaList
@@ -92,7 +94,8 @@ internal sealed class QuotaAdmin(
 
     private async Task<QuotaChanged> ChangeAsync(TableCommand change, CallDeadline deadline)
     {
-        ProposalOutcome outcome = await gate.ConfirmLeaseAsync(catalogue.Group.ProposeAsync(change, deadline.Token), deadline);
+        ProposalOutcome outcome =
+            await gate.AwaitAndConfirmWitnessLeaseAsync(catalogue.Group.ProposeAsync(change, deadline.Token), deadline);
         return outcome.Result is PutResult or DeleteRangeResult
             ? new QuotaChanged { Revision = (ulong)outcome.Result.Revision }
             : throw RaftErrors.FromProposal(outcome, deadline);

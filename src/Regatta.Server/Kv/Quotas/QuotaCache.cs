@@ -5,15 +5,15 @@ namespace Regatta.Server.Kv.Quotas;
 /// <summary>Caches the quotas stored in the catalogue, and reloads them on first use after it changes. Thread-safe.</summary>
 internal sealed class QuotaCache(TableCatalogue catalogue)
 {
-    private volatile CachedQuotas? _entry;
+    private volatile CachedQuotas? _cachedQuotas;
 
     public QuotaSet Current
     {
         get
         {
             CatalogueVersion version = catalogue.Version;
-            if (_entry is not { } entry || entry.Version != version)
-                _entry = entry = new CachedQuotas(version, catalogue.Read(QuotaRecords.Read));
+            if (_cachedQuotas is not { } entry || entry.Version != version)
+                _cachedQuotas = entry = new CachedQuotas(version, catalogue.Read(QuotaRecords.Read));
             return entry.Quotas;
         }
     }

@@ -14,12 +14,12 @@ namespace Regatta.Server.Kv.Quotas;
 internal sealed class QuotaCheck(
     QuotaCache quotas, TableSizeMonitor sizes, WriteRateLimiter rates, TableCatalogue catalogue, Authorizer access)
 {
-    private long _sizeRefusals;
-    private long _rateRefusals;
+    private long _sizeRefusalCount;
+    private long _rateRefusalCount;
 
-    public long SizeRefusals => Volatile.Read(ref _sizeRefusals);
+    public long SizeRefusalCount => Volatile.Read(ref _sizeRefusalCount);
 
-    public long RateRefusals => Volatile.Read(ref _rateRefusals);
+    public long RateRefusalCount => Volatile.Read(ref _rateRefusalCount);
 
     /// <summary>Costs only a few volatile reads if there are no quotas.</summary>
     /// <returns>The write's reservation of quota space, if any. Dispose it when the proposal has completed.</returns>
@@ -72,7 +72,7 @@ internal sealed class QuotaCheck(
 
     private ServerException TableFullError(string subject, string remedy, string table, long maxBytes)
     {
-        Interlocked.Increment(ref _sizeRefusals);
+        Interlocked.Increment(ref _sizeRefusalCount);
         return new ServerException(
             ErrorKind.TableFull,
             $"{subject} does not fit into the quota of table '{table}' ({maxBytes} bytes); {remedy}, or ask an administrator to "
@@ -85,7 +85,7 @@ internal sealed class QuotaCheck(
         TimeSpan retryDelay = ChargeRate(quotaSet, identity, bytes);
         if (retryDelay == TimeSpan.Zero)
             return;
-        Interlocked.Increment(ref _rateRefusals);
+        Interlocked.Increment(ref _rateRefusalCount);
         throw new ServerException(
             ErrorKind.Overloaded,
             $"{(identity.Length > 0 ? $"'{identity}' has exceeded its" : "anonymous clients have exceeded their")} write rate limit; wait "

@@ -15,16 +15,17 @@ internal sealed record SizeRecord(long MaxBytes);
 internal sealed record RateRecord(long WritesPerSecond, long BytesPerSecond);
 
 /// <summary>All quotas at one revision of the catalogue. Immutable.</summary>
-internal sealed record QuotaSet(ImmutableSortedDictionary<string, SizeRecord> Sizes, ImmutableSortedDictionary<string, RateRecord> Rates)
+internal sealed record QuotaSet(
+    ImmutableSortedDictionary<string, SizeRecord> SizeQuotasByTable, ImmutableSortedDictionary<string, RateRecord> Rates)
 {
-    public bool IsEmpty { get; } = Sizes.IsEmpty && Rates.IsEmpty;
+    public bool IsEmpty { get; } = SizeQuotasByTable.IsEmpty && Rates.IsEmpty;
 
     /// <summary>Returns a table's size quota in bytes, or null if it has none. <c>NAME@draft</c> uses the quota of <c>NAME</c>.</summary>
-    public long? MaxBytesOf(string table) => Sizes.GetValueOrDefault(StagedTableNames.TableOf(table))?.MaxBytes;
+    public long? MaxBytesOf(string table) => SizeQuotasByTable.GetValueOrDefault(StagedTableNames.TableOf(table))?.MaxBytes;
 
     public QuotaList ToMessage() => new()
     {
-        Sizes = { Sizes.Select(static entry => new SizeQuota { Table = entry.Key, MaxBytes = entry.Value.MaxBytes }) },
+        Sizes = { SizeQuotasByTable.Select(static entry => new SizeQuota { Table = entry.Key, MaxBytes = entry.Value.MaxBytes }) },
         Rates =
         {
             Rates.Select(static entry =>

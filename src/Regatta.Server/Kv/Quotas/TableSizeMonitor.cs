@@ -16,7 +16,7 @@ internal sealed partial class TableSizeMonitor(
 {
     private static readonly TimeSpan UpdateInterval = TimeSpan.FromSeconds(5);
 
-    private readonly ConcurrentDictionary<ServedTable, TableSizeTracker> _sizes = new();
+    private readonly ConcurrentDictionary<ServedTable, TableSizeTracker> _trackers = new();
     private readonly Lock _startGate = new();
 
     /// <summary>For a small table, the initial scan finishes before this returns.</summary>
@@ -25,64 +25,66 @@ internal sealed partial class TableSizeMonitor(
         if (Find(table) is { } size)
             return size;
         lock (_startGate)
-            return Find(table) ?? (_sizes[table] = Start(table));
+            return Find(table) ?? (_trackers[table] = Start(table));
     }
 
     public IEnumerable<SizeQuota> GetUsage() => quotas.Current.ToMessage().Sizes.Select(quota =>
-        FindMeasuredTable(quota.Table) is { } table && Find(table)?.Bytes is { } used ? new SizeQuota(quota) { UsedBytes = used } : quota);
+        FindTableToMeasure(quota.Table) is { } table && Find(table)?.Bytes is { } used ? new SizeQuota(quota) { UsedBytes = used } : quota);
 
     /// <summary>Starts tracking the size of every table that has a size quota. Does nothing at a follower site.</summary>
     /// <returns>A task that completes when the initial scans of those tables have finished.</returns>
-    public Task MeasureAsync() => Task.WhenAll([.. GetMeasuredTables().Select(table => GetOrStart(table).InitialScan)]);
+    public Task StartTrackingAsync() => Task.WhenAll([.. GetMeasuredTables().Select(table => GetOrStart(table).InitialScan)]);
 
     public async Task RunAsync(CancellationToken stopping)
     {
         await WorkLoop.RunAsync(UpdateAsync, [served.TablesPublished], time, logger, stopping);
-        await StopAsync(_sizes.Keys);
+        await StopTrackingAsync(_trackers.Keys);
     }
 
     private async Task<TimeSpan> UpdateAsync(CancellationToken stopping)
     {
-        await StopAsync(_sizes.Keys.Except(GetMeasuredTables()));
+        await StopTrackingAsync(_trackers.Keys.Except(GetMeasuredTables()));
         foreach (ServedTable table in GetMeasuredTables())
             GetOrStart(table);
         return UpdateInterval;
     }
 
-    private async Task StopAsync(IEnumerable<ServedTable> tables)
+    private async Task StopTrackingAsync(IEnumerable<ServedTable> tables)
     {
         foreach (ServedTable table in tables.OrderBy(static table => table.Group.GroupId))
         {
-            if (!_sizes.TryRemove(table, out TableSizeTracker? size))
+            if (!_trackers.TryRemove(table, out TableSizeTracker? size))
                 continue;
             size.Counter.Stop();
             await size.InitialScan;
         }
     }
 
-    private IEnumerable<ServedTable> GetMeasuredTables() => quotas.Current.Sizes.Keys.Select(FindMeasuredTable).OfType<ServedTable>();
+    private IEnumerable<ServedTable> GetMeasuredTables() =>
+        quotas.Current.SizeQuotasByTable.Keys.Select(FindTableToMeasure).OfType<ServedTable>();
 
     /// <summary>
     /// Returns the table to measure for a quota: the named table, or its draft if it is staged. Null at a follower site, or if the table is
     /// unavailable.
     /// </summary>
-    private ServedTable? FindMeasuredTable(string name)
+    private ServedTable? FindTableToMeasure(string name)
     {
         ServedTable? table = leadership.IsLeaderSite ? served.Snapshot.Find(name) : null;
-        if (table is { Group.Reader.Staging.IsStaged: true })
+        if (table is { Group.Reader.RevisionScheme.IsStaged: true })
             table = served.Snapshot.Find(StagedTableNames.DraftOf(name));
         return table is { IsInitialSyncDone: true, Group.Fault: null } ? table : null;
     }
 
     /// <summary>Null if the table has no valid tracker, for example after a snapshot has replaced its store.</summary>
     private TableSizeTracker? Find(ServedTable table) =>
-        _sizes.TryGetValue(table, out TableSizeTracker? size) && !size.Counter.IsInvalid && table.Group.Reader.Size == size.Counter
+        _trackers.TryGetValue(table, out TableSizeTracker? size) && !size.Counter.IsInvalid
+            && table.Group.Reader.SizeCounter == size.Counter
             ? size
             : null;
 
     private TableSizeTracker Start(ServedTable table)
     {
-        TableSizeTracker? previous = _sizes.GetValueOrDefault(table);
+        TableSizeTracker? previous = _trackers.GetValueOrDefault(table);
         previous?.Counter.Invalidate();
         TableSizeCounter counter = new();
         Task scan = ScanAsync(table.Name, table.Group.Reader.StartCountingSize(counter), counter);

@@ -5,7 +5,7 @@ namespace Regatta.Server.Kv.Readers;
 internal enum WatchCloseReason
 {
     /// <summary>The client cancelled the watch, or its long poll was answered.</summary>
-    Done,
+    Completed,
 
     /// <summary>The client disconnected or aborted its call while the watch was open.</summary>
     Abandoned,
@@ -53,7 +53,7 @@ internal sealed class ReaderLivenessTracker
     public void OnWatchOpened(ReaderId id, bool hasContent, TimeSpan now)
     {
         TrackedReader reader = _readers.GetValueOrDefault(id) ?? Add(id, now, CancellationToken.None);
-        if (!reader.IsWatcher && !id.IsHost)
+        if (!reader.IsWatcher && !id.IsWholeHost)
             ResetHostTracking(id, now);
         reader.OnWatchOpened(hasContent, now);
     }
@@ -63,7 +63,7 @@ internal sealed class ReaderLivenessTracker
     public ReaderId OnLongPollOpened(ReaderId id, TimeSpan now, CancellationToken disconnected)
     {
         ReaderId trackedId = _readers.ContainsKey(id) ? id : id.ToHostId();
-        if (trackedId.IsHost && !IsFull)
+        if (trackedId.IsWholeHost && !IsFull)
             Add(id, now, disconnected);
         if (!IsReleaseInProgress)
             _readers.GetValueOrDefault(trackedId)?.RecordLongPollGap(now);
@@ -76,7 +76,7 @@ internal sealed class ReaderLivenessTracker
     {
         TrackedReader reader = _readers[id];
         reader.OnWatchClosed(reason == WatchCloseReason.ByServer, now);
-        if (id.IsHost && reason == WatchCloseReason.Abandoned)
+        if (id.IsWholeHost && reason == WatchCloseReason.Abandoned)
             reader.RestartBake(now);
         if (reader.WatchCount == 0 && (!(IsReleaseInProgress || reader.IsLongPoller) || (IsFull && !reader.PredatesRelease)))
             Remove(id);
@@ -148,7 +148,7 @@ internal sealed class ReaderLivenessTracker
             CountTurnover(group, reader, isGone: mayHaveCrashed && now - reader.LastSeenAt(now) >= scope.ReconnectGracePeriod, scope, now);
             if (reader.ReleaseReceivedAt is null || !reader.IsActive(now))
                 continue;
-            ReleaseAckState ackState = scope.Affects(id.Keys) ? acks.GetState(id) : ReleaseAckState.Overridden;
+            ReleaseAckState ackState = scope.Affects(id.Keys) ? acks.GetState(id) : ReleaseAckState.OverriddenByHotfix;
             group.Present++;
             group.Survived += hasBaked && ackState != ReleaseAckState.Pending ? 1u : 0;
             activeReaders.Add((id, ackState, hasBaked));
@@ -160,7 +160,7 @@ internal sealed class ReaderLivenessTracker
             Baking = CountClients(ReleaseAckState.AcceptedOrExempt, mustHaveBaked: false),
             Baked = CountClients(ReleaseAckState.AcceptedOrExempt, mustHaveBaked: true),
             Unanswered = CountClients(ReleaseAckState.Pending, mustHaveBaked: false),
-            Unauthorized = CountClients(ReleaseAckState.Unauthorized, mustHaveBaked: false),
+            Unauthorized = CountClients(ReleaseAckState.AckedWithoutRejectRight, mustHaveBaked: false),
         };
 
         uint CountClients(ReleaseAckState ackState, bool mustHaveBaked) => (uint)activeReaders

@@ -25,7 +25,7 @@ internal sealed class ReleaseAckHandler(
             throw ServerError.Invalid(error).ToException();
         ServedTable table = served.Get(ByteString.CopyFromUtf8(request.Table));
         ServedTable ring = alias.GetReadSource(table);
-        if (ring == table || !ring.Group.Reader.Staging.OwnsRevision(request.Revision))
+        if (ring == table || !ring.Group.Reader.RevisionScheme.OwnsRevision(request.Revision))
             return new AcknowledgeResponse();
 
         // Wait for the revision, because the application might have read it from a node that is ahead of this one.

@@ -7,11 +7,12 @@ internal sealed record ReleaseAck(string Application, string? RejectionReason, s
 {
     private const int MaxTextLength = 200;
 
-    public static string SanitizeName(string application) => application.Length == 0 ? "" : ShortText.Sanitize(application, MaxTextLength);
+    public static string SanitizeName(string application) =>
+        application.Length == 0 ? "" : SafeDisplayText.Sanitize(application, MaxTextLength);
 
     public static ReleaseAck FromRequest(AcknowledgeRequest request, string connection, bool canReject) =>
         new(SanitizeName(request.Application), request.Rejected
-            ? ShortText.Sanitize(request.Reason, MaxTextLength)
+            ? SafeDisplayText.Sanitize(request.Reason, MaxTextLength)
             : null, connection, canReject);
 }
 
@@ -24,13 +25,13 @@ internal enum ReleaseAckState
     Rejected,
 
     /// <summary>The client has sent its verdict on the release, but lacks the right to reject releases.</summary>
-    Unauthorized,
+    AckedWithoutRejectRight,
 
     /// <summary>
     /// The client sees none of the release's changes, because hotfixes override them. The client need not accept the release, and does not
     /// count as evidence that the release is healthy.
     /// </summary>
-    Overridden,
+    OverriddenByHotfix,
 }
 
 /// <summary>Tracks the acks that this node has for a table's current release. A rejection is final. Not thread-safe.</summary>
@@ -47,7 +48,7 @@ internal sealed class ReleaseAckTracker
     // Each application's answer to the current release. Rejections have their own map and size limit, so that a flood of acceptances cannot
     // crowd them out.
     private readonly Dictionary<string, ReleaseAck> _rejections = [];
-    private readonly Dictionary<string, ReleaseAck> _otherAcks = [];
+    private readonly Dictionary<string, ReleaseAck> _nonBlockingAcksByApp = [];
 
     // These maps are kept across releases.
     private readonly Dictionary<string, bool> _acceptedPreviousContent = [];
@@ -55,10 +56,10 @@ internal sealed class ReleaseAckTracker
 
     public void BeginRelease()
     {
-        foreach (ReleaseAck ack in _otherAcks.Values.Concat(_rejections.Values))
+        foreach (ReleaseAck ack in _nonBlockingAcksByApp.Values.Concat(_rejections.Values))
             RecordPreviousContentAck(ack);
         _rejections.Clear();
-        _otherAcks.Clear();
+        _nonBlockingAcksByApp.Clear();
     }
 
     public void RecordPreviousContentAck(ReleaseAck ack)
@@ -83,18 +84,18 @@ internal sealed class ReleaseAckTracker
     /// False if the answer was ignored. This happens when an application rejects a rollback, but is not known to have accepted the table's
     /// previous content either.
     /// </returns>
-    public bool Add(ReleaseAck ack, bool isRollback)
+    public bool TryRecord(ReleaseAck ack, bool isRollback)
     {
         if (isRollback && ack.RejectionReason is not null && !_acceptedPreviousContent.GetValueOrDefault(ack.Application))
             return false;
         if (ack is { RejectionReason: not null, CanReject: true })
         {
             if (_rejections.Count < MaxRejections && _rejections.TryAdd(ack.Application, ack))
-                _otherAcks.Remove(ack.Application);
+                _nonBlockingAcksByApp.Remove(ack.Application);
         }
-        else if (_otherAcks.Count < MaxApplications && !_rejections.ContainsKey(ack.Application))
+        else if (_nonBlockingAcksByApp.Count < MaxApplications && !_rejections.ContainsKey(ack.Application))
         {
-            _otherAcks[ack.Application] = ack;
+            _nonBlockingAcksByApp[ack.Application] = ack;
         }
 
         return true;
@@ -105,16 +106,17 @@ internal sealed class ReleaseAckTracker
         string? name = reader.Application.Length > 0 ? reader.Application : _applicationByConnection.GetValueOrDefault(reader.Address);
         return name is null ? ReleaseAckState.AcceptedOrExempt
             : _rejections.ContainsKey(name) ? ReleaseAckState.Rejected
-            : !_otherAcks.TryGetValue(name, out ReleaseAck? ack) ? ReleaseAckState.Pending
+            : !_nonBlockingAcksByApp.TryGetValue(name, out ReleaseAck? ack) ? ReleaseAckState.Pending
             : ack.CanReject ? ReleaseAckState.AcceptedOrExempt
-            : ReleaseAckState.Unauthorized;
+            : ReleaseAckState.AckedWithoutRejectRight;
     }
 
     public void WriteTo(TableFeedback feedback)
     {
-        feedback.Accepted = (uint)_otherAcks.Values.Count(static ack => ack.RejectionReason is null);
+        feedback.Accepted = (uint)_nonBlockingAcksByApp.Values.Count(static ack => ack.RejectionReason is null);
         feedback.Rejections.AddRange(_rejections.Values.Select(ToRejection));
-        feedback.Denied = _otherAcks.Values.Where(static ack => ack.RejectionReason is not null).Select(ToRejection).FirstOrDefault();
+        feedback.Denied =
+            _nonBlockingAcksByApp.Values.Where(static ack => ack.RejectionReason is not null).Select(ToRejection).FirstOrDefault();
 
         static Rejection ToRejection(ReleaseAck ack) => new() { Application = ack.Application, Reason = ack.RejectionReason };
     }

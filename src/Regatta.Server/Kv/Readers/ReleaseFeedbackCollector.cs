@@ -49,7 +49,7 @@ internal sealed class ReleaseFeedbackCollector(
     {
         WatchCloseReason reason =
             byServer ? WatchCloseReason.ByServer
-            : call.Cancellation.IsCancellationRequested ? WatchCloseReason.Abandoned : WatchCloseReason.Done;
+            : call.Cancellation.IsCancellationRequested ? WatchCloseReason.Abandoned : WatchCloseReason.Completed;
         using (LockReaders(table, out TableFeedbackTracker readers))
             readers.Liveness.OnWatchClosed(reader, reason, Now);
     }
@@ -59,8 +59,8 @@ internal sealed class ReleaseFeedbackCollector(
     {
         // Record at most MaxTrackedIdleReadsPerSecond per second, unless a release is in progress. We check that flag without the lock, so
         // we might miss a read just as a release begins. This is harmless, because recording resumes within a second.
-        bool isOverLimit = call.StagedReadRate.Add(Now) > MaxTrackedIdleReadsPerSecond
-            && _tables.GetValueOrDefault(table)?.Readers.Liveness.IsReleaseInProgress != true;
+        bool isOverLimit = call.StagedReadRate.RecordRead(Now) > MaxTrackedIdleReadsPerSecond
+            && _tables.GetValueOrDefault(table)?.Tracker.Liveness.IsReleaseInProgress != true;
         if (isOverLimit || call.IsMonitoringTool || call.IsLongPoll || call.IsFromSite)
             return;
         long revision = query.Revision > 0 ? query.Revision : result.Header.Revision;
@@ -107,7 +107,7 @@ internal sealed class ReleaseFeedbackCollector(
     {
         Query.Paged { Range: { KeysOnly: false, CountOnly: false } range } =>
             ReturnedRanges(range.Keys, range.Limit, isInKeyOrder: true, result.Page),
-        Query.Sorted { Selection: var selection } => ReturnedRanges(selection, result.Page),
+        Query.Sorted { EtcdRange: var selection } => ReturnedRanges(selection, result.Page),
         Query.Transaction { Command: var txn } =>
             [.. (result.Txn!.Succeeded ? txn.Success : txn.Failure).Zip(result.Txn.Responses, ReturnedRanges)
                 .SelectMany(static keys => keys)],
@@ -151,7 +151,7 @@ internal sealed class ReleaseFeedbackCollector(
                 if (_tables.GetValueOrDefault(table) != entry)
                     continue;
                 Update(table, entry);
-                readers = entry.Readers;
+                readers = entry.Tracker;
                 return entry.Gate.EnterScope();
             }
         }
@@ -162,14 +162,14 @@ internal sealed class ReleaseFeedbackCollector(
         try
         {
             ServedTable? table = served.Snapshot.Find(name);
-            Decision? decision = table is { IsInitialSyncDone: true, Group.Reader.Staging.IsStaged: true }
+            Decision? decision = table is { IsInitialSyncDone: true, Group.Reader.RevisionScheme.IsStaged: true }
                 ? staged.GetDecision(table)
                 : null;
             ServedTable? ring = decision is null ? null : alias.Resolve(table)?.RingTable;
             (long?, long?, long?) version = (decision?.Mark, ring?.Group.GroupId, ring?.Group.Reader.Revision);
-            if (entry.Version != version)
-                entry.Readers.SetServedRelease(decision, ring?.Name ?? name, ring is null ? null : StagedTables.ReadRingState(ring), Now);
-            entry.Version = version;
+            if (entry.LastAppliedVersion != version)
+                entry.Tracker.SetServedRelease(decision, ring?.Name ?? name, ring is null ? null : StagedTables.ReadRingState(ring), Now);
+            entry.LastAppliedVersion = version;
         }
         catch (Exception e) when (IsUnreadable(e))
         {
@@ -206,12 +206,12 @@ internal sealed class ReleaseFeedbackCollector(
     {
         public Lock Gate { get; } = new();
 
-        public TableFeedbackTracker Readers => readers;
+        public TableFeedbackTracker Tracker => readers;
 
         /// <summary>
-        /// Identifies the state from which <see cref="Readers"/> was last updated, so that redundant updates can be skipped. <c>Mark</c> is
+        /// Identifies the state from which <see cref="Tracker"/> was last updated, so that redundant updates can be skipped. <c>Mark</c> is
         /// the version of the release state. <c>Group</c> and <c>Revision</c> identify the ring's copy of the table that this site serves.
         /// </summary>
-        public (long? Mark, long? Group, long? Revision) Version { get; set; }
+        public (long? Mark, long? Group, long? Revision) LastAppliedVersion { get; set; }
     }
 }

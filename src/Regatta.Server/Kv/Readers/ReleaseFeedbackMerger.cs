@@ -22,7 +22,7 @@ internal static class ReleaseFeedbackMerger
         Denied = reports.Select(static item => item.Denied).FirstOrDefault(static item => item is not null),
         Groups =
         {
-            reports.SelectMany(static item => item.Groups).GroupBy(static item => item.Id, static (_, group) => group.Aggregate(Add)),
+            reports.SelectMany(static item => item.Groups).GroupBy(static item => item.Id, static (_, group) => group.Aggregate(Merge)),
         },
         Proof = reports.Select(static report => report.Proof).OfType<ProofCounts>().Aggregate(new ProofCounts(), Add),
         IsPartial = reports.Any(static report => report.IsPartial),
@@ -36,7 +36,7 @@ internal static class ReleaseFeedbackMerger
     public static long LostWatcherCount(this ReaderGroup group) =>
         Math.Min(group.Gone, Math.Max((long)group.Gone - group.Joined, group.GoneAgain));
 
-    private static ReaderGroup Add(ReaderGroup left, ReaderGroup right) => new()
+    private static ReaderGroup Merge(ReaderGroup left, ReaderGroup right) => new()
     {
         Id = left.Id,
         Before = left.Before + right.Before,

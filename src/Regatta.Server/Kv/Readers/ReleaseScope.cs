@@ -12,7 +12,7 @@ namespace Regatta.Server.Kv.Readers;
 internal sealed class ReleaseScope(ByteString[] changedKeys, ByteString[] effectiveKeys, ReleasePlan plan, RingPlan ring)
 {
     // Observe readers at least this long, even if the plan sets no bake time, so that a bad release has time to crash them.
-    private const ulong MinBakeMs = 2_000;
+    private const ulong MinObservationMs = 2_000;
     private const ulong MinGraceMs = 4_000;
     private const ulong MaxGraceMs = 60_000;
 
@@ -21,7 +21,7 @@ internal sealed class ReleaseScope(ByteString[] changedKeys, ByteString[] effect
     private const int MaxReaderGroups = 1021;
 
     /// <summary>How long a reader must keep running after it has received the release.</summary>
-    public TimeSpan BakeTime { get; } = TimeSpan.FromMilliseconds((long)Math.Max(ring.BakeMs, MinBakeMs));
+    public TimeSpan BakeTime { get; } = TimeSpan.FromMilliseconds((long)Math.Max(ring.BakeMs, MinObservationMs));
 
     /// <summary>
     /// How long a watcher can stay disconnected before it is presumed to have crashed. This is a quarter of the plan's longest bake time,

@@ -14,7 +14,7 @@ internal sealed class TableFeedbackTracker(string site)
     private readonly ReleaseAckTracker _applicationAcks = new();
     private ServedRelease? _servedRelease;
     private Decision? _decision;
-    private RingState? _ring;
+    private RingState? _servedRingState;
     private ReleaseScope? _scope;
 
     public ReaderLivenessTracker Liveness { get; } = new();
@@ -23,7 +23,7 @@ internal sealed class TableFeedbackTracker(string site)
     public long? ReleaseToLoad =>
         Liveness.IsReleaseInProgress && _scope is null ? _decision!.FindRelease(_servedRelease!.Release)?.Id : null;
 
-    public bool ShowsRelease(long revision) => Liveness.IsReleaseInProgress && revision >= _ring!.Since;
+    public bool ShowsRelease(long revision) => Liveness.IsReleaseInProgress && revision >= _servedRingState!.Since;
 
     /// <summary>Call this before other methods whenever the release state might have changed.</summary>
     /// <param name="decision">The table's release state, or null if the table is not staged.</param>
@@ -49,14 +49,15 @@ internal sealed class TableFeedbackTracker(string site)
         Liveness.IsReleaseInProgress = served?.Release > decision?.Stable;
         if (!Liveness.IsReleaseInProgress || !served!.Equals(_servedRelease))
             _scope = null;
-        (_servedRelease, _decision, _ring) = (served, decision, ring);
+        (_servedRelease, _decision, _servedRingState) = (served, decision, ring);
     }
 
     /// <param name="changes">The changes of the release that <see cref="ReleaseToLoad"/> returned, in key order.</param>
     public void SetChanges(IEnumerable<ValueChange> changes)
     {
         ByteString[] keys = [.. changes.Select(static change => change.Key)];
-        IEnumerable<ByteString> overridden = _ring!.Hotfixes.Where(fix => fix.Id > _servedRelease!.Release).Select(static fix => fix.Key);
+        IEnumerable<ByteString> overridden =
+            _servedRingState!.Hotfixes.Where(fix => fix.Id > _servedRelease!.Release).Select(static fix => fix.Key);
         _scope = new ReleaseScope(keys, [.. keys.Except(overridden)], _decision!.Plan, _decision.Plan.RingOf(site));
     }
 
@@ -67,7 +68,7 @@ internal sealed class TableFeedbackTracker(string site)
     /// </param>
     public AcknowledgeResponse RecordAck(long revision, ReleaseAck ack)
     {
-        bool isRollback = Liveness.IsReleaseInProgress && _ring!.Release.RollbackTo > 0;
+        bool isRollback = Liveness.IsReleaseInProgress && _servedRingState!.Release.RollbackTo > 0;
         if (!ShowsRelease(revision))
         {
             _applicationAcks.RecordPreviousContentAck(ack);
@@ -78,7 +79,10 @@ internal sealed class TableFeedbackTracker(string site)
         // already failing before the release. We need the second condition because it might read a changed key on another node.
         bool isUnrelated = ack.RejectionReason is not null && _applicationAcks.WasAlreadyRejecting(ack.Application)
             && _scope is not null && Liveness.IsUnaffected(ack.Application, _scope);
-        return new AcknowledgeResponse { Release = !isUnrelated && _applicationAcks.Add(ack, isRollback) ? _servedRelease!.Release : 0 };
+        return new AcknowledgeResponse
+        {
+            Release = !isUnrelated && _applicationAcks.TryRecord(ack, isRollback) ? _servedRelease!.Release : 0,
+        };
     }
 
     public TableFeedback? CreateReport(TimeSpan now)

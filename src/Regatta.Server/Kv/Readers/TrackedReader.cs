@@ -1,12 +1,12 @@
 namespace Regatta.Server.Kv.Readers;
 
 /// <summary>Identifies a reader: one client that reads or watches one range of keys.</summary>
-/// <param name="Address">The client's address as HOST:PORT. The port is omitted if <paramref name="IsHost"/>.</param>
+/// <param name="Address">The client's address as HOST:PORT. The port is omitted if <paramref name="IsWholeHost"/>.</param>
 /// <param name="Application">The application name under which the client accepts or rejects releases, or empty if it sent none.</param>
-/// <param name="IsHost">Whether the id stands for a whole host, to track clients that open a new connection for every read.</param>
-internal readonly record struct ReaderId(string Address, string Application, KeySpan Keys, bool IsHost = false)
+/// <param name="IsWholeHost">Whether the id stands for a whole host, to track clients that open a new connection for every read.</param>
+internal readonly record struct ReaderId(string Address, string Application, KeySpan Keys, bool IsWholeHost = false)
 {
-    public ReaderId ToHostId() => this with { Address = Address[..(Address.LastIndexOf(':') + 1)], IsHost = true };
+    public ReaderId ToHostId() => this with { Address = Address[..(Address.LastIndexOf(':') + 1)], IsWholeHost = true };
 }
 
 /// <summary>
@@ -17,8 +17,8 @@ internal sealed class TrackedReader(TimeSpan firstSeenAt, CancellationToken disc
 {
     // A client counts as a poller after three reads at regular intervals, or ten at irregular ones. These thresholds filter out most people
     // who just inspect a key by hand.
-    private const int MinRegularPolls = 3;
-    private const int MinIrregularPolls = 10;
+    private const int MinPollsIfRegular = 3;
+    private const int MinPollsIfIrregular = 10;
     private const double MaxPollJitterRatio = 0.25;
     private const double PeakIntervalDecay = 0.9;
 
@@ -113,7 +113,8 @@ internal sealed class TrackedReader(TimeSpan firstSeenAt, CancellationToken disc
             return;
         PollCount++;
         IsPoller |=
-            PollCount >= ((interval - _lastPollInterval).Duration() <= interval * MaxPollJitterRatio ? MinRegularPolls : MinIrregularPolls);
+            PollCount
+                >= ((interval - _lastPollInterval).Duration() <= interval * MaxPollJitterRatio ? MinPollsIfRegular : MinPollsIfIrregular);
         _peakPollInterval = interval > _peakPollInterval * PeakIntervalDecay ? interval : _peakPollInterval * PeakIntervalDecay;
         (_lastPolledAt, _lastPollInterval) = (now, interval);
     }

@@ -31,7 +31,7 @@ internal sealed class LocalReads(
     private readonly int _pageBytes = (int)options.PageBytes;
 
     /// <summary>Limits concurrent streamed ranges, because a slow client holds a page of memory and a read snapshot.</summary>
-    public OpenViewLimiter RangeStreamLimiter { get; } = new((int)options.MaxIterations, "IterateRange");
+    public OpenViewLimiter RangeStreamLimiter { get; } = new((int)options.MaxOpenIterations, "IterateRange");
 
     /// <summary>A serializable point read, by far the most common call, needs no snapshot, timer or thread switch.</summary>
     public ValueTask<ReadResult> ReadAsync(Call call, ByteString name, Query query, FreshnessRequirement recency)
@@ -149,7 +149,7 @@ internal sealed class LocalReads(
 
     private static bool IsPointRead(Query query) =>
         query is Query.Paged { Range.Keys.IsSingle: true, AtRevision: 0 }
-            or Query.Sorted { Selection: { Keys.IsSingle: true, Revision: <= 0 } };
+            or Query.Sorted { EtcdRange: { Keys.IsSingle: true, Revision: <= 0 } };
 
     private static ReadResult ReadPoint(ServedTable table, Query query)
     {
@@ -161,7 +161,7 @@ internal sealed class LocalReads(
                 MinCreateRevision = range.MinCreateRevision,
                 MaxCreateRevision = range.MaxCreateRevision,
             }
-            : ((Query.Sorted)query).Selection;
+            : ((Query.Sorted)query).EtcdRange;
         bool withValue = !point.KeysOnly && !point.CountOnly;
         PointReadResult read = table.Group.Reader.Get(point.Keys.Start.Span, withValue);
         bool matches = read.Found && point.Matches(read.Header);
@@ -184,7 +184,7 @@ internal sealed class LocalReads(
             RequestValidation.ThrowIfOverLimits(txn.Command, limits);
         else
             RequestValidation.ThrowIfOverLimits(
-                query is Query.Paged paged ? paged.Range.Keys : ((Query.Sorted)query).Selection.Keys, limits);
+                query is Query.Paged paged ? paged.Range.Keys : ((Query.Sorted)query).EtcdRange.Keys, limits);
     }
 
     private ValueTask<ReadResult> ExecuteAsync(ServedTable table, Query query, CallDeadline deadline) => query switch
@@ -192,7 +192,7 @@ internal sealed class LocalReads(
         _ when IsPointRead(query) => new ValueTask<ReadResult>(ReadPoint(table, query)),
         Query.Paged paged => ReadPageAsync(table, paged, deadline),
         Query.Transaction txn => ReadTxnAsync(table, txn.Command, deadline),
-        _ => sorted.ReadAsync(table, ((Query.Sorted)query).Selection, deadline),
+        _ => sorted.ReadAsync(table, ((Query.Sorted)query).EtcdRange, deadline),
     };
 
     private async ValueTask<ReadResult> ReadPageAsync(ServedTable table, Query.Paged query, CallDeadline deadline)
@@ -200,7 +200,7 @@ internal sealed class LocalReads(
         using ITableView view = OpenView(table.Group.Reader, query.Revision);
         try
         {
-            RangePage page = await (query.Range.CountsAll
+            RangePage page = await (query.Range.IsUnfilteredRangeCount
                 ? scheduler.CountAsync(view, query.Range.Keys, deadline.Token)
                 : scheduler.ReadAsync(() => new RangeReader(view, query.Range, _pageBytes), false, query.IsCount(), deadline.Token));
             return new ReadResult(table.Header(view.Revision), page);
@@ -247,7 +247,7 @@ internal sealed class LocalReads(
         try
         {
             using TimeLimit stallTimeout = new(Timeout.InfiniteTimeSpan, time, call.Cancellation, view.Closing);
-            if (range.CountsAll)
+            if (range.IsUnfilteredRangeCount)
             {
                 await SendAsync(await scheduler.CountAsync(view, range.Keys, call.Cancellation));
                 return;

@@ -71,7 +71,8 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
             return false;
         ITableReader source = alias.GetReadSource(served).Group.Reader;
         long listedRevision = origin.Start.Revision - 1;
-        return listedRevision >= Math.Max(source.Break.Revision, source.CompactRevision) && source.Staging.OwnsRevision(listedRevision)
+        return listedRevision >= Math.Max(source.Break.Revision, source.CompactRevision)
+            && source.RevisionScheme.OwnsRevision(listedRevision)
             && Math.Max(listedRevision, 1) >= source.ReadChainHash(source.Revision).OldestRevision;
     }
 

@@ -6,7 +6,7 @@ namespace Regatta.Server.Kv.Reads;
 /// </summary>
 internal sealed class ReadMemoryBudget(long maxBytes)
 {
-    private long _bytes;
+    private long _reservedBytes;
 
     private long MaxBytes => maxBytes;
 
@@ -18,7 +18,7 @@ internal sealed class ReadMemoryBudget(long maxBytes)
         private long _bytes;
         private bool _hasOverLimitSlot;
 
-        public bool MustWait => !_hasOverLimitSlot && Volatile.Read(ref budget._bytes) > budget.MaxBytes;
+        public bool MustWait => !_hasOverLimitSlot && Volatile.Read(ref budget._reservedBytes) > budget.MaxBytes;
 
         public async Task WaitAsync(CancellationToken cancellationToken)
         {
@@ -34,14 +34,14 @@ internal sealed class ReadMemoryBudget(long maxBytes)
             // One read alone never exceeds the limit. Otherwise the garbage of a long scan would hold up all others.
             long addedBytes = Math.Min(GC.GetAllocatedBytesForCurrentThread() - allocatedBefore, (budget.MaxBytes / 4 * 3) - _bytes);
             _bytes += addedBytes;
-            Interlocked.Add(ref budget._bytes, addedBytes);
+            Interlocked.Add(ref budget._reservedBytes, addedBytes);
             return false;
         }
 
         public void Discard()
         {
             if (_bytes > 0)
-                Interlocked.Add(ref budget._bytes, -_bytes);
+                Interlocked.Add(ref budget._reservedBytes, -_bytes);
             _bytes = 0;
         }
 

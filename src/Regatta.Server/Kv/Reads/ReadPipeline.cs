@@ -46,15 +46,15 @@ internal sealed class ReadPipeline(
                 Task confirmation = Task.CompletedTask;
                 try
                 {
-                    ByteString source = choice?.RingTable is null ? table : choice.RingName;
+                    ByteString source = choice?.RingTable is null ? table : choice.RingTableName;
                     effective = await PrepareAsync(call, table, choice, query, effective);
-                    confirmation = rings.ConfirmAsync(call, choice, query, effective);
+                    confirmation = rings.WaitForFreshRoutingAsync(call, choice, query, effective);
                     ReadResult result = effective.Consistency == ReadConsistency.Global || call.IsFromSite
                         ? await RouteAsync(call, source, query, effective)
                         : await local.ReadAsync(call, source, query, effective);
                     await confirmation;
-                    rings.VerifyChoice(call, table, choice, query, effective, result.Header);
-                    return Finish(call, table, choice, query, effective, result);
+                    rings.VerifySourceAfterRead(call, table, choice, query, effective, result.Header);
+                    return FinishAndRecordRead(call, table, choice, query, effective, result);
                 }
                 catch (Exception e) when (rings.ShouldRetry(call, table, choice, e))
                 {
@@ -90,7 +90,7 @@ internal sealed class ReadPipeline(
         Call call, ByteString table, Query query, FreshnessRequirement recency, Func<ReadResult, CancellationToken, Task> send)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.For(table.ToStringUtf8(), query));
-        if (query is Query.Sorted { Selection: { IsInKeyOrder: false } or { HasFilters: true } })
+        if (query is Query.Sorted { EtcdRange: { IsInKeyOrder: false } or { HasFilters: true } })
             throw NotStreamableError.ToException();
         RecordRead(table, query);
         using CallDeadline retryDeadline = deadlines.Start(call);
@@ -101,9 +101,9 @@ internal sealed class ReadPipeline(
             (StagedReadSource? choice, FreshnessRequirement effective) = await ChooseSourceAsync(call, table, query, recency);
             try
             {
-                ByteString source = choice?.RingTable is null ? table : choice.RingName;
+                ByteString source = choice?.RingTable is null ? table : choice.RingTableName;
                 effective = await PrepareAsync(call, table, choice, query, effective);
-                await rings.ConfirmAsync(call, choice, query, effective);
+                await rings.WaitForFreshRoutingAsync(call, choice, query, effective);
                 if (query is not Query.Paged paged)
                 {
                     await StreamAsync(call, source, (Query.Sorted)query, effective, SendAsync);
@@ -112,10 +112,10 @@ internal sealed class ReadPipeline(
 
                 if (effective.Consistency == ReadConsistency.Global)
                     gate.ThrowIfHoldingWrites();
-                return RingReadRouter.ToClientView(
+                return RingReadRouter.ClearStalenessIfNotFromRing(
                     choice, await (router.MustForward(call) && effective.Consistency == ReadConsistency.Global
                         ? leaderSite.IterateAsync(
-                            CreateForwardedCall(call, source, query, effective), paged, effective.RequestedRevision, SendAsync)
+                            CreateForwardedCall(call, source, query, effective), paged, effective.RequestedMinRevision, SendAsync)
                         : local.IterateAsync(call, source, paged, effective, SendAsync)));
             }
             catch (Exception e) when (!hasSent && rings.ShouldRetry(call, table, choice, e))
@@ -131,9 +131,9 @@ internal sealed class ReadPipeline(
             {
                 reauthorize();
                 if (!hasSent)
-                    rings.VerifyChoice(call, table, choice, query, effective, page.Header);
+                    rings.VerifySourceAfterRead(call, table, choice, query, effective, page.Header);
                 hasSent = true;
-                return send(Finish(call, table, choice, query, effective, page), cancellationToken);
+                return send(FinishAndRecordRead(call, table, choice, query, effective, page), cancellationToken);
             }
         }
     }
@@ -151,7 +151,7 @@ internal sealed class ReadPipeline(
             recency = recency with { Consistency = ReadConsistency.Local, MinRevision = Math.Max(recency.MinRevision, newest) };
         }
 
-        await local.StreamAsync(call, table, query.Selection, recency, send);
+        await local.StreamAsync(call, table, query.EtcdRange, recency, send);
     }
 
     private void RecordRead(ByteString table, Query query)
@@ -160,7 +160,7 @@ internal sealed class ReadPipeline(
         hotKeys.Record(table, query);
     }
 
-    private ReadResult Finish(
+    private ReadResult FinishAndRecordRead(
         Call call, ByteString table, StagedReadSource? choice, Query query, in FreshnessRequirement effective, ReadResult result)
     {
         // Revision 0 can mean that this site erased its copy while the read waited. Fail rather than return an empty result.
@@ -199,7 +199,8 @@ internal sealed class ReadPipeline(
 
         if (served?.Predecessor is not null && tables.FindReplaced(table) is { } replaced
             && rings.Choose(call, replaced) is var replacedChoice && !call.IsFromSite && sessions.CanReadReplaced(call, table, replaced)
-            && await replacedReads.AdmitAsync(call, served, replacedChoice?.RingTable ?? replaced, query, recency) is { } remaining)
+            && await replacedReads.AdmitOldTableReadAsync(
+                call, served, replacedChoice?.RingTable ?? replaced, query, recency) is { } remaining)
         {
             if (query is Query.Paged range)
                 RequestValidation.ThrowIfMalformed(table, range.Range);
@@ -208,10 +209,10 @@ internal sealed class ReadPipeline(
                 : remaining);
         }
 
-        if (served is { Group.Reader.Staging.IsStaged: true })
+        if (served is { Group.Reader.RevisionScheme.IsStaged: true })
             await rings.ConfirmStagedAsync(
                 call, served, sessions.GetTokenRevision(call, table), Math.Max(recency.MinRevision, query.Revision));
-        long sessionRevision = await sessions.BeginAsync(call, table);
+        long sessionRevision = await sessions.WaitForSessionTableAsync(call, table);
         long minRevision = Math.Max(recency.MinRevision, sessionRevision);
         if (query is Query.Paged paged)
         {
@@ -229,7 +230,7 @@ internal sealed class ReadPipeline(
         return (rings.Choose(call, served), recency with
         {
             MinRevision = minRevision,
-            RequestedRevision = recency.MinRevision,
+            RequestedMinRevision = recency.MinRevision,
             SessionRevision = sessionRevision,
         });
     }
@@ -266,10 +267,10 @@ internal sealed class ReadPipeline(
     {
         if (choice is not null)
         {
-            RingReadRouter.ValidateChoice(call, choice, query, recency);
+            RingReadRouter.ValidateSourceBeforeRead(call, choice, query, recency);
             // Fail now if the session's revision is from another ring, because this ring's table would never reach it.
             sessions.ThrowIfDiscarded(call, table, recency);
-            table = choice.RingTable is null ? table : choice.RingName;
+            table = choice.RingTable is null ? table : choice.RingTableName;
         }
 
         if (recency.ReplacedGroupId != 0)
@@ -302,7 +303,7 @@ internal sealed class ReadPipeline(
     {
         ForwardedCall forwarded =
             CreateForwardedCall(call, table, query, recency).ThrowIfComparesUnsupported((query as Query.Transaction)?.Command);
-        ReadResult result = await leaderSite.ReadAsync(forwarded, query, recency.RequestedRevision, deadline);
+        ReadResult result = await leaderSite.ReadAsync(forwarded, query, recency.RequestedMinRevision, deadline);
         try
         {
             if (call.HasEtcdSemantics && !forwarded.IsToGoRegatta)

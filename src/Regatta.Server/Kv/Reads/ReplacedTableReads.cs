@@ -18,11 +18,11 @@ internal sealed class ReplacedTableReads(
     /// <summary>Decides whether the old table may answer a read, while this node still fetches its replacement.</summary>
     /// <param name="source">The old table, or its ring's copy if it is staged.</param>
     /// <returns>What the read still needs from <c>source</c>, or null if it needs the replacement.</returns>
-    public async ValueTask<FreshnessRequirement?> AdmitAsync(
+    public async ValueTask<FreshnessRequirement?> AdmitOldTableReadAsync(
         Call call, ServedTable replacement, ServedTable source, Query query, FreshnessRequirement recency)
     {
         // Waiting for a revision or a watermark would not help, because the old table receives no more changes.
-        bool isStaged = source.Group.Reader.Staging.IsStaged;
+        bool isStaged = source.Group.Reader.RevisionScheme.IsStaged;
         if (Math.Max(recency.MinRevision, query.Revision) > source.Group.Reader.Revision
             || (recency.MaxStalenessMs > 0 && (isStaged || !freshness.IsFreshEnough(recency.MaxStalenessMs, source))))
             return null;

@@ -56,11 +56,12 @@ internal sealed class ReplyMemoryReserver(ServedTables tables, ReadScheduler sch
     {
         PutCommand { WantPrevious: true } put => [new TxnOp.Put(put.Key, put.Value, WantPrevious: true)],
         DeleteRangeCommand { WantPrevious: true } delete => [new TxnOp.DeleteRange(delete.Range, WantPrevious: true, WantCount: true)],
-        TxnCommand txn when txn.Operations.Any(static operation => ReturnedSelection(operation) is not null) => [.. txn.Operations],
+        TxnCommand txn when txn.Operations.Any(static operation => GetQueryForReturnedRecords(operation) is not null) =>
+            [.. txn.Operations],
         _ => [],
     };
 
-    private static EtcdRangeQuery? ReturnedSelection(TxnOp operation) => operation switch
+    private static EtcdRangeQuery? GetQueryForReturnedRecords(TxnOp operation) => operation switch
     {
         TxnOp.Put { WantPrevious: true } put => new EtcdRangeQuery(KeyRange.Single(put.Key)),
         TxnOp.DeleteRange { WantPrevious: true } delete => new EtcdRangeQuery(delete.Keys),
@@ -76,15 +77,17 @@ internal sealed class ReplyMemoryReserver(ServedTables tables, ReadScheduler sch
         List<TxnOp.Put> puts = [];
         foreach (TxnOp operation in operations)
         {
-            if (ReturnedSelection(operation) is { } read)
+            if (GetQueryForReturnedRecords(operation) is { } read)
             {
                 using ITableView? past = read.Revision > 0 && read.Revision >= table.CompactRevision && read.Revision < newest.Revision
-                    && table.Staging.OwnsRevision(read.Revision) ? table.OpenViewAt(read.Revision) : null;
+                    && table.RevisionScheme.OwnsRevision(read.Revision) ? table.OpenViewAt(read.Revision) : null;
                 foreach (long size in RecordSizes(past ?? newest, read))
                     yield return size;
                 // A read also sees the transaction's earlier puts.
                 for (int i = 0; operation is TxnOp.Select && i < puts.Count; i++)
-                    yield return read.Keys.Contains(puts[i].Key.Span) ? Size(read, puts[i].Key.Length, puts[i].Value.Length) : 0;
+                    yield return read.Keys.Contains(puts[i].Key.Span)
+                        ? EstimateRecordBytes(read, puts[i].Key.Length, puts[i].Value.Length)
+                        : 0;
             }
 
             if (operation is TxnOp.Put put)
@@ -97,17 +100,17 @@ internal sealed class ReplyMemoryReserver(ServedTables tables, ReadScheduler sch
         if (read.Keys.IsSingle)
         {
             bool isFound = view.TryGet(read.Keys.Start.Span, out _, out ReadOnlyMemory<byte> value);
-            yield return isFound ? Size(read, read.Keys.Start.Length, value.Length) : 0;
+            yield return isFound ? EstimateRecordBytes(read, read.Keys.Start.Length, value.Length) : 0;
             yield break;
         }
 
         using ITableCursor cursor = view.Scan(read.Keys);
         for (long remaining = read.Limit > 0 ? read.Limit : long.MaxValue; remaining > 0 && cursor.MoveNext(); remaining--)
-            yield return Size(read, cursor.Key.Length, cursor.Value.Length);
+            yield return EstimateRecordBytes(read, cursor.Key.Length, cursor.Value.Length);
         yield return 0;
     }
 
-    private static long Size(EtcdRangeQuery read, long keyBytes, long valueBytes) =>
+    private static long EstimateRecordBytes(EtcdRangeQuery read, long keyBytes, long valueBytes) =>
         PageSize.RecordOverheadBytes + keyBytes + (read.KeysOnly ? 0 : valueBytes);
 
     private ValueTask<long> EstimateBytesAsync(Call call, ByteString name, TxnOp[] operations, long maxBytes) =>

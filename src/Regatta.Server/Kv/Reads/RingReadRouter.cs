@@ -41,7 +41,7 @@ internal sealed class RingReadRouter(
     public Task ConfirmStagedAsync(Call call, ServedTable table, long sessionRevision, long requestedRevision)
     {
         return !call.IsFromSite && (NeedsConfirmation(sessionRevision) || NeedsConfirmation(requestedRevision))
-            ? CatchUpAsync(call, table)
+            ? TryRefreshPlanAsync(call, table)
             : Task.CompletedTask;
 
         bool NeedsConfirmation(long revision) =>
@@ -53,7 +53,7 @@ internal sealed class RingReadRouter(
     /// <exception cref="ServerException">
     /// The client asked for another ring's revision, or the staged table itself was chosen although the read needs a ring's copy of it.
     /// </exception>
-    public static void ValidateChoice(Call call, StagedReadSource choice, Query query, in FreshnessRequirement recency)
+    public static void ValidateSourceBeforeRead(Call call, StagedReadSource choice, Query query, in FreshnessRequirement recency)
     {
         if (choice.IsFromOtherRing(query.Revision) && !call.IsFromSite)
             throw ServerError.OtherRing(query.Revision).ToException();
@@ -67,9 +67,9 @@ internal sealed class RingReadRouter(
 
     /// <summary>
     /// Waits until this node's release plan, or other state that <c>Choose</c> relied on, is as fresh as the read requires.
-    /// <c>VerifyChoice</c> can then tell whether the right table was chosen. This method can run concurrently with the read.
+    /// <c>VerifySourceAfterRead</c> can then tell whether the right table was chosen. This method can run concurrently with the read.
     /// </summary>
-    public Task ConfirmAsync(Call call, StagedReadSource? choice, Query query, in FreshnessRequirement recency) =>
+    public Task WaitForFreshRoutingAsync(Call call, StagedReadSource? choice, Query query, in FreshnessRequirement recency) =>
         choice is null || !NeedsLatest(query, recency) ? Task.CompletedTask
         : choice.RingTable is not null ? ConfirmPlanAsync(call, choice.Table, recency)
         : recency.Consistency == ReadConsistency.Site && !gate.CanWrite(choice.Table) ? ConfirmRingMissingAsync(call, choice)
@@ -77,10 +77,11 @@ internal sealed class RingReadRouter(
 
     /// <summary>
     /// Checks that the table that served a read (the one that the client named, or a ring's copy of it) is still the right choice. For
-    /// example, staging may have been turned on during the read. Call this after both the read and <c>ConfirmAsync</c> have completed.
+    /// example, staging may have been turned on during the read. Call this after both the read and <c>WaitForFreshRoutingAsync</c> have
+    /// completed.
     /// </summary>
     /// <exception cref="ServerException">The choice was out of date, so the read must be retried.</exception>
-    public void VerifyChoice(
+    public void VerifySourceAfterRead(
         Call call, ByteString name, StagedReadSource? choice, Query query, in FreshnessRequirement recency, in ReplyHeader header)
     {
         // Fast path for a table that was not staged when the read began. A staged table uses only revisions that are multiples of
@@ -100,7 +101,7 @@ internal sealed class RingReadRouter(
         {
             Header = choice.Table.Header(revision),
             Txn = result.Txn is { } txn && txn.Revision != revision ? txn with { Revision = revision } : result.Txn,
-            Origin = ToClientView(choice, result.Origin),
+            Origin = ClearStalenessIfNotFromRing(choice, result.Origin),
         };
     }
 
@@ -108,7 +109,7 @@ internal sealed class RingReadRouter(
     /// Marks a read's staleness as unknown if the result might not be what this site's ring should see. That is the case if the read was
     /// not redirected to the ring's own table, and the staged table has changed since staging began.
     /// </summary>
-    public static ReadOrigin ToClientView(StagedReadSource? choice, ReadOrigin origin) =>
+    public static ReadOrigin ClearStalenessIfNotFromRing(StagedReadSource? choice, ReadOrigin origin) =>
         choice is { RingTable: null } && choice.Table.Group.Reader.Revision != choice.StagedSinceRevision
             ? origin with { Staleness = null }
             : origin;
@@ -138,7 +139,7 @@ internal sealed class RingReadRouter(
     private bool HasSourceChanged(Call call, ByteString name, StagedReadSource? choice) =>
         Choose(call, choice?.Table ?? tables.Find(name))?.Source != choice?.Source;
 
-    private async Task CatchUpAsync(Call call, ServedTable table)
+    private async Task TryRefreshPlanAsync(Call call, ServedTable table)
     {
         try
         {
@@ -171,7 +172,7 @@ internal sealed class RingReadRouter(
     {
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.ReadBarrierOrThrowAsync(deadline);
-        ServedTable? ring = reconciler.IsCurrent ? tables.Find(choice.RingName) : throw RingNotReadyError.ToException();
+        ServedTable? ring = reconciler.IsReconciled ? tables.Find(choice.RingTableName) : throw RingNotReadyError.ToException();
         if (ring is null)
             return;
         await ring.Group.ReadBarrierOrThrowAsync(deadline);

@@ -29,7 +29,7 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
         try
         {
             // Count first, so that no records wait in memory meanwhile.
-            RangePage? total = selection.IsCount() ? await scheduler.CountAsync(view, selection.Keys, deadline.Token) : null;
+            RangePage? total = selection.NeedsRangeCount() ? await scheduler.CountAsync(view, selection.Keys, deadline.Token) : null;
             RangePage page = total is not null && (selection.CountOnly || total.Count == 0) ? total : await scheduler.ReadAsync(
                 () => new EtcdRangeReader(view, selection, MaxResponseBytes) { TotalCount = total?.Count }, isLarge: false, deadline.Token);
             return new ReadResult(table.Header(revision), page);
@@ -97,7 +97,7 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
     /// <exception cref="ServerException">The revision cannot be read.</exception>
     public static ITableView OpenPastView(ITableReader table, long revision)
     {
-        if (!table.Staging.OwnsRevision(revision))
+        if (!table.RevisionScheme.OwnsRevision(revision))
             throw ServerError.OtherRing(revision).ToException();
         if (revision > table.Revision)
             throw RaftErrors.FromRefusal(TxnRefusal.FutureRevision).ToException();

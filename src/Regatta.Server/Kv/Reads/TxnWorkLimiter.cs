@@ -30,7 +30,7 @@ internal sealed class TxnWorkLimiter(ReadScheduler scheduler, SortedReads sorted
             || !await ExceedsKeyLimitAsync(table, ranges, options.MaxDeletedKeys, deadline))
             return;
         // Not ErrorKind.TooLarge, whose text the etcd API replaces.
-        throw ServerError.Precondition(
+        throw ServerError.FailedPrecondition(
             $"one request can delete at most {options.MaxDeletedKeys} keys, and fewer if they are large; nothing was written. "
             + "Delete smaller ranges; `regatta kv del` does that if you may read the keys").With("part", "deletes").ToException();
     }
@@ -59,7 +59,7 @@ internal sealed class TxnWorkLimiter(ReadScheduler scheduler, SortedReads sorted
             && (!txn.IsEtcd || txn.Operations.Count(IsSelect) * (long)_limits.MaxValueBytes <= maxBytes))
             return;
         using ITableView view = table.OpenView();
-        using TxnCostEstimator load = new(view, txn, txn.IsEtcd ? PageSize.Default : (int)options.PageBytes);
+        using TxnCostEstimator load = new(view, txn, txn.IsEtcd ? PageSize.DefaultBytes : (int)options.PageBytes);
         try
         {
             await scheduler.CollectAsync(

@@ -21,7 +21,7 @@ internal abstract record WatchCommand(long Id)
     /// <param name="WantsProgress">Whether to send a progress notification every few seconds.</param>
     /// <param name="ExpectedIncarnation">The incarnation of the table that the client expects, or null to accept any.</param>
     public sealed record Create(
-        long Id, ByteString Table, WatchedKeys Keys, WatchStart Start, bool WantsProgress, Incarnation? ExpectedIncarnation = null)
+        long Id, ByteString Table, WatchSubscription Keys, WatchStart Start, bool WantsProgress, Incarnation? ExpectedIncarnation = null)
         : WatchCommand(Id)
     {
         /// <summary>
@@ -45,17 +45,17 @@ internal abstract record WatchCommand(long Id)
     public sealed record StreamProgress() : WatchCommand(0);
 }
 
-internal abstract record WatchMessage(long Id)
+internal abstract record WatchMessage(long WatchId)
 {
     /// <summary>The first message of a watch, which confirms that it is open. Events start after the header's revision.</summary>
     /// <param name="Chain">The hash up to the header's revision. Null if it is unknown or the client may not see it.</param>
-    public sealed record Created(long Id, ReplyHeader Header, Incarnation Incarnation, ChainHash? Chain) : WatchMessage(Id);
+    public sealed record Created(long WatchId, ReplyHeader Header, Incarnation Incarnation, ChainHash? Chain) : WatchMessage(WatchId);
 
     /// <summary>A batch of events, which brings the watch up to the header's revision. Without events it only reports progress.</summary>
     /// <param name="HasMore">Whether more events of the header's revision follow in another message.</param>
     /// <param name="Chain">The hash up to the last fully sent revision. Null if it is unknown or the client may not see it.</param>
-    public sealed record Changes(long Id, ReplyHeader Header, ImmutableArray<WatchEvent> Events, bool HasMore, ChainHash? Chain)
-        : WatchMessage(Id)
+    public sealed record Changes(long WatchId, ReplyHeader Header, ImmutableArray<WatchEvent> Events, bool HasMore, ChainHash? Chain)
+        : WatchMessage(WatchId)
     {
         /// <inheritdoc cref="WatchItem.Events.EncodingCache"/>
         public EncodedEventCache? EncodingCache { get; init; }
@@ -69,5 +69,5 @@ internal abstract record WatchMessage(long Id)
 
     /// <summary>The last message of a watch, which says why it ended. A refused watch gets only this message.</summary>
     /// <param name="OldestRevision">With <see cref="ErrorKind.Compacted"/>, the oldest revision that can be watched.</param>
-    public sealed record Ended(long Id, ServerError Error, long OldestRevision = 0) : WatchMessage(Id);
+    public sealed record Ended(long WatchId, ServerError Error, long OldestRevision = 0) : WatchMessage(WatchId);
 }

@@ -29,8 +29,8 @@ internal sealed partial class OpenWatch
     /// Whether the watch must wait for the copy of the staged table that this site's ring reads. This happens when the watch starts at a
     /// revision of that copy, and this node does not serve the copy yet.
     /// </summary>
-    public bool IsAwaitingRing => SourceTable == Table && !SourceTable.Group.Reader.Staging.CanWatchFrom(Start.Revision)
-        && _ringAlias.MayGetRing(Table) && _ringAlias.Resolve(Table) is { } choice
+    public bool IsAwaitingRing => SourceTable == Table && !SourceTable.Group.Reader.RevisionScheme.CanWatchFrom(Start.Revision)
+        && _ringAlias.MayRedirectToRing(Table) && _ringAlias.Resolve(Table) is { } choice
         && (choice.RingTable is not null || choice.IsAwaitingRing(Start.Revision) || choice.IsAwaitingRing(Start.Revision - 1));
 
     /// <summary>
@@ -50,9 +50,11 @@ internal sealed partial class OpenWatch
 
         WatchItem? item = Watch.Next(barrier ?? long.MaxValue);
         // Check this after reading the item, because the table might have become staged during the read.
-        StagedRevisionScheme staging = SourceTable.Group.Reader.Staging;
+        StagedRevisionScheme staging = SourceTable.Group.Reader.RevisionScheme;
         if (!staging.CanWatchFrom(Start.Revision))
-            return IsAwaitingRing && barrier is null && item is not WatchItem.Ended { End: WatchEndReason.Replaced } ? null : OtherRingEnd;
+            return IsAwaitingRing && barrier is null && item is not WatchItem.Ended { Reason: WatchEndReason.Replaced }
+                ? null
+                : OtherRingEnd;
         return RecordReported(
             SourceTable != Table && RevisionOf(item) is { } revision ? ClampRevision(item, staging.ToClientRevision(revision)) : item);
     }
@@ -62,7 +64,8 @@ internal sealed partial class OpenWatch
     /// <param name="item">Must contain no events after the revision.</param>
     private static WatchItem? ClampRevision(WatchItem? item, long revision) => item switch
     {
-        WatchItem.Events events when events.Revision > revision => events with { Revision = revision, IsComplete = true, Chain = null },
+        WatchItem.Events events when events.Revision > revision =>
+            events with { Revision = revision, IsRevisionComplete = true, Chain = null },
         WatchItem.Progress progress when progress.Revision > revision => new WatchItem.Progress(revision, Chain: null),
         _ => item,
     };
@@ -71,7 +74,8 @@ internal sealed partial class OpenWatch
     {
         _previousReportedRevision = _reportedRevision;
         if (RevisionOf(item) is { } revision)
-            (_reportedRevision, _isMidRevision) = (Math.Max(_reportedRevision, revision), item is WatchItem.Events { IsComplete: false });
+            (_reportedRevision, _isMidRevision) =
+                (Math.Max(_reportedRevision, revision), item is WatchItem.Events { IsRevisionComplete: false });
         if (item is WatchItem.Progress)
             _isProgressPending = false;
         return item;
@@ -83,13 +87,13 @@ internal sealed partial class OpenWatch
     /// </summary>
     private WatchItem? DrainAndSwitch(ServedTable ring)
     {
-        StagedRevisionScheme staging = ring.Group.Reader.Staging;
+        StagedRevisionScheme staging = ring.Group.Reader.RevisionScheme;
         long sentRevision = _reportedRevision;
-        if (sentRevision <= staging.ForkRevision && SourceTable.Group.Reader.Staging.CanWatchFrom(Start.Revision))
+        if (sentRevision <= staging.RingForkRevision && SourceTable.Group.Reader.RevisionScheme.CanWatchFrom(Start.Revision))
         {
             // Request progress to learn the watch's position: a watch without events can be far past the last revision it sent.
             Watch.RequestProgress();
-            WatchItem? item = ClampRevision(Watch.Next(maxRevision: staging.ForkRevision), staging.ForkRevision);
+            WatchItem? item = ClampRevision(Watch.Next(maxRevision: staging.RingForkRevision), staging.RingForkRevision);
             if (item is not WatchItem.Progress progress)
                 return item;
             sentRevision = Math.Max(sentRevision, progress.Revision);
@@ -121,7 +125,7 @@ internal sealed partial class OpenWatch
     {
         // A ring's copy of a staged table begins with an extra revision that changes no key. Skip that revision, because it might already
         // have been compacted from the changelog.
-        long next = SourceTable.Group.Reader.Staging.ToStoredRevision(Start.Revision - 1) + 1;
+        long next = SourceTable.Group.Reader.RevisionScheme.ToStoredRevision(Start.Revision - 1) + 1;
         return _getTableWatches(SourceTable)
             .Watch(Request.Keys, next == Start.Revision ? Start : new(next, EventsToSkip: 0, Chain: null), _ => Wake());
     }

@@ -46,7 +46,7 @@ internal sealed partial class OpenWatch
     public ReplyHeader LatestHeader =>
         SourceTable == Table
             ? Table.Header()
-            : Table.Header(SourceTable.Group.Reader.Staging.ToClientRevision(SourceTable.Group.Reader.Revision));
+            : Table.Header(SourceTable.Group.Reader.RevisionScheme.ToClientRevision(SourceTable.Group.Reader.Revision));
 
     /// <summary>The client's address and port.</summary>
     public required string ClientAddress { get; init; }
@@ -55,7 +55,7 @@ internal sealed partial class OpenWatch
     public required bool StartedInFuture { get; init; }
 
     /// <summary>Null if the watch is not tracked for release feedback.</summary>
-    public ReaderId? Reader { get; set; }
+    public ReaderId? ReleaseReaderId { get; set; }
 
     /// <summary>A position in the history of <c>SourceTable</c>.</summary>
     public WatchStart Start { get; private set; }

@@ -13,7 +13,7 @@ namespace Regatta.Server.Kv.Watches;
 /// </summary>
 internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncDisposable
 {
-    private static readonly TimeSpan RollbackCheckInterval = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan RevisionRewindCheckInterval = TimeSpan.FromSeconds(1);
 
     private const int PageBytes = 256 << 10;
 
@@ -37,7 +37,7 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
     /// <summary>The next revision to deliver to the watches that have caught up.</summary>
     private long _nextRevision;
 
-    public Watch Watch(WatchedKeys keys, WatchStart start, Action<Watch> onReady)
+    public Watch Watch(WatchSubscription keys, WatchStart start, Action<Watch> onReady)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(start.Revision, 1, nameof(start));
         ArgumentOutOfRangeException.ThrowIfNegative(start.EventsToSkip, nameof(start));
@@ -67,9 +67,9 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
     internal long HistoryBreakRevision => group.Reader.Break.Revision;
 
     /// <inheritdoc cref="ITableReader.MinWatchRevision"/>
-    internal long RetractedRevision => group.Reader.MinWatchRevision;
+    internal long MinWatchRevision => group.Reader.MinWatchRevision;
 
-    internal IChangeReader OpenChanges(long fromRevision) => group.Reader.OpenChanges(fromRevision, ChangeParts.RemovedKeys);
+    internal IChangeReader OpenChanges(long fromRevision) => group.Reader.OpenChanges(fromRevision, ChangeParts.WithRemovedKeys);
 
     /// <summary>Compares the chain hashes. Null if the revision was compacted.</summary>
     internal bool? IsInHistory(WatchedRevision revision)
@@ -92,7 +92,7 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
             if (_isDisposed)
                 throw new TableClosedException("The watches of the table have ended.");
             if (watch.IsClosed)
-                return WatchJoinResult.Joined;
+                return WatchJoinResult.JoinedSharedReader;
             if (!_isRunning)
                 startSignal = StartReader(position);
             if (_nextRevision > position.NextRevision)
@@ -108,17 +108,17 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
 
         // Start the shared reader outside the lock, because SetResult can run it synchronously on this thread.
         startSignal?.SetResult();
-        return WatchJoinResult.Joined;
+        return WatchJoinResult.JoinedSharedReader;
     }
 
     /// <summary>Fails if the shared reader is not running, or is already past the watch's position.</summary>
     internal bool TryRejoin(Watch watch, in WatchPosition position)
     {
         lock (_gate)
-            return _isRunning && !_isDisposed && JoinSharedReader(watch, position) == WatchJoinResult.Joined;
+            return _isRunning && !_isDisposed && JoinSharedReader(watch, position) == WatchJoinResult.JoinedSharedReader;
     }
 
-    internal void LeaveSharedReader(Watch watch)
+    internal void CloseWatch(Watch watch)
     {
         lock (_gate)
         {
@@ -188,7 +188,8 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
         {
             // Wake up periodically to check whether the table's revision has gone backwards. Keep awaiting the same task, because
             // cancelling and restarting the wait would throw several exceptions each time, for every idle table.
-            while (await Task.WhenAny(next, Task.Delay(time.Align(RollbackCheckInterval), time, cancellation.Token)).ConfigureAwait(false)
+            while (await Task.WhenAny(next, Task.Delay(time.Align(RevisionRewindCheckInterval), time, cancellation.Token))
+                .ConfigureAwait(false)
                 != next)
             {
                 cancellation.Token.ThrowIfCancellationRequested();
@@ -251,7 +252,7 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
                 // End watches only if a history break caused the jump in revisions. A staged release also skips revisions, but discards no
                 // writes.
                 if (record.Revision > _nextRevision && record.Revision <= HistoryBreakRevision)
-                    EndBefore(record.Revision);
+                    EndWatchesBefore(record.Revision);
                 if (_awaitingHistoryCheck.Count > 0 && _decoder.IsRevisionComplete)
                     VerifyWatches(record);
                 _decoder.Decode(record, _revisionEvents);
@@ -260,7 +261,7 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
                     // This revision is too large to share, so each watch must read it on its own. Stop the shared reader before releasing
                     // the lock, or a watch could join in mid-revision and miss the first events.
                     _toDetach.AddRange(AllWatches());
-                    Detach();
+                    DetachMarkedWatches();
                     return _isRunning = false;
                 }
 
@@ -286,7 +287,7 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
     private void VerifyWatches(StoredChange first) => _awaitingHistoryCheck.RemoveWhere(watch => watch.IsContinuedBy(first));
 
     /// <summary>At a history break, ends every watch that still needs an earlier revision with a compaction error.</summary>
-    private void EndBefore(long revision)
+    private void EndWatchesBefore(long revision)
     {
         foreach (Watch watch in AllWatches().Where(watch => watch.NextRevision < revision).ToArray())
         {
@@ -302,7 +303,7 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
         // differ.
         if (_awaitingHistoryCheck.Count > 0)
             _toDetach.AddRange(_awaitingHistoryCheck.Where(watch => watch.NextRevision <= _decoder.Revision));
-        Detach();
+        DetachMarkedWatches();
         foreach (WatchEvent change in _revisionEvents)
         {
             _groupsByKeyRange.FindContaining(change.Key.Span, _matchingGroups);
@@ -318,11 +319,11 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
         foreach (WatchGroup watches in _groupsWithEvents)
             watches.Dispatch(_toDetach);
         _groupsWithEvents.Clear();
-        Detach();
+        DetachMarkedWatches();
     }
 
     /// <summary>Removes the watches in <see cref="_toDetach"/> from the shared reader. Each then reads the changelog on its own.</summary>
-    private void Detach()
+    private void DetachMarkedWatches()
     {
         foreach (Watch watch in _toDetach)
         {

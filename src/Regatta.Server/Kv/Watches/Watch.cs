@@ -34,7 +34,7 @@ internal sealed class Watch
     private readonly Action<Watch> _onReady;
     private readonly Lock _gate = new();
     private readonly Queue<EventBatch> _undeliveredBatches = new();
-    private readonly PreviousValueReader? _previousValues;
+    private readonly PreviousValueReader? _previousValueReader;
     private readonly long _startRevision;
     private long _eventsToSkip;
     private bool _isScheduled;
@@ -80,11 +80,11 @@ internal sealed class Watch
     /// <param name="onReady">
     /// Called when <see cref="Next"/> might have an item, at most once between two calls of Next. Must not block.
     /// </param>
-    internal Watch(TableWatches table, WatchedKeys keys, WatchStart start, Action<Watch> onReady)
+    internal Watch(TableWatches table, WatchSubscription keys, WatchStart start, Action<Watch> onReady)
     {
         _tableWatches = table;
         Keys = keys.Range;
-        _previousValues = keys.WithPrevious ? table.OpenPreviousValues() : null;
+        _previousValueReader = keys.WithPrevious ? table.OpenPreviousValues() : null;
         _startRevision = start.Revision;
         _nextRevision = start.Revision;
         // Ignore the client's history hash if the watch starts at revision 1, because there is no earlier history to verify.
@@ -109,7 +109,7 @@ internal sealed class Watch
 
     /// <summary>The bytes of a large revision that stay in memory between calls of <see cref="Next"/>, or 0. Not thread-safe.</summary>
     public long RetainedBytes =>
-        Math.Max(_leftoverEvents is null ? 0 : _leftoverBufferBytes, _decoder.RetainedBytes) + (_previousValues?.CachedBytes ?? 0)
+        Math.Max(_leftoverEvents is null ? 0 : _leftoverBufferBytes, _decoder.RetainedBytes) + (_previousValueReader?.CachedBytes ?? 0)
             is > 2 * MaxBytesWithPrevious and var bytes ? bytes : 0;
 
     /// <summary>Used by <see cref="TableWatches"/> while holding its lock.</summary>
@@ -125,7 +125,7 @@ internal sealed class Watch
 
     public void Close()
     {
-        _tableWatches.LeaveSharedReader(this);
+        _tableWatches.CloseWatch(this);
         lock (_gate)
             _undeliveredBatches.Clear();
     }
@@ -153,7 +153,7 @@ internal sealed class Watch
             return item;
         if (_leftoverEvents is null)
             _leftoverBufferBytes = batch.Bytes;
-        if (_tableWatches.RetractedRevision is var retracted && batch.Items[0].Revision < retracted)
+        if (_tableWatches.MinWatchRevision is var retracted && batch.Items[0].Revision < retracted)
             return EndWith(new WatchEndReason.Compacted(retracted));
         if (batch.Items[0].Revision > maxRevision)
         {
@@ -163,7 +163,7 @@ internal sealed class Watch
             return new WatchItem.Progress(maxRevision, Chain: null);
         }
 
-        if (_leftoverEvents is not null || _previousValues is not null || batch.Items[^1].Revision > maxRevision
+        if (_leftoverEvents is not null || _previousValueReader is not null || batch.Items[^1].Revision > maxRevision
             || _leftoverBufferBytes > MaxMessageBytes)
             item = NextFragment(batch, maxRevision);
         if (item is WatchItem.Events events)
@@ -181,7 +181,7 @@ internal sealed class Watch
         Close();
         WatchedRevision first = unsent.Items[0].RevisionInfo;
         long sentCount = _lastBatchStart.Revision == first.Number ? _lastBatchStart.EventCount : 0;
-        Watch restarted = new(_tableWatches, new WatchedKeys(Keys, _previousValues is not null), new WatchStart(
+        Watch restarted = new(_tableWatches, new WatchSubscription(Keys, _previousValueReader is not null), new WatchStart(
             first.Number, sentCount, first.PreviousChain), _onReady);
         lock (_gate)
             (restarted._isProgressDue, restarted._minProgressRevision) = (_isProgressDue, _minProgressRevision);
@@ -190,10 +190,10 @@ internal sealed class Watch
 
     private void RecordBatch(WatchItem.Events events)
     {
-        (_lastBatchStart, _isMidRevision) = (_lastBatchEnd, !events.IsComplete);
-        int partialCount = events.IsComplete ? 0 : events.Items.Count(change => change.Revision == events.Revision);
+        (_lastBatchStart, _isMidRevision) = (_lastBatchEnd, !events.IsRevisionComplete);
+        int partialCount = events.IsRevisionComplete ? 0 : events.Items.Count(change => change.Revision == events.Revision);
         _lastBatchEnd =
-            events.IsComplete
+            events.IsRevisionComplete
                 ? default
                 : (events.Revision, partialCount + (_lastBatchStart.Revision == events.Revision ? _lastBatchStart.EventCount : 0));
     }
@@ -226,10 +226,12 @@ internal sealed class Watch
         {
             ImmutableArray<WatchEvent> eligible =
                 events.Revision <= maxRevision ? events.Items : [.. events.Items.TakeWhile(change => change.Revision <= maxRevision)];
-            ImmutableArray<WatchEvent> fragment = _previousValues is null ? TakeFitting(eligible) : WithPrevious(eligible, _previousValues);
+            ImmutableArray<WatchEvent> fragment = _previousValueReader is null
+                ? TakeFitting(eligible)
+                : WithPrevious(eligible, _previousValueReader);
             // The previous values were read later than the events. Check that a snapshot with a different history has not replaced the
             // table in between.
-            switch (_previousValues is null ? true : _tableWatches.IsInHistory(fragment[^1].RevisionInfo))
+            switch (_previousValueReader is null ? true : _tableWatches.IsInHistory(fragment[^1].RevisionInfo))
             {
                 case false:
                     return EndWith(new WatchEndReason.Replaced());
@@ -244,7 +246,7 @@ internal sealed class Watch
             if (fragment.Length == events.Items.Length)
             {
                 _leftoverEvents = null;
-                _previousValues?.ClearCache();
+                _previousValueReader?.ClearCache();
                 return events.With(fragment);
             }
 

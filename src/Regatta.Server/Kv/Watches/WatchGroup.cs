@@ -10,7 +10,7 @@ namespace Regatta.Server.Kv.Watches;
 internal sealed class WatchGroup
 {
     private const int QueueBytesPerWatch = 16 << 10;
-    private const int MaxQueuedBytes = 16 << 20;
+    private const int MaxQueuedBytesPerGroup = 16 << 20;
 
     /// <summary>
     /// A batch stops growing at this size. That keeps its message below the size at which the server must reserve memory before sending.
@@ -22,7 +22,7 @@ internal sealed class WatchGroup
 
     /// <summary>The latest batch, to which events can still be appended. Reset whenever a watch joins or leaves the group.</summary>
     private EventBatch? _openBatch;
-    private long _totalBytes;
+    private long _totalDispatchedBytes;
 
     public IReadOnlyCollection<Watch> Watches => _watches;
 
@@ -48,13 +48,14 @@ internal sealed class WatchGroup
     /// <param name="overflowed">Receives the watches whose queues are full.</param>
     public void Dispatch(List<Watch> overflowed)
     {
-        long offset = _totalBytes;
-        _totalBytes += _pendingEvents.Sum(static change => (long)change.MemoryBytes);
-        if (_openBatch is null || _totalBytes - _openBatch.ByteOffset > MaxBatchBytes || !_openBatch.TryAppend(_pendingEvents))
+        long offset = _totalDispatchedBytes;
+        _totalDispatchedBytes += _pendingEvents.Sum(static change => (long)change.MemoryBytes);
+        if (_openBatch is null || _totalDispatchedBytes - _openBatch.ByteOffset > MaxBatchBytes || !_openBatch.TryAppend(_pendingEvents))
         {
             _openBatch = new EventBatch(_pendingEvents, offset, isShared: _watches.Count > 1);
             long minOffset =
-                Math.Max(_totalBytes, offset + MaxBatchBytes) - Math.Min((long)_watches.Count * QueueBytesPerWatch, MaxQueuedBytes);
+                Math.Max(_totalDispatchedBytes, offset + MaxBatchBytes)
+                - Math.Min((long)_watches.Count * QueueBytesPerWatch, MaxQueuedBytesPerGroup);
             foreach (Watch watch in _watches)
             {
                 if (!watch.TryEnqueue(_openBatch, minOffset))
@@ -63,7 +64,7 @@ internal sealed class WatchGroup
         }
 
         // Drop the reference to an oversized batch, so that the group does not keep it in memory.
-        if (_totalBytes - offset > MaxBatchBytes)
+        if (_totalDispatchedBytes - offset > MaxBatchBytes)
             _openBatch = null;
         _pendingEvents.Clear();
         _pendingEvents.Capacity = Math.Min(_pendingEvents.Capacity, 4);

@@ -26,7 +26,7 @@ internal sealed class WatchHub(
 
     // Not keyed by group id: if a recovery undoes a table's deletion, a new group is opened under the same id.
     private readonly ConcurrentDictionary<ITableGroup, TableWatches> _watchesByGroup = new();
-    private readonly WatchLimit _limit = new(options.MaxWatches, options.HeapBytes);
+    private readonly WatchLimit _watchLimiter = new(options.MaxWatches, options.HeapBytes);
 
     /// <summary>The maximum total size, in bytes, of one revision's events when they must be sent in a single message.</summary>
     public long MaxRevisionBytes => Math.Min(256 << 20, options.HeapBytes / 12);
@@ -47,7 +47,7 @@ internal sealed class WatchHub(
     }
 
     /// <summary>Returns a table's newest revision, and the revision up to which clients have compacted it.</summary>
-    public (ReplyHeader Newest, long Compacted) GetPosition(ByteString name)
+    public (ReplyHeader Newest, long Compacted) GetRevisionBounds(ByteString name)
     {
         ServedTable table = tables.FindReplaced(name) ?? tables.Get(name);
         ITableReader source = alias.GetReadSource(table).Group.Reader;
@@ -91,10 +91,10 @@ internal sealed class WatchHub(
             ClientAddress = call.PeerAddress,
             StartedInFuture = startRevision - 1 > newest,
         };
-        _limit.Acquire(watch.ClientAddress, request.Keys.Range);
+        _watchLimiter.Acquire(watch.ClientAddress, request.Keys.Range);
         // A client that gives a start revision is assumed to have, or to be fetching, the table's content up to that revision.
         if (request.WantsValues)
-            watch.Reader = feedback.OnWatchOpened(call, table.Name, request.Keys.Range, hasContent: request.Start.Revision > 0);
+            watch.ReleaseReaderId = feedback.OnWatchOpened(call, table.Name, request.Keys.Range, hasContent: request.Start.Revision > 0);
         return watch;
     }
 
@@ -104,8 +104,8 @@ internal sealed class WatchHub(
     public void Close(Call call, OpenWatch watch, bool byServer)
     {
         watch.Close();
-        _limit.Release(watch.ClientAddress, watch.Request.Keys.Range);
-        if (watch.Reader is { } reader)
+        _watchLimiter.Release(watch.ClientAddress, watch.Request.Keys.Range);
+        if (watch.ReleaseReaderId is { } reader)
             feedback.OnWatchClosed(call, watch.Table.Name, reader, byServer);
     }
 
@@ -120,7 +120,7 @@ internal sealed class WatchHub(
         ServedTable table = tables.Get(name);
         Channel<Watch> ready = Channel.CreateUnbounded<Watch>();
         Watch watch = GetWatches(table).Watch(
-            new WatchedKeys(keys, WithPrevious: false), new WatchStart(after + 1, EventsToSkip: 0, Chain: null),
+            new WatchSubscription(keys, WithPrevious: false), new WatchStart(after + 1, EventsToSkip: 0, Chain: null),
             readyWatch => ready.Writer.TryWrite(readyWatch));
         try
         {
@@ -132,7 +132,7 @@ internal sealed class WatchHub(
                     yield return (table.Header(change.Revision), change);
             }
 
-            if (item is WatchItem.Ended { End: WatchEndReason.Failed failed })
+            if (item is WatchItem.Ended { Reason: WatchEndReason.Failed failed })
                 throw new ServerException(ErrorKind.DataLoss, failed.Cause.Message);
         }
         finally
@@ -170,9 +170,9 @@ internal sealed class WatchHub(
                 new ServerError(
                     ErrorKind.Compacted,
                     $"the watch cannot continue: the changes up to revision {oldest - 1} were compacted; {ReadAgainHint}"),
-                watch.SourceTable.Group.Reader.Staging.CanWatchFrom(oldest) ? oldest : watch.LatestHeader.Revision),
+                watch.SourceTable.Group.Reader.RevisionScheme.CanWatchFrom(oldest) ? oldest : watch.LatestHeader.Revision),
         WatchEndReason.OtherHistory =>
-            new(watch.Id, ServerError.Precondition(
+            new(watch.Id, ServerError.FailedPrecondition(
                 "the watch cannot continue: the events that you received earlier do not match this table's history; "
                 + ReadAgainHint)),
         WatchEndReason.Failed failed => new(watch.Id, new ServerError(ErrorKind.DataLoss, failed.Cause.Message)),
@@ -202,7 +202,7 @@ internal sealed class WatchHub(
         ServedTableSet snapshot = tables.Snapshot;
         if (snapshot.TryGet(request.Table.Span, out _) || snapshot.FindFault(request.Table.Span) is not null)
             return false;
-        if (!leadership.IsLeaderSite && catalogue.IsAfterDeletion(request.Table.ToStringUtf8(), request.Start.Revision))
+        if (!leadership.IsLeaderSite && catalogue.IsRecreatedSinceDeletion(request.Table.ToStringUtf8(), request.Start.Revision))
             return true;
         if (request.ExpectedIncarnation is not { } expected)
             return request.Start.Revision > 0 && !leadership.IsLeaderSite && !catalogue.WasDeleted(request.Table.ToStringUtf8());
@@ -220,7 +220,7 @@ internal sealed class WatchHub(
             ? ServerError.Unavailable(
                 $"cannot start the watch: it is for a newer incarnation of the table (id {expected}), which has not reached this node yet; "
                 + "try again")
-            : ServerError.Precondition(
+            : ServerError.FailedPrecondition(
                 $"the watch cannot continue: it began on table id {expected}, but on this node the table of that name has id {actual}. "
                 + $"The original table was deleted, was lost in a recovery, or belongs to another deployment; {ReadAgainHint}");
 
@@ -235,7 +235,7 @@ internal sealed class WatchHub(
             if (revision == newest)
                 return reader.ReadChainHash(revision) is { Found: true } read ? read.Chain : null;
             // Check the record's revision: staged tables skip revision numbers, and the changelog then returns the next record.
-            return reader.OpenChanges(revision, ChangeParts.Effects).Read(1) is ChangelogRead.Records { Items: [var record, ..] }
+            return reader.OpenChanges(revision, ChangeParts.ChangesAndOrigin).Read(1) is ChangelogRead.Records { Items: [var record, ..] }
                 && record.Revision == revision
                 ? ChangeCodec.ReadChainHash(record.Record)
                 : null;

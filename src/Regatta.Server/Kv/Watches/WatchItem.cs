@@ -8,10 +8,10 @@ internal abstract record WatchItem
 {
     private WatchItem() { }
 
-    /// <summary>With this batch, all events up to <c>Revision</c> have been sent, unless <c>IsComplete</c> is false.</summary>
-    /// <param name="IsComplete">False if more events of <paramref name="Revision"/> follow in a later batch.</param>
+    /// <summary>With this batch, all events up to <c>Revision</c> have been sent, unless <c>IsRevisionComplete</c> is false.</summary>
+    /// <param name="IsRevisionComplete">False if more events of <paramref name="Revision"/> follow in a later batch.</param>
     /// <param name="Chain">The running hash of the table's history up to the last fully sent revision, or null if unknown.</param>
-    public sealed record Events(ImmutableArray<WatchEvent> Items, long Revision, bool IsComplete, ChainHash? Chain) : WatchItem
+    public sealed record Events(ImmutableArray<WatchEvent> Items, long Revision, bool IsRevisionComplete, ChainHash? Chain) : WatchItem
     {
         /// <summary>The cache of encoded bytes, shared by all watches that get these events. Null if only one watch gets them.</summary>
         public EncodedEventCache? EncodingCache { get; private init; }
@@ -30,16 +30,16 @@ internal abstract record WatchItem
 
         /// <param name="items">The events of one or more whole revisions. Must not be empty.</param>
         internal static Events FromRevisions(ImmutableArray<WatchEvent> items, EncodedEventCache? encodings = null) =>
-            new(items, items[^1].Revision, IsComplete: true, items[^1].RevisionInfo.Chain) { EncodingCache = encodings };
+            new(items, items[^1].Revision, IsRevisionComplete: true, items[^1].RevisionInfo.Chain) { EncodingCache = encodings };
 
-        internal Events With(ImmutableArray<WatchEvent> items) => new(items, Revision, IsComplete, Chain);
+        internal Events With(ImmutableArray<WatchEvent> items) => new(items, Revision, IsRevisionComplete, Chain);
     }
 
     /// <summary>A progress notification: all events up to <paramref name="Revision"/> have been sent.</summary>
     /// <param name="Chain">The running hash of the table's history up to the last fully sent revision, or null if unknown.</param>
     public sealed record Progress(long Revision, ChainHash? Chain) : WatchItem;
 
-    public sealed record Ended(WatchEndReason End) : WatchItem;
+    public sealed record Ended(WatchEndReason Reason) : WatchItem;
 }
 
 internal abstract record WatchEndReason

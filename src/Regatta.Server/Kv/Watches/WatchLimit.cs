@@ -8,13 +8,13 @@ namespace Regatta.Server.Kv.Watches;
 /// </summary>
 internal sealed class WatchLimit(long maxWatches, long heapBytes)
 {
-    private const int MaxHeldToFreeRatio = 9;
+    private const int MaxConnectionWatchesPerFreeSlot = 9;
 
     /// <summary>
     /// A watch's start and end keys count as one extra watch per 16 KiB, because that is how much memory another watch's event queue would
     /// take. A node with little memory counts them sooner.
     /// </summary>
-    private readonly int _keyBytesPerWatch = (int)Math.Clamp(heapBytes / 32 / maxWatches, 512, 16 << 10);
+    private readonly int _keyBytesPerExtraWatch = (int)Math.Clamp(heapBytes / 32 / maxWatches, 512, 16 << 10);
 
     private readonly Lock _gate = new();
     private readonly Dictionary<string, long> _countByConnection = new(StringComparer.Ordinal);
@@ -28,7 +28,7 @@ internal sealed class WatchLimit(long maxWatches, long heapBytes)
         lock (_gate)
         {
             long heldCount = _countByConnection.GetValueOrDefault(connection);
-            if (heldCount >= (maxWatches - _openCount) * MaxHeldToFreeRatio)
+            if (heldCount >= (maxWatches - _openCount) * MaxConnectionWatchesPerFreeSlot)
             {
                 throw new ServerException(ErrorKind.ResourceExhausted, _openCount >= maxWatches
                     ? $"{maxWatches} watches are open on this node, which is the limit; cancel some, or use another node"
@@ -50,5 +50,5 @@ internal sealed class WatchLimit(long maxWatches, long heapBytes)
         }
     }
 
-    private int Weight(KeyRange keys) => 1 + ((keys.Start.Length + keys.End.Length) / _keyBytesPerWatch);
+    private int Weight(KeyRange keys) => 1 + ((keys.Start.Length + keys.End.Length) / _keyBytesPerExtraWatch);
 }

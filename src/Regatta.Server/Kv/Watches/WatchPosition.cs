@@ -8,7 +8,7 @@ internal readonly record struct WatchPosition(long NextRevision, ChainHash? Prev
 
 internal enum WatchJoinResult
 {
-    Joined,
+    JoinedSharedReader,
 
     /// <summary>The shared reader is ahead of the watch, so the watch must keep reading the changelog on its own.</summary>
     Behind,

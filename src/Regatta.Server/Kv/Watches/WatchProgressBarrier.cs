@@ -45,7 +45,7 @@ internal sealed class WatchProgressBarrier
     public void MarkCaughtUp(OpenWatch watch) => _laggingWatches.Remove(watch);
 
     /// <summary>Resumes the watches, so that they send the events after the barrier's revision.</summary>
-    public void Release()
+    public void ResumeWatches()
     {
         foreach (OpenWatch watch in _watches)
             watch.Watch.Start();

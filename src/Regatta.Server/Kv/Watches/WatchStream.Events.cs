@@ -99,7 +99,7 @@ internal sealed partial class WatchStream
                 return new WatchMessage.Changes(
                     watch.Id, watch.Table.Header(progress.Revision), [], HasMore: false, watch.IncludesChainHash ? progress.Chain : null)
                 { StalenessMs = hub.StalenessMs(watch) };
-            case WatchItem.Ended { End: var end }:
+            case WatchItem.Ended { Reason: var end }:
                 // Close only this instance. The client might have cancelled it meanwhile and reused its id for a new watch.
                 Close(watch.Id, byServer: true, watch);
                 return hub.CreateEndMessage(watch, end);
@@ -109,7 +109,7 @@ internal sealed partial class WatchStream
     }
 
     private static WatchMessage.Changes ToChangesMessage(OpenWatch watch, WatchItem.Events events) =>
-        new(watch.Id, watch.Table.Header(events.Revision), events.Items, HasMore: !events.IsComplete, watch.IncludesChainHash
+        new(watch.Id, watch.Table.Header(events.Revision), events.Items, HasMore: !events.IsRevisionComplete, watch.IncludesChainHash
             ? events.Chain
             : null)
         {

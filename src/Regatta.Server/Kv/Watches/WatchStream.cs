@@ -169,7 +169,7 @@ internal sealed partial class WatchStream(
             {
                 await WriteNextAsync(watch, cancellationToken);
             }
-            else if (work.Progress is { } completion)
+            else if (work.ProgressCompletion is { } completion)
             {
                 BeginProgress(completion);
             }
@@ -216,7 +216,7 @@ internal sealed partial class WatchStream(
             return;
         await client.SendAsync(new WatchMessage.StreamProgress(barrier.Header), cancellationToken);
         _pendingProgress = null;
-        barrier.Release();
+        barrier.ResumeWatches();
         completion.SetResult();
     }
 
@@ -279,5 +279,5 @@ internal sealed partial class WatchStream(
 
     /// <param name="IsEndOfRequests">True if the client has finished sending requests. All replies are queued before this item.</param>
     private readonly record struct SendQueueItem(
-        OpenWatch? Watch, WatchMessage? Response, TaskCompletionSource? Progress = null, bool IsEndOfRequests = false);
+        OpenWatch? Watch, WatchMessage? Response, TaskCompletionSource? ProgressCompletion = null, bool IsEndOfRequests = false);
 }

@@ -16,7 +16,7 @@ internal static class PrevKvSizeCheck
     /// <summary>Counts the previous key-value pairs, plus the results of a transaction's reads.</summary>
     /// <returns>The size in bytes, or 0 for a command with etcd semantics, which <c>ReplyMemoryReserver</c> measures.</returns>
     /// <exception cref="ServerException">The previous key-value pairs are too large for a reply, or the deadline passed.</exception>
-    public static long Measure(ITableReader reader, TableCommand command, int pageBytes, CallDeadline deadline) => command switch
+    public static long EstimateReplyBytes(ITableReader reader, TableCommand command, int pageBytes, CallDeadline deadline) => command switch
     {
         PutCommand { WantPrevious: true } put => Size(put.Key.Length, reader.Get(put.Key.Span, withValue: true).Value.Length),
         DeleteRangeCommand { WantPrevious: true } delete =>

@@ -9,7 +9,7 @@ namespace Regatta.Server.Kv.Writes;
 /// <summary>The entry point for every write of a client, from any API and at any site. Thread-safe.</summary>
 internal sealed class WritePipeline(
     Authorizer access, HotKeyTracker hotKeys, TrafficCounters traffic, SessionConsistency sessions, LeaderSiteRouter router,
-    LocalWrites local, ForwardedWrites forwarded)
+    LeaderSiteWrites local, ForwardedWrites forwarded)
 {
     /// <summary>Executes a write, and waits until it is durable at the leader site and applied on this node.</summary>
     /// <exception cref="ServerException">The write failed. <see cref="ServerException.Outcome"/> says whether it was applied.</exception>
@@ -17,8 +17,8 @@ internal sealed class WritePipeline(
     {
         access.Authorize(call, table, command);
         hotKeys.Record(table, command);
-        long startedAt = traffic.StartWrite();
-        long sessionRevision = await sessions.BeginAsync(call, table);
+        long startedAt = traffic.GetWriteStartTimestamp();
+        long sessionRevision = await sessions.WaitForSessionTableAsync(call, table);
         RequestValidation.ThrowIfMalformed(table, command);
         WriteResult result = await router.RunAsync(
             call,

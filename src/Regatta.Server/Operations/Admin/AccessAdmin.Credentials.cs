@@ -61,7 +61,7 @@ internal sealed partial class AccessAdmin
         return writer.ChangeAsync(
             policy => DeleteTokenOps(policy, owner => owner == identity, call) is { Length: > 0 } deletions
                 ? deletions
-                : throw (policy.Tokens.Any(token => token.Value == identity) ? OnlyTokenInUseError : NoTokensError).ToException(),
+                : throw (policy.OwnersByTokenId.Any(token => token.Value == identity) ? OnlyTokenInUseError : NoTokensError).ToException(),
             call);
     }
 
@@ -74,7 +74,7 @@ internal sealed partial class AccessAdmin
             throw ServerError.Invalid("key_hash must be the SHA-256 of a public key, as 64 hexadecimal digits").ToException();
         return writer.ChangeAsync(
             policy => policy.IsUnrestricted
-                ? throw ServerError.Precondition(
+                ? throw ServerError.FailedPrecondition(
                     "revoking a key needs access rules: run `regatta access grant YOU '*' admin` first").ToException()
                 : policy.RevokedKeyHashes.Contains(hash) ? [] : [AccessRecords.RevokeKeyOp(hash)],
             call);
@@ -84,7 +84,7 @@ internal sealed partial class AccessAdmin
     private static TxnOp[] DeleteTokenOps(AccessPolicy policy, Func<string, bool> matchesOwner, Call call)
     {
         string? callerHash = call.BearerToken is { } token ? AccessRecords.HashToken(token) : null;
-        return [.. policy.Tokens.Select(StoredToken.Parse)
+        return [.. policy.OwnersByTokenId.Select(StoredToken.Parse)
             .Where(token => token.Hash != callerHash && matchesOwner(token.Owner.Name)).Select(DeleteTokenOp)];
     }
 

@@ -11,7 +11,7 @@ namespace Regatta.Server.Operations.Admin;
 // which would otherwise stop their replication. They would then never receive the rule, and would stay open to everybody.
 internal sealed partial class AccessAdmin
 {
-    private static IEnumerable<string> DescribeFollowerRules(AccessRule[] rules)
+    private static IEnumerable<string> DescribeFollowerGrants(AccessRule[] rules)
     {
         foreach (AccessRule rule in rules)
         {

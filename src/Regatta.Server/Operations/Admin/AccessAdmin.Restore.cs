@@ -10,7 +10,7 @@ namespace Regatta.Server.Operations.Admin;
 // Installs the rules, tokens, table limits and joined sites of a backup. See docs/design/decisions/0081.
 internal sealed partial class AccessAdmin
 {
-    private static readonly ServerError CallerNotAdministrator = ServerError.Precondition(
+    private static readonly ServerError CallerNotAdministrator = ServerError.FailedPrecondition(
         "cannot restore the backup, because you are not an administrator under its access rules; nothing was changed. "
             + "Use the certificate or token of an administrator of the site that was backed up, or restore with --without-access-rules");
 
@@ -30,7 +30,7 @@ internal sealed partial class AccessAdmin
         if (PlanChanges(current) is not [_, ..] plannedChanges)
             return response;
         if (isDryRun)
-            writer.ThrowIfCredentialsAreAtRisk(current, plannedChanges, call);
+            writer.ThrowIfLockoutRisk(current, plannedChanges, call);
         else
             await writer.ChangeAsync(PlanChanges, call);
         return response;
@@ -46,7 +46,7 @@ internal sealed partial class AccessAdmin
             if (RulesForFollowers(policy, changes) is [_, ..] missing)
                 response.Notes.Add(
                     $"the backup's rules do not let {FormatNames([.. missing.Select(static rule => rule.Principal)])} follow this site");
-            string[] revoked = [.. backup.RevokedKeys.Except(policy.RevokedKeyHashes).Order(StringComparer.Ordinal)];
+            string[] revoked = [.. backup.RevokedKeyHashes.Except(policy.RevokedKeyHashes).Order(StringComparer.Ordinal)];
             response.RevokesKeys = revoked.Length > 0;
             if (response.RevokesKeys)
                 response.Notes.Add($"the keys that are revoked in the backup are revoked here too: {FormatNames(revoked)}");

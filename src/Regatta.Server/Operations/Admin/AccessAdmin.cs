@@ -33,7 +33,7 @@ internal sealed partial class AccessAdmin(
                 writer.ThrowIfLockedOut([.. policy.Rules.Where(other => !HasSameScope(other, rule)), rule], call);
                 AccessRule[] followerRules = RulesForFollowers(policy, [AccessRecords.PutOp(rule)]);
                 TxnOp[] unlisted = UnregisterUnverifiedOps(policy, rule);
-                notes = [.. DescribeFollowerRules(followerRules), .. unlisted.Length > 0 ? [ReregistrationNote] : Array.Empty<string>()];
+                notes = [.. DescribeFollowerGrants(followerRules), .. unlisted.Length > 0 ? [ReregistrationNote] : Array.Empty<string>()];
                 // When adding the first rule, delete the existing tokens. While there were no rules, anybody could create a token for any
                 // name.
                 TxnOp[] deletions = policy.IsUnrestricted ? DeleteTokenOps(policy, static _ => true, call) : [];
@@ -57,7 +57,7 @@ internal sealed partial class AccessAdmin(
             call);
     }
 
-    public async Task<AccessPolicy> ListAsync(Call call)
+    public async Task<AccessPolicy> GetPolicyAsync(Call call)
     {
         access.Authorize(call, RequiredAccess.SiteAdmin);
         using CallDeadline deadline = deadlines.Start(call);

@@ -11,7 +11,7 @@ internal sealed class ForwardedTableChanges(
     LeaderSiteRouter router, ILeaderSiteForwarder leaderSite, ServedTables served, ReplicationWaiter catchUp, TimeProvider time)
 {
     // Go Regatta's replication port has no Tables service.
-    private static readonly ServerError LeaderSiteRunsGoError = ServerError.Precondition(
+    private static readonly ServerError LeaderSiteRunsGoError = ServerError.FailedPrecondition(
         "this follower site cannot create or delete tables, because the leader site runs Go Regatta; "
         + "send the request to a node of the leader site");
 

@@ -19,14 +19,14 @@ internal sealed class MembershipAdmin(
     /// <exception cref="ServerException">
     /// The change failed. If the error is <see cref="ErrorKind.DeadlineExceeded"/>, it might still take effect. Otherwise it had no effect.
     /// </exception>
-    public async Task ChangeAsync(Call call, ChangeNodeRequest request)
+    public async Task ChangeNodeAsync(Call call, ChangeNodeRequest request)
     {
         access.Authorize(call, RequiredAccess.SiteAdmin);
         access.CheckTablesToken(call);
         tables.ThrowIfClosed();
         // A site that was recovered from one node's disk must not write until it is promoted, and a newly added node would not know that.
         if (leadership.Role == SiteRole.Recovered)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 "cannot add or remove nodes yet: "
                     + "this site was recovered with `regatta site recover`, and is still becoming the leader site; "
                     + "this node's /readyz endpoint shows what the site is waiting for").ToException();
@@ -38,7 +38,7 @@ internal sealed class MembershipAdmin(
         if (request.Address.Length > 0 && membership.Nodes.FirstOrDefault(node => node.Id == (long)request.NodeId) is { } existing
             && existing is { IsConnected: true } && existing.Address != request.Address)
         {
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"the node id is already in use: node {existing.Id} is running at {existing.Address}. To add a new node, choose "
                 + $"an unused id; to move node {existing.Id} to another address, stop it first")
                 .ToException();
@@ -48,7 +48,7 @@ internal sealed class MembershipAdmin(
         IEnumerable<KeyValuePair<long, string>> members = membership.Nodes.Select(static node => KeyValuePair.Create(node.Id, node.Address))
             .Append(KeyValuePair.Create((long)request.NodeId, request.Address));
         if (findExposedPort(members) is { } exposed)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 "adding a node would leave a port unprotected; "
                 + $"first restart the node that you are connected to with secure settings: {exposed}")
                 .ToException();
@@ -59,7 +59,7 @@ internal sealed class MembershipAdmin(
                 ? await membership.AddAsync(id, request.Address, deadline.Token)
                 : await membership.RemoveAsync(id, deadline.Token);
             if (error is not null)
-                throw ServerError.Precondition(error).ToException();
+                throw ServerError.FailedPrecondition(error).ToException();
             // When this node removes itself, wait for the removal to finish. The node then shuts down, so the caller could not ask for the
             // outcome later.
             if (request.Address.Length == 0 && id == options.RaftNodeId)
@@ -87,7 +87,7 @@ internal sealed class MembershipAdmin(
             _ => SiteNode.Types.State.Member,
         },
         Votes = (uint)node.VoterGroupCount,
-        Tables = (uint)node.GroupCount,
+        Tables = (uint)node.TotalGroupCount,
         IsConnected = node.IsConnected,
     });
 

@@ -19,7 +19,7 @@ namespace Regatta.Server.Operations.Admin;
 /// </summary>
 internal sealed class TableAdmin(
     Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, TableCapacityCheck admission, ServedTables served,
-    TableRetirement retirement, WriteGate gate, LeaderSiteRouter router, SessionConsistency sessions, ForwardedTableChanges forwarded,
+    TableDeletionFence retirement, WriteGate gate, LeaderSiteRouter router, SessionConsistency sessions, ForwardedTableChanges forwarded,
     CallDeadlinePool deadlines)
 {
     /// <returns>The id of the table's Raft group.</returns>
@@ -75,14 +75,14 @@ internal sealed class TableAdmin(
         served.ThrowIfClosed();
         if (name.Length == 0)
             throw ServerError.Invalid("name must be set").ToException();
-        sessions.ThrowIfOtherHistory(call, ByteString.CopyFromUtf8(name));
+        sessions.ThrowIfOtherDeployment(call, ByteString.CopyFromUtf8(name));
     }
 
     /// <returns>The new table's incarnation number.</returns>
     private async Task<long> CreateAsync(string name, CallDeadline deadline)
     {
         long epoch = catalogue.Epoch.Number;
-        ProposalOutcome outcome = await gate.ConfirmLeaseAsync(catalogue.CreateAsync(name, epoch, deadline.Token), deadline);
+        ProposalOutcome outcome = await gate.AwaitAndConfirmWitnessLeaseAsync(catalogue.CreateAsync(name, epoch, deadline.Token), deadline);
         if (outcome.Result is not TxnResult created)
             throw RaftErrors.FromProposal(outcome, deadline);
         if (!created.Succeeded)
@@ -121,7 +121,7 @@ internal sealed class TableAdmin(
     {
         try
         {
-            await reconciler.WaitAsync(revision, deadline.Token);
+            await reconciler.WaitForCatalogueRevisionAsync(revision, deadline.Token);
         }
         catch (TableClosedException)
         {
@@ -140,13 +140,13 @@ internal sealed class TableAdmin(
     {
         // Always allow deleting a damaged table. A deleted draft or ring table is then recreated from its staged table.
         if (served.Snapshot.Faults.ContainsKey(name)
-            || served.Snapshot.Find(StagedTableNames.TableOf(name)) is not { Group.Reader.Staging.IsStaged: true } table)
+            || served.Snapshot.Find(StagedTableNames.TableOf(name)) is not { Group.Reader.RevisionScheme.IsStaged: true } table)
             return;
         await table.Group.BarrierBeforeWriteAsync(deadline);
-        if (table.Group.Reader.Staging.IsStaged)
+        if (table.Group.Reader.RevisionScheme.IsStaged)
         {
             string reason = name == table.Name ? "it uses staged releases" : $"it belongs to '{table.Name}', which uses staged releases";
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"cannot delete table '{name}': {reason}; first turn them off with `regatta release remove {table.Name}`")
                 .ToException();
         }
@@ -159,8 +159,8 @@ internal sealed class TableAdmin(
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
             CatalogueTable table = catalogue.Find(name) ?? throw ServerError.Invalid("table not found").ToException();
             await ThrowIfStagedAsync(name, deadline);
-            await retirement.RetireAsync(table, deadline.Token);
-            ProposalOutcome outcome = await gate.ConfirmLeaseAsync(
+            await retirement.AnnounceDeletionAsync(table, deadline.Token);
+            ProposalOutcome outcome = await gate.AwaitAndConfirmWitnessLeaseAsync(
                 catalogue.DeleteAsync(table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token), deadline);
             if (outcome.Result is not TxnResult deleted)
                 throw RaftErrors.FromProposal(outcome, deadline);

@@ -33,7 +33,8 @@ internal sealed class TableMaintenance(
     private SemaphoreSlim QuarantineReadLock { get; } = new(1);
 
     /// <summary>The caller is responsible for authorization.</summary>
-    public async Task<ReplyHeader> GetHeaderAsync(Call call, ByteString name) => alias.LatestHeader(await OpenAsync(call, name));
+    public async Task<ReplyHeader> GetHeaderAsync(Call call, ByteString name) =>
+        alias.LatestHeader(await GetInitializedTableAsync(call, name));
 
     /// <summary>For etcd calls that are no-ops in Regatta, but need the same rights as in etcd.</summary>
     /// <param name="needsAdmin">If false, any authenticated caller is allowed.</param>
@@ -50,7 +51,7 @@ internal sealed class TableMaintenance(
     public async Task<TableHealth> GetHealthAsync(Call call, ByteString name)
     {
         access.AuthorizeListing(call);
-        ServedTable table = await OpenAsync(call, name);
+        ServedTable table = await GetInitializedTableAsync(call, name);
         GroupStatus status = table.Group.Status;
         return new TableHealth(alias.LatestHeader(table), status.CommitIndex, status.Applied.Index, status.StoreBytes, status.Fault);
     }
@@ -60,14 +61,14 @@ internal sealed class TableMaintenance(
     public async Task<(ReplyHeader Header, ChainHashLookup Chain)> GetChainHashAsync(Call call, ByteString name, long revision)
     {
         access.Authorize(call, RequiredAccess.ReadAll(name.ToStringUtf8()));
-        ServedTable table = await OpenAsync(call, name);
+        ServedTable table = await GetInitializedTableAsync(call, name);
         ReplyHeader newest = alias.LatestHeader(table);
         ITableReader reader = alias.GetReadSource(table).Group.Reader;
-        if (!reader.Staging.OwnsRevision(revision))
+        if (!reader.RevisionScheme.OwnsRevision(revision))
             throw ServerError.OtherRing(revision).ToException();
         if (revision > newest.Revision)
             throw RaftErrors.FromRefusal(TxnRefusal.FutureRevision).ToException();
-        ChainHashLookup read = reader.ReadChainHash(reader.Staging.ToStoredRevision(revision > 0 ? revision : newest.Revision));
+        ChainHashLookup read = reader.ReadChainHash(reader.RevisionScheme.ToStoredRevision(revision > 0 ? revision : newest.Revision));
         bool isBeforeBreak = revision > 0 && revision < reader.Break.Revision;
         return read.Found && !isBeforeBreak ? (newest, read) : throw RaftErrors.FromRefusal(TxnRefusal.Compacted).ToException();
     }
@@ -133,7 +134,7 @@ internal sealed class TableMaintenance(
     /// <summary>Replaces this follower site's copy of a table with the leader site's copy.</summary>
     /// <param name="waitForCompletion">False to return once the replacement has been requested.</param>
     /// <returns>A header with the table's revision before the replacement.</returns>
-    public async Task<ReplyHeader> AdoptLeaderCopyAsync(Call call, ByteString name, bool waitForCompletion)
+    public async Task<ReplyHeader> AdoptLeaderSiteCopyAsync(Call call, ByteString name, bool waitForCompletion)
     {
         access.Authorize(call, RequiredAccess.Admin(name.ToStringUtf8()));
         access.CheckTablesToken(call);
@@ -203,13 +204,13 @@ internal sealed class TableMaintenance(
 
     private ServedTable GetTable(ByteString name)
     {
-        RequestValidation.ThrowIfEmpty(name);
+        RequestValidation.ThrowIfTableNameEmpty(name);
         return tables.GetEvenIfSyncing(name);
     }
 
-    private async Task<ServedTable> OpenAsync(Call call, ByteString name)
+    private async Task<ServedTable> GetInitializedTableAsync(Call call, ByteString name)
     {
-        RequestValidation.ThrowIfEmpty(name);
+        RequestValidation.ThrowIfTableNameEmpty(name);
         ServedTable table = tables.FindReplaced(name) ?? tables.Get(name);
         using CallDeadline deadline = deadlines.Start(call);
         if (call.HasEtcdSemantics)

@@ -37,7 +37,8 @@ internal sealed partial class BackupScheduler(
     private volatile ObservedBackup? _newestBackup;
 
     /// <summary>How old the data in the newest complete backup is. If there is no backup, this is the node's uptime. Thread-safe.</summary>
-    public TimeSpan NewestBackupAge => _newestBackup is { } newest ? newest.Age + time.GetElapsedTime(newest.ObservedAt) : Uptime;
+    public TimeSpan NewestBackupAge =>
+        _newestBackup is { } newest ? newest.AgeWhenObserved + time.GetElapsedTime(newest.ObservedAt) : Uptime;
 
     /// <summary>The newest complete backup as of this node's last look at the storage, or null if none is known. Thread-safe.</summary>
     public StoredBackup? NewestBackup => _newestBackup?.Backup;
@@ -129,7 +130,9 @@ internal sealed partial class BackupScheduler(
     {
         try
         {
-            return (await backups.PruneAsync((int)_options.Keep, scheduledOnly: true, token)).Problems is [var first, ..] ? first : null;
+            return (await backups.PruneAsync((int)_options.Keep, scheduledOnly: true, token)).KeptBackupWarnings is [var first, ..]
+                ? first
+                : null;
         }
         catch (Exception e) when (!token.IsCancellationRequested)
         {
@@ -176,7 +179,7 @@ internal sealed partial class BackupScheduler(
     }
 
     /// <summary>A backup, and the age of its data at a timestamp. From then on it ages by the monotonic clock.</summary>
-    private sealed record ObservedBackup(StoredBackup Backup, TimeSpan Age, long ObservedAt);
+    private sealed record ObservedBackup(StoredBackup Backup, TimeSpan AgeWhenObserved, long ObservedAt);
 
     [LoggerMessage(LogLevel.Warning, "Backup {Backup} is dated in the future, so a clock is or was wrong; this node's shows {Now:u}")]
     private partial void LogMisdated(string backup, DateTimeOffset now);

@@ -16,7 +16,7 @@ internal sealed class BackupStreamer(
     Authorizer access, ServedTables tables, LiveBackupSource source, TableCatalogue catalogue, CallDeadlinePool deadlines,
     ServerOptions options, TimeProvider time)
 {
-    private readonly ConcurrentBackupLimiter _limit = new();
+    private readonly ConcurrentBackupLimiter _concurrencyLimiter = new();
 
     /// <summary>
     /// Returns the table list and the access rules for a backup. Requires only read access to all tables: a backup job should not need
@@ -42,7 +42,7 @@ internal sealed class BackupStreamer(
     {
         access.Authorize(call, RequiredAccess.ReadAll(name));
         ServedTable table = tables.Get(ByteString.CopyFromUtf8(name));
-        await _limit.RunAsync(GetClientId(call), async () =>
+        await _concurrencyLimiter.RunAsync(GetClientId(call), async () =>
         {
             using (CallDeadline deadline = deadlines.Start(call))
                 await table.Group.ReadBarrierOrThrowAsync(deadline);
@@ -74,7 +74,7 @@ internal sealed class BackupStreamer(
     public async Task ArchiveAsync(Call call, ByteString name, Func<ReplyHeader, ReadOnlyMemory<byte>, long, CancellationToken, Task> send)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.ReadAll(name.ToStringUtf8()));
-        await _limit.RunAsync(GetClientId(call), () => SendArchiveAsync(call, name, reauthorize, send));
+        await _concurrencyLimiter.RunAsync(GetClientId(call), () => SendArchiveAsync(call, name, reauthorize, send));
     }
 
     /// <summary>Leaves out the port, so that all connections of an anonymous client count as one client.</summary>

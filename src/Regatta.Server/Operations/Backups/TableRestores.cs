@@ -24,10 +24,10 @@ internal sealed partial class TableRestores(
     HistoryBreakProposer breaks, NodeDirectory directory, ServerOptions options, StagedTableRestoreGuard staged,
     ILogger<TableRestores> logger)
 {
-    private static readonly ServerError NotLeaderSiteError = ServerError.Precondition(
+    private static readonly ServerError NotLeaderSiteError = ServerError.FailedPrecondition(
         "this node cannot restore tables, because its site is not the leader site; use a node of the leader site");
 
-    private static readonly ServerError TablesDisabledError = ServerError.Precondition(
+    private static readonly ServerError TablesApiDisabledError = ServerError.FailedPrecondition(
         "this node cannot restore tables, because its tables.enabled setting is false; set it to true, or use another node");
 
     /// <summary>Restores a table from a backup, and completes when the table is usable on this node.</summary>
@@ -43,8 +43,8 @@ internal sealed partial class TableRestores(
         CancellationToken cancellationToken)
     {
         call.AuditDetail = table.DryRun ? "dry run" : null;
-        Action reauthorize = Admit(call, table.Name);
-        SnapshotManifest manifest = BackupManifestMessages.ToManifest(table.Files ?? throw ServerError.Invalid(
+        Action reauthorize = AdmitAndGetReauthorizer(call, table.Name);
+        SnapshotManifest manifest = SnapshotManifestMessages.ToManifest(table.Files ?? throw ServerError.Invalid(
             "the restore request does not list the backup's files; set the field 'files'").ToException());
         await using ClientBackupFiles files = new(manifest, ReadAsync);
         return await InstallAsync(table, files, reauthorize, cancellationToken);
@@ -63,7 +63,7 @@ internal sealed partial class TableRestores(
     public async Task RestoreGoBackupAsync(
         Call call, string name, IAsyncEnumerable<ReadOnlyMemory<byte>> chunks, CancellationToken cancellationToken)
     {
-        Action reauthorize = Admit(call, name);
+        Action reauthorize = AdmitAndGetReauthorizer(call, name);
         chunks = chunks.Select(chunk =>
         {
             reauthorize();
@@ -84,7 +84,7 @@ internal sealed partial class TableRestores(
         $"table '{name}' already exists, so it was not restored: restore under another name (--as), or use --replace to overwrite it");
 
     /// <returns>A check that throws once the caller has lost its right. The client decides how long a restore takes.</returns>
-    private Action Admit(Call call, string name)
+    private Action AdmitAndGetReauthorizer(Call call, string name)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.Admin(name));
         access.CheckTablesToken(call);
@@ -102,7 +102,7 @@ internal sealed partial class TableRestores(
         if (!gate.IsLeaderSite)
             throw NotLeaderSiteError.ToException();
         if (!options.TablesEnabled)
-            throw TablesDisabledError.ToException();
+            throw TablesApiDisabledError.ToException();
         return reauthorize;
     }
 
@@ -159,12 +159,12 @@ internal sealed partial class TableRestores(
     private async Task BreakHistoryAsync(PendingRestore restore, ITableGroup group, CancellationToken cancellationToken)
     {
         Incarnation incarnation = new(catalogue.HistoryId, restore.IncarnationNumber);
-        if (group.Reader.Staging.IsRingCopy)
+        if (group.Reader.RevisionScheme.IsRingCopy)
         {
             using StagedView ring = new(group.Reader, incarnation);
             ReleaseCommand unstage = RingCommands.Unstage(ring);
             await PrefilledTableCreator.ProposeUntilRevisionAsync(
-                group, unstage.Revision, () => group.ProposeAsync(unstage, cancellationToken).AsTask(), cancellationToken);
+                group, unstage.NewRevision, () => group.ProposeAsync(unstage, cancellationToken).AsTask(), cancellationToken);
         }
 
         BreakCommand breakCommand =

@@ -23,7 +23,7 @@ internal sealed class ClockSkewMonitor(TimeProvider time)
     private readonly Dictionary<long, (double Seconds, long Timestamp)> _offsetsByNode = [];
 
     /// <summary>The largest current skew in either direction, or 0 if none is known.</summary>
-    public double MaxSkewSeconds
+    public double LargestSkewSeconds
     {
         get
         {

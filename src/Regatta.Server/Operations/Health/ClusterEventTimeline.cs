@@ -55,10 +55,11 @@ internal sealed class ClusterEventTimeline(
         RevisionSummaryReader log = new(catalogue.Group.Reader, prefix: default, long.MaxValue);
         await pages.ScanAsync(call, log, summary =>
         {
-            if (summary.Epoch.Number > 0)
+            if (summary.EnteredEpoch.Number > 0)
             {
-                SitePromotion promotion = new() { Site = catalogue.GetSiteName(summary.Epoch.Site), IsForced = summary.Epoch.IsForced };
-                promotions.Add(new TimelineEvent { TimeMs = summary.Origin?.Time ?? 0, Promotion = promotion });
+                SitePromotion promotion =
+                    new() { Site = catalogue.GetSiteName(summary.EnteredEpoch.Site), IsForced = summary.EnteredEpoch.IsForced };
+                promotions.Add(new TimelineEvent { TimeMs = summary.Origin?.UnixTimeMs ?? 0, Promotion = promotion });
             }
 
             return true;

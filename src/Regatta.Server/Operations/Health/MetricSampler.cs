@@ -17,7 +17,7 @@ internal sealed class MetricSampler(TrafficCounters traffic, TimeProvider time)
     private CounterSnapshot? _previousCounters;
 
     /// <summary>The samples of the last hour, oldest first.</summary>
-    public IReadOnlyList<MetricSample> All => _samples;
+    public IReadOnlyList<MetricSample> LastHourSamples => _samples;
 
     /// <summary>Adds a sample for the time since the previous call. The first call only reads the counters.</summary>
     public void Add(IEnumerable<SiteReport> sites)
@@ -32,11 +32,11 @@ internal sealed class MetricSampler(TrafficCounters traffic, TimeProvider time)
     private MetricSample CreateSample(CounterSnapshot previous, CounterSnapshot current, IEnumerable<SiteReport> sites)
     {
         TimeSpan elapsed = time.GetElapsedTime(previous.Timestamp, current.Timestamp);
-        long writes = current.Writes - previous.Writes;
+        long writes = current.WriteCount - previous.WriteCount;
         MetricSample sample = new()
         {
             TimeMs = time.GetUtcNow().ToUnixTimeMilliseconds(),
-            ReadsPerSecond = (current.Reads - previous.Reads) / elapsed.TotalSeconds,
+            ReadsPerSecond = (current.ReadCount - previous.ReadCount) / elapsed.TotalSeconds,
             WritesPerSecond = writes / elapsed.TotalSeconds,
             CpuCores = (current.CpuTime - previous.CpuTime) / elapsed,
             MemoryBytes = (ulong)Environment.WorkingSet,
@@ -52,5 +52,5 @@ internal sealed class MetricSampler(TrafficCounters traffic, TimeProvider time)
     private static SiteStaleness StalenessAtReport(SiteReport site) =>
         new() { Name = site.Name, StalenessMs = site.StalenessMs - Math.Min(site.AgeMs, site.StalenessMs) };
 
-    private sealed record CounterSnapshot(long Timestamp, long Reads, long Writes, TimeSpan WriteTime, TimeSpan CpuTime);
+    private sealed record CounterSnapshot(long Timestamp, long ReadCount, long WriteCount, TimeSpan WriteTime, TimeSpan CpuTime);
 }

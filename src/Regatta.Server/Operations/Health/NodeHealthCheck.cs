@@ -24,8 +24,8 @@ namespace Regatta.Server.Operations.Health;
 internal sealed class NodeHealthCheck(
     Func<IEnumerable<(string File, DateTimeOffset NotAfter)>> certificates, NodeReadiness readiness, ServedTables served,
     ReadFreshnessGate freshness, IGroupHost groups, NodeAddresses addresses, TablePositionTracker positions, ServerOptions options,
-    TimeProvider time, TableRepairs repairs, ClockSkewMonitor clocks, ReleaseFeedbackCollector feedback, LeadershipCheck leadershipCheck,
-    FailingLoops loops, PurgeRemnantFinder remnants,
+    TimeProvider time, TableRepairs repairs, ClockSkewMonitor clocks, ReleaseFeedbackCollector feedback,
+    SiteLeadershipHealthCheck leadershipCheck, FailingLoops loops, PurgeRemnantFinder remnants,
     NodeDirectory directory, NodeStallDetector progress, WriteGate gate, NodeStatusHandler status, TrustedCaComparison authorities,
     BackupScheduler? backups = null, OidcIssuerRegistry? issuers = null)
 {
@@ -40,7 +40,7 @@ internal sealed class NodeHealthCheck(
         health.AcceptsWrites = gate.HasPassedStartup;
         health.TimeMs = time.GetUtcNow().ToUnixTimeMilliseconds();
         health.Details = GetDetails();
-        health.Progress = GetProgress();
+        health.Progress = GetServingStatus();
         health.Purges = remnants.CreateReport();
         health.WantedTables.AddRange(positions.TrackedTables());
         health.Feedback.AddRange(feedback.CreateReport());
@@ -57,12 +57,12 @@ internal sealed class NodeHealthCheck(
         return health;
     }
 
-    private PeerProgress GetProgress()
+    private PeerProgress GetServingStatus()
     {
         ImpairmentRank rank = progress.CurrentImpairment;
         return new PeerProgress
         {
-            IsServing = !rank.HasStalledDisk && readiness.GetLocalReasons(includeDisk: false).Count == 0,
+            IsServing = !rank.HasStalledDisk && readiness.GetLocalNotReadyReasons(includeDisk: false).Count == 0,
             StaleTables = (uint)rank.StaleTableCount,
             IsCutOff = rank.IsCutOff,
         };
@@ -100,19 +100,19 @@ internal sealed class NodeHealthCheck(
 
     private List<HealthFinding> CollectFindings()
     {
-        string[] unreachable = [.. groups.Site.UnreachableNodeDescriptions];
-        IReadOnlyList<string> reasons = readiness.GetLocalReasons();
-        bool mayBeLocalFault = progress.HasHealthierPeer || 2 * unreachable.Length >= groups.Site.Nodes.Length;
+        string[] unreachable = [.. groups.PeerRpc.UnreachableNodeDescriptions];
+        IReadOnlyList<string> reasons = readiness.GetLocalNotReadyReasons();
+        bool mayBeLocalFault = progress.HasHealthierPeer || 2 * unreachable.Length >= groups.PeerRpc.Nodes.Length;
         List<HealthFinding> findings =
         [
             .. HealthFindings.Of(Kind.NodeUnreachable, unreachable),
             .. HealthFindings.Of(Kind.NotReady, GetStallReasons(reasons.Count == 0).Concat(reasons).Concat(readiness.MissingTableWarnings())
                 .Except(unreachable)),
-            .. HealthFindings.Of(Kind.Cloned, groups.Site.ClonedNodeWarnings),
+            .. HealthFindings.Of(Kind.Cloned, groups.PeerRpc.ClonedNodeWarnings),
             .. repairs.GetFindings(),
             .. HealthFindings.Of(Kind.Lagging, readiness.CycleWarnings().Except(reasons)),
             .. leadershipCheck.Run(mayBeLocalFault),
-            .. HealthFindings.Of(Kind.NotAdmitted, status.AdmissionWarnings()),
+            .. HealthFindings.Of(Kind.NotAdmitted, status.UnadmittedSiteWarnings()),
             .. CheckCertificates(),
             .. loops.List()
                 .Select(static loop => HealthFindings.Of(Kind.Other, $"background work keeps failing: {loop.Component}", loop.Error)),

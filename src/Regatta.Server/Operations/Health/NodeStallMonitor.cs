@@ -44,7 +44,7 @@ internal sealed partial class NodeStallMonitor(
 
         // Change only after two equal results. When a whole site recovers, some node is always first, and a busy peer can miss a request.
         if (isOutranked != progress.HasHealthierPeer && (isOutranked == _hadHealthierPeer || localRank == default))
-            SetYielding(isOutranked);
+            SetYieldingToHealthierPeer(isOutranked);
         _hadHealthierPeer = isOutranked;
         if (localRank == default)
             _leaderTransferBackoff.RecordSuccess();
@@ -57,7 +57,7 @@ internal sealed partial class NodeStallMonitor(
         peer is { IsServing: true }
         && localRank.IsWorseThan(new ImpairmentRank(HasStalledDisk: false, (int)peer.StaleTables, peer.IsCutOff));
 
-    private void SetYielding(bool isYielding)
+    private void SetYieldingToHealthierPeer(bool isYielding)
     {
         progress.HasHealthierPeer = isYielding;
         if (isYielding)

@@ -67,15 +67,15 @@ internal sealed class NodeStatusHandler(
         reply.Errors.AddRange(tables.Faults.Values.Select(static fault => fault.Message));
         reply.Errors.AddRange(readiness.GetWarnings());
         reply.Errors.AddRange(gossip.GetWarnings());
-        reply.Errors.AddRange(RevocationWarnings());
+        reply.Errors.AddRange(PendingRevocationWarnings());
         reply.Errors.AddRange(
             groups.ReplacedCopies.Where(static state => state.History.HasLostRevisions)
-                .Select(static state => DescribeLostWrites(state.Directory, state.History)));
+                .Select(static state => DescribeLostWrites(state.QuarantineDirectory, state.History)));
         return reply;
     }
 
     /// <summary>Show these only to callers who can read all tables.</summary>
-    public IEnumerable<string> RevocationWarnings() => control.Policy.PendingRevocations.Select(static record =>
+    public IEnumerable<string> PendingRevocationWarnings() => control.Policy.RevocationsDeferredForLockout.Select(static record =>
         $"{record} was revoked at a former leader site, but is still valid here, because no administrator would remain without it; "
             + "add an administrator and revoke it again, or grant it again to keep it");
 
@@ -87,7 +87,7 @@ internal sealed class NodeStatusHandler(
         : [];
 
     /// <summary>At the leader site, names the joined sites that are still refused after a restore.</summary>
-    public IEnumerable<string> AdmissionWarnings() =>
+    public IEnumerable<string> UnadmittedSiteWarnings() =>
         leadership.IsLeaderSite && control.Policy.Invitations.SitesAwaitingAdmission.ToArray() is [_, ..] sites
             ? [$"joined sites wait to be admitted after a restore: {NameList.FormatNames(sites)}"]
             : [];
@@ -116,7 +116,7 @@ internal sealed class NodeStatusHandler(
         RaftTerm = (ulong)status.Term,
         RaftAppliedIndex = (ulong)status.Applied.Index,
         Revision = (ulong)status.Applied.Revision,
-        HistoryId = CommandMessages.Id(table.Incarnation.History),
+        HistoryId = CommandProtoMapper.Id(table.Incarnation.History),
         Incarnation = (ulong)table.Incarnation.Number,
         OldestRevision = (ulong)(status.OldestRevision == 0 ? status.Applied.Revision + 1 : status.OldestRevision),
         GroupId = (ulong)status.GroupId,

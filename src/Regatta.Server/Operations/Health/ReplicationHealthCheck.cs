@@ -12,7 +12,7 @@ internal sealed class ReplicationHealthCheck(IReadOnlyList<FollowedTable> tables
 {
     private const int MaxListedStaleTables = 100;
 
-    private readonly ulong _maxStalenessMs = (ulong)Math.Max(5000, 3 * probeInterval.TotalMilliseconds);
+    private readonly ulong _lagThresholdMs = (ulong)Math.Max(5000, 3 * probeInterval.TotalMilliseconds);
 
     public void AddLagTo(SiteReport site)
     {
@@ -33,7 +33,7 @@ internal sealed class ReplicationHealthCheck(IReadOnlyList<FollowedTable> tables
             [
                 HealthFindings.Of(Kind.Unchecked, "the staleness is unknown: a node or table is new, or the leader site runs Go Regatta"),
             ];
-        return site.StalenessMs > _maxStalenessMs
+        return site.StalenessMs > _lagThresholdMs
             ? [HealthFindings.Of(Kind.Lagging, "a node lags behind the other nodes of the site")]
             : [];
     }
@@ -71,9 +71,9 @@ internal sealed class ReplicationHealthCheck(IReadOnlyList<FollowedTable> tables
     }
 
     private bool IsLagging(FollowedTable table) =>
-        table.Following.State != State.Following || table.Following.StalenessMs > _maxStalenessMs;
+        table.Following.State != State.Following || table.Following.StalenessMs > _lagThresholdMs;
 
     /// <summary>Catching up is normal under load, as long as the staleness stays within the limit.</summary>
     private bool IsUnhealthy(FollowedTable table) =>
-        table.Following is not { Reason: "", State: State.Following or State.CatchingUp } || table.Following.StalenessMs > _maxStalenessMs;
+        table.Following is not { Reason: "", State: State.Following or State.CatchingUp } || table.Following.StalenessMs > _lagThresholdMs;
 }

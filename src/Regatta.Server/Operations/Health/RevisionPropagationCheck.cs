@@ -38,7 +38,7 @@ internal sealed class RevisionPropagationCheck(
         {
             RevisionSitesResponse reply = await CheckSitesAsync(request, revision, call.Cancellation);
             if (reply.IsConfirmed && lease.Witnesses is not null)
-                reply = await ConfirmLeaseAsync(call, request, revision);
+                reply = await ConfirmWitnessLeaseAsync(call, request, revision);
             reauthorize();
             if (reply.IsConfirmed || time.GetElapsedTime(startedAt).TotalMilliseconds >= Math.Min(request.WaitMs, MaxWaitMs))
                 return reply;
@@ -49,7 +49,7 @@ internal sealed class RevisionPropagationCheck(
     /// <summary>Returns the reason why a revision cannot be looked up, or null if the revision is part of the table's history.</summary>
     public static string? ValidateRevision(ITableReader table, ulong requested)
     {
-        if (!table.Staging.OwnsRevision((long)requested))
+        if (!table.RevisionScheme.OwnsRevision((long)requested))
             return $"revision {requested} is not a revision of this site's ring (each release ring has its own revisions); ask at the site "
                 + "where you read it";
         if (requested > (ulong)table.Revision)
@@ -82,7 +82,7 @@ internal sealed class RevisionPropagationCheck(
     /// Their reports alone are not enough, because a forced promotion might have collected their data before the revision arrived. A valid
     /// lease rules this out: a promotion collects data only after the lease has ended.
     /// </remarks>
-    private async Task<RevisionSitesResponse> ConfirmLeaseAsync(Call call, RevisionSitesRequest request, ulong revision)
+    private async Task<RevisionSitesResponse> ConfirmWitnessLeaseAsync(Call call, RevisionSitesRequest request, ulong revision)
     {
         using CallDeadline deadline = deadlines.Start(call);
         try
@@ -108,10 +108,11 @@ internal sealed class RevisionPropagationCheck(
         RevisionSitesRequest request, ulong revision, CancellationToken cancellationToken)
     {
         ServedTable requested = served.Get(request.Table);
-        // A ring table starts as a copy of the staged table at ForkRevision. Only later revisions are looked up in it.
-        ServedTable table = alias.GetReadSource(requested) is var ring && revision > (ulong)ring.Group.Reader.Staging.ForkRevision
-            ? ring
-            : requested;
+        // A ring table starts as a copy of the staged table at RingForkRevision. Only later revisions are looked up in it.
+        ServedTable table =
+            alias.GetReadSource(requested) is var ring && revision > (ulong)ring.Group.Reader.RevisionScheme.RingForkRevision
+                ? ring
+                : requested;
         ReleasePlan? plan = table == requested ? null : staged.GetDecision(requested)?.Plan;
         positions.Track(table.Name);
         await reports.FetchAsync(cancellationToken);
@@ -120,14 +121,14 @@ internal sealed class RevisionPropagationCheck(
             throw new ServerException(ErrorKind.OutOfRange, error);
 
         SitesResponse fleet = reports.ListWithPositions();
-        ILookup<ByteString, SiteNodeRecord> nodes = gossip.RegisteredNodes().ToLookup(static node => CommandMessages.Id(node.Site));
+        ILookup<ByteString, SiteNodeRecord> nodes = gossip.RegisteredNodes().ToLookup(static node => CommandProtoMapper.Id(node.Site));
         RevisionAtSite[] results =
         [
-            new() { Id = CommandMessages.Id(leadership.SiteId), Name = options.ClusterName, Presence = Presence.Present },
+            new() { Id = CommandProtoMapper.Id(leadership.SiteId), Name = options.ClusterName, Presence = Presence.Present },
             .. fleet.Sites.Skip(1).Select(site => CheckExcluded(site, nodes[site.Id], table.Name) ?? CheckOtherRing(site, plan)
                 ?? GetPresence(site, table.Name, table.Incarnation.Number, reader, revision)),
         ];
-        RevisionSitesResponse reply = SitePatterns.Select(results, request.Sites, requested.Name, fleet.IsPartial);
+        RevisionSitesResponse reply = SitePatterns.BuildResponse(results, request.Sites, requested.Name, fleet.IsPartial);
         reply.Revision = revision;
         return reply;
     }

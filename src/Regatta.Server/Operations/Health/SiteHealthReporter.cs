@@ -25,8 +25,8 @@ internal sealed class SiteHealthReporter(
     private static readonly TimeSpan ReportForwardInterval = TimeSpan.FromSeconds(1);
 
     // Replaces ReportForwardInterval while a client is waiting for sites to reach a revision.
-    private static readonly TimeSpan FastPollInterval = TimeSpan.FromMilliseconds(250);
-    private static readonly TimeSpan MinDelay = TimeSpan.FromMilliseconds(10);
+    private static readonly TimeSpan RevisionWaitPollInterval = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan MinLoopDelay = TimeSpan.FromMilliseconds(10);
 
     private readonly HealthReportSender _sender = new(latest, remote.SendReportsAsync, time);
     private readonly ReportingProcess _processIdentity =
@@ -54,25 +54,26 @@ internal sealed class SiteHealthReporter(
     {
         // Wait until the client port is bound, because the report includes its address.
         if (addresses.ApiAddress.Port == 0)
-            return FastPollInterval;
+            return RevisionWaitPollInterval;
 
         // When the upstream site changes, name the new one in the report immediately. If we waited for it to answer and it never did, the
         // report would blame the previous upstream for the outage.
-        if ((leadership.Upstream.Relay?.Id ?? leadership.Current.SourceSite) is { } upstream && upstream != _upstreamSiteId)
-            (_upstreamSiteId, _sender.UpstreamSiteId) = (upstream, CommandMessages.Id(upstream));
-        if (IsReporter && (latest.Uptime + MinDelay >= _nextReportAt || HasUnreportedChanges()))
+        if ((leadership.Upstream.Relay?.Id ?? leadership.Current.WriteOriginSiteId) is { } upstream && upstream != _upstreamSiteId)
+            (_upstreamSiteId, _sender.UpstreamSiteId) = (upstream, CommandProtoMapper.Id(upstream));
+        if (IsReporter && (latest.Uptime + MinLoopDelay >= _nextReportAt || HasUnreportedChanges()))
             await CreateReportAsync(stopping);
         if (!leadership.IsLeaderSite && !catalogue.FollowsGoRegatta && !(await TrySendAsync(stopping) && HasRecentLeaderSiteReport()))
             gossip.RequestUrgentRound();
 
-        TimeSpan interval = positions.HasTrackedTables ? FastPollInterval : ReportForwardInterval;
+        TimeSpan interval = positions.HasTrackedTables ? RevisionWaitPollInterval : ReportForwardInterval;
         return !IsReporter ? interval
-            : HasUnreportedChanges() ? MinDelay
-            : TimeSpan.FromTicks(Math.Clamp((_nextReportAt - latest.Uptime).Ticks, MinDelay.Ticks, interval.Ticks));
+            : HasUnreportedChanges() ? MinLoopDelay
+            : TimeSpan.FromTicks(Math.Clamp((_nextReportAt - latest.Uptime).Ticks, MinLoopDelay.Ticks, interval.Ticks));
     }
 
     private bool HasUnreportedChanges() => latest.Uptime >= _extraReportAllowedAt
-        && ((!_lastReport.Leads && _lastReport.Upstream != _sender.UpstreamSiteId) || !Equals(_lastReport.Consent, consents.Sign())
+        && ((!_lastReport.Leads && _lastReport.Upstream != _sender.UpstreamSiteId)
+            || !Equals(_lastReport.Consent, consents.SignAllowedRelays())
             || !positions.GetPositions().SequenceEqual(_lastReport.Positions));
 
     private bool HasRecentLeaderSiteReport() => latest.RecentLeaderSite(leadership.SiteId) is not null;
@@ -80,17 +81,17 @@ internal sealed class SiteHealthReporter(
     private async Task CreateReportAsync(CancellationToken stopping)
     {
         TimeSpan startedAt = latest.Uptime;
-        if (startedAt + MinDelay < _nextReportAt)
+        if (startedAt + MinLoopDelay < _nextReportAt)
             _extraReportAllowedAt = startedAt + ReportForwardInterval;
         _nextReportAt = startedAt + ReportInterval;
         SiteCheckResult site = await check.RunAsync(withDetails: false, stopping);
         _lastReport = site.Report;
         _lastReport.WantedTables.AddRange(
-            site.RequestedTables.Distinct().Take(TablePositionTracker.MaxTrackedTables).Order(StringComparer.Ordinal));
+            site.TablesToTrack.Distinct().Take(TablePositionTracker.MaxTrackedTables).Order(StringComparer.Ordinal));
         _lastReport.Positions.AddRange(positions.GetPositions());
         _lastReport.Feedback.AddRange(site.Feedback);
         _lastReport.Purges = site.Purges;
-        _lastReport.Consent = consents.Sign();
+        _lastReport.Consent = consents.SignAllowedRelays();
         _lastReport.Reporter = _processIdentity;
         _lastReport.StandbyChecks = standbys.Checks;
         _sender.AddLocal(_lastReport, startedAt);
@@ -108,7 +109,7 @@ internal sealed class SiteHealthReporter(
                 return true;
             if (receipt.HasTimeMs)
                 clocks.Record(ClockSkewMonitor.UpstreamPseudoNodeId, sentAt, receipt.TimeMs);
-            return CommandMessages.FromProto(receipt.Epoch) == leadership.LatestEpoch;
+            return CommandProtoMapper.FromProto(receipt.Epoch) == leadership.LatestEpoch;
         }
         catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException)
         {

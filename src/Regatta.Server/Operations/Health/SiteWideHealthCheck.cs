@@ -19,21 +19,21 @@ namespace Regatta.Server.Operations.Health;
 
 /// <param name="Report">The site's health report, as of the start of the check.</param>
 /// <param name="CheckedNodes">Ids of the nodes that answered.</param>
-/// <param name="RequestedTables">
+/// <param name="TablesToTrack">
 /// The tables for which the checked nodes want other sites to report their revisions; see <see cref="TablePositionTracker.TrackedTables"/>.
 /// </param>
 /// <param name="Feedback">
 /// Applications' feedback on staged releases. Must not be shown to clients, because a rejection reason can quote a stored value.
 /// </param>
 internal sealed record SiteCheckResult(
-    SiteReport Report, SiteNode[] Nodes, long[] CheckedNodes, FollowingResponse ReplicationStatus, string[] RequestedTables,
+    SiteReport Report, SiteNode[] Nodes, long[] CheckedNodes, FollowingResponse ReplicationStatus, string[] TablesToTrack,
     TableFeedback[] Feedback, PurgeReport? Purges);
 
 /// <summary>Checks the health of this site by asking all its nodes. Waits at most a second, and needs no majority. Thread-safe.</summary>
 internal sealed class SiteWideHealthCheck(
     NodeHealthCheck localCheck, MembershipAdmin members, ReplicationAdmin following, SiteLeadership leadership, TableCatalogue catalogue,
-    ServedTables served, NodeReadiness readiness, PeerRpcClient rpc, TableSizeMonitor sizes, ServerOptions options, ReleaseHealth releases,
-    ClockSkewMonitor clocks, TimeProvider time)
+    ServedTables served, NodeReadiness readiness, PeerRpcClient rpc, TableSizeMonitor sizes, ServerOptions options,
+    ReleaseHealthSummarizer releases, ClockSkewMonitor clocks, TimeProvider time)
 {
     private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(1);
 
@@ -64,7 +64,7 @@ internal sealed class SiteWideHealthCheck(
             ReplicationHealthCheck lag = new(tables.Tables, options.ReplicationProbeInterval);
             lag.AddLagTo(report);
             findings.AddRange(
-                lag.GetFindings(report).Select(finding => MayBeNodeFault(findings, healthByNode) ? AsLag(finding) : finding).ToList());
+                lag.GetFindings(report).Select(finding => MayBeLocalNodeFault(findings, healthByNode) ? AsLag(finding) : finding).ToList());
         }
 
         report.Findings.AddRange(
@@ -79,7 +79,7 @@ internal sealed class SiteWideHealthCheck(
     }
 
     /// <summary>Whether other nodes of this site might still reach the leader site. Nothing must suggest a promotion then.</summary>
-    private static bool MayBeNodeFault(List<HealthFinding> findings, Dictionary<long, NodeHealth> healthByNode) =>
+    private static bool MayBeLocalNodeFault(List<HealthFinding> findings, Dictionary<long, NodeHealth> healthByNode) =>
         findings.Exists(static finding => finding.Kind == Kind.NoMajority)
         || (healthByNode.Values.Any(static node => node.Progress is { IsCutOff: true })
             && healthByNode.Values.Any(static node => node.Progress is { IsCutOff: false }));
@@ -113,7 +113,7 @@ internal sealed class SiteWideHealthCheck(
         NodeHealth[] nodes = [.. healthByNode.Values];
         SiteReport report = new()
         {
-            Id = CommandMessages.Id(leadership.SiteId),
+            Id = CommandProtoMapper.Id(leadership.SiteId),
             Name = options.ClusterName,
             Endpoint = healthByNode[options.RaftNodeId].Endpoint,
             Leads = leadership.IsLeaderSite,

@@ -41,7 +41,7 @@ internal sealed partial class ImportSnapshotLoader(
         long maxRevision = catalogue.NextBreakRevision(0) + RevisionClock.MaxSkewRevisions;
         if (first.Revision > maxRevision)
         {
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"revision {first.Revision} is too high to import: "
                     + $"a history break jumps to a revision based on the time, so this node's clock allows at most {maxRevision}. "
                     + "If the clock is wrong, correct it; otherwise copy the keys with ordinary writes").ToException();
@@ -70,9 +70,9 @@ internal sealed partial class ImportSnapshotLoader(
                 $"table '{existing.Name}' has an unfinished import; run `regatta migrate start` to resume it, "
                 + "or add --restart to discard it and start over");
         using CallDeadline deadline = deadlines.StartUnlimited(cancellationToken);
-        ITableReader reader = (await imports.OpenAsync(existing, deadline)).Group.Reader;
-        if (reader.Staging.IsStaged)
-            return ServerError.Precondition(
+        ITableReader reader = (await imports.WaitUntilServedAsync(existing, deadline)).Group.Reader;
+        if (reader.RevisionScheme.IsStaged)
+            return ServerError.FailedPrecondition(
                 $"cannot import into table '{existing.Name}', because it uses staged releases; import under another name");
         using ITableView view = reader.OpenView();
         using ITableCursor keys = view.Scan(KeyRange.From(default));

@@ -18,7 +18,7 @@ internal static class ImportedKeyConverter
             throw Invalid(
                 $"a key has inconsistent metadata: version {kv.Version}, "
                     + $"create_revision {kv.CreateRevision} and mod_revision {kv.ModRevision}, in an import at revision {revision}");
-        RecordHeader header = new(kv.CreateRevision, kv.ModRevision, kv.Version) { Lease = kv.Lease };
+        RecordHeader header = new(kv.CreateRevision, kv.ModRevision, kv.Version) { LeaseId = kv.Lease };
         return new ImportedRecord(new KeyRecord(kv.Key.Memory, header, kv.Value.Memory), key.LeaseTtlSeconds);
     }
 
@@ -43,7 +43,7 @@ internal static class ImportedKeyConverter
             revisions[^1].Add(kv.Version == 0
                 ? new TxnOp.DeleteRange(KeyRange.Single(kv.Key.Memory), WantPrevious: false, WantCount: false)
                 : new TxnOp.Put(kv.Key.Memory, kv.Value.Memory, WantPrevious: false)
-                { Lease = kv.Lease, LeaseTtl = change.LeaseTtlSeconds });
+                { LeaseId = kv.Lease, LeaseTtl = change.LeaseTtlSeconds });
         }
 
         return new ReplicatedBatch(incarnation, first - 1, [.. revisions.Select(static ops => new TxnCommand([], ops.ToImmutable(), []))]);

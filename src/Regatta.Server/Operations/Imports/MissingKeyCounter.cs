@@ -15,12 +15,12 @@ internal sealed class MissingKeyCounter(ITableReader table, ReadScheduler schedu
     /// <summary>All keys below this one are counted.</summary>
     private byte[] _nextKey = [];
 
-    public long TotalCount { get; private set; }
+    public long ScannedKeyCount { get; private set; }
 
     public long MissingCount { get; private set; }
 
     /// <summary>Counts the table's keys up to the page's last key, or all that remain if this is the last page.</summary>
-    public ValueTask CompareAsync(IReadOnlyList<ImportedRecord> page, bool isLast, CancellationToken cancellationToken)
+    public ValueTask CountThroughPageAsync(IReadOnlyList<ImportedRecord> page, bool isLast, CancellationToken cancellationToken)
     {
         if (page.Count == 0 && !isLast)
             return ValueTask.CompletedTask;
@@ -37,7 +37,7 @@ internal sealed class MissingKeyCounter(ITableReader table, ReadScheduler schedu
                 ReadOnlySpan<byte> key = cursor.Key;
                 while (index < page.Count && page[index].Record.Key.Span.SequenceCompareTo(key) < 0)
                     index++;
-                TotalCount++;
+                ScannedKeyCount++;
                 if (index == page.Count || !page[index].Record.Key.Span.SequenceEqual(key))
                     MissingCount++;
                 units -= WorkUnitsPerKey + key.Length + cursor.Value.Length;

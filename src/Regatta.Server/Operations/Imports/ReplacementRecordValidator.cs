@@ -16,10 +16,10 @@ internal sealed class ReplacementRecordValidator(Limits limits, long revision)
     public long Count { get; private set; }
 
     /// <summary>The size of all records so far, as a quota counts it.</summary>
-    public long Bytes { get; private set; }
+    public long TotalBytes { get; private set; }
 
     /// <exception cref="ServerException">A record is out of order, or exceeds a limit.</exception>
-    public List<ImportedRecord> Add(ReplaceRequest request)
+    public List<ImportedRecord> ValidateAndConvert(ReplaceRequest request)
     {
         List<ImportedRecord> page = new(request.Records.Count);
         RecordHeader header = new(revision, revision, Version: 1);
@@ -34,7 +34,7 @@ internal sealed class ReplacementRecordValidator(Limits limits, long revision)
             if (value.Length > limits.MaxValueBytes)
                 throw TooLarge("value", value.Length, limits.MaxValueBytes);
             _lastKey = key;
-            Bytes += TableSizeCounter.SizeOfRecord(key.Span, value.Span);
+            TotalBytes += TableSizeCounter.SizeOfRecord(key.Span, value.Span);
             page.Add(new ImportedRecord(new KeyRecord(key.Memory, header, value.Memory), LeaseTtl: 0));
         }
 

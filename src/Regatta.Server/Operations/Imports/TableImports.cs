@@ -31,10 +31,10 @@ internal sealed partial class TableImports(
 
     private const int MaxLeasesPerRequest = 1000;
 
-    private static readonly ServerError NotLeaderSiteError = ServerError.Precondition(
+    private static readonly ServerError NotLeaderSiteError = ServerError.FailedPrecondition(
         "this node cannot import tables, because its site is not the leader site; use a node of the leader site");
 
-    private static readonly ServerError TablesDisabledError = ServerError.Precondition(
+    private static readonly ServerError TablesDisabledError = ServerError.FailedPrecondition(
         "this node cannot import tables, because its tables.enabled setting is false; set it to true, or use another node");
 
     /// <param name="isAudited">If false, only denied calls are audited. An entry per revision would flood the log.</param>
@@ -98,7 +98,7 @@ internal sealed partial class TableImports(
         // from the leader site, which a follower site cannot refuse.
         if (groups.DiskShortage is { } shortage)
             throw new ServerException(ErrorKind.DiskFull, $"the import cannot continue until disk space is freed: {shortage}");
-        ProposalOutcome outcome = await gate.ConfirmLeaseAsync(table.Group.ProposeAsync(batch, deadline.Token), deadline);
+        ProposalOutcome outcome = await gate.AwaitAndConfirmWitnessLeaseAsync(table.Group.ProposeAsync(batch, deadline.Token), deadline);
         if (outcome.Result is not ReplicatedResult result)
             throw RaftErrors.FromProposal(outcome, deadline);
         status.Revision = result.Revision;
@@ -139,9 +139,9 @@ internal sealed partial class TableImports(
         ServerException ConflictError(string detail) => new(ErrorKind.Aborted, $"cannot finish the import: table '{table.Name}' {detail}");
     }
 
-    public async Task<ServedTable> OpenAsync(CatalogueTable entry, CallDeadline deadline)
+    public async Task<ServedTable> WaitUntilServedAsync(CatalogueTable entry, CallDeadline deadline)
     {
-        await reconciler.WaitAsync(entry.ModRevision, deadline.Token);
+        await reconciler.WaitForCatalogueRevisionAsync(entry.ModRevision, deadline.Token);
         ServedTable table = served.GetEvenIfSyncing(ByteString.CopyFromUtf8(entry.Name));
         if (table.Incarnation.Number != entry.IncarnationNumber)
             throw ServerError.TableClosed.ToException();
@@ -154,10 +154,10 @@ internal sealed partial class TableImports(
     private static async Task GrantLeasesAsync(ServedTable table, IReadOnlyList<LeaseInfo> leases, CallDeadline deadline)
     {
         Dictionary<long, long> ttlById =
-            table.Group.Reader.ReadLeases(withKeys: false).ToDictionary(static lease => lease.Id, static lease => lease.Ttl);
+            table.Group.Reader.ReadLeases(withKeys: false).ToDictionary(static lease => lease.Id, static lease => lease.TtlSeconds);
         if (leases.FirstOrDefault(lease => ttlById.GetValueOrDefault(lease.Id, lease.TtlSeconds) != lease.TtlSeconds) is { } mismatch)
         {
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"cannot finish the import: lease {mismatch.Id:x} has a TTL of {ttlById[mismatch.Id]} seconds in the imported table, "
                 + $"but {mismatch.TtlSeconds} in etcd; restart the import with `regatta migrate start --restart`").ToException();
         }
@@ -175,9 +175,9 @@ internal sealed partial class TableImports(
     private async Task<ImportedTable> FindAsync(string name, long incarnation, CallDeadline deadline) =>
         await FindAsync(name, deadline) switch
         {
-            { Status.Obstacle: { Length: > 0 } error } => throw ServerError.Precondition(error).ToException(),
+            { Status.Obstacle: { Length: > 0 } error } => throw ServerError.FailedPrecondition(error).ToException(),
             { Entry.Import: not null } import when import.Entry.IncarnationNumber == incarnation => import,
-            _ => throw ServerError.Precondition(
+            _ => throw ServerError.FailedPrecondition(
                 $"table '{name}' was deleted or replaced during its import; to import it again, run `regatta migrate start`").ToException(),
         };
 
@@ -186,7 +186,7 @@ internal sealed partial class TableImports(
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (catalogue.Find(name) is not { } entry)
             return null;
-        ServedTable table = await OpenAsync(entry, deadline);
+        ServedTable table = await WaitUntilServedAsync(entry, deadline);
         ITableReader reader = table.Group.Reader;
         // Read the revision first, and then confirm that the import has not ended in the meantime. Once it ends, clients can write, so the
         // revision could be that of a client's write rather than an imported one.

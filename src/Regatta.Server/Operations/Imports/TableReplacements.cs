@@ -40,8 +40,8 @@ internal sealed class TableReplacements(
         CancellationToken cancellationToken)
     {
         ReplaceTable table = first.Table;
-        CatalogueTable? old = await AdmitAsync(call, table, cancellationToken);
-        MissingKeyCounter? missing = old is null || table.MaxDeletePercent >= 100 ? null : await StartComparisonAsync(call, old);
+        CatalogueTable? old = await CheckAndFindTargetAsync(call, table, cancellationToken);
+        MissingKeyCounter? missing = old is null || table.MaxDeletePercent >= 100 ? null : await CreateMissingKeyCounterAsync(call, old);
         Limits limits = options.LimitsOf(table.Name);
         ReplacementRecordValidator records = new(limits, breaks.GetBreakRevision(restores.HighestKnownRevision(table.Name), bump: 0));
         ReplaceResponse reply =
@@ -68,26 +68,26 @@ internal sealed class TableReplacements(
                 await accept(reply.Clone());
             for (ReplaceRequest request = first; ; request = await receive(token))
             {
-                long bytesBefore = records.Bytes;
-                List<ImportedRecord> page = records.Add(request);
+                long bytesBefore = records.TotalBytes;
+                List<ImportedRecord> page = records.ValidateAndConvert(request);
                 ThrowIfOutdated(table.Name, old, catalogue.Find(table.Name), records);
                 if (missing is not null)
-                    await missing.CompareAsync(page, request.Last, token);
+                    await missing.CountThroughPageAsync(page, request.Last, token);
                 // Wait for the caller's write rate. A refusal would discard the whole upload.
-                while (!table.DryRun && page.Count > 0 && quotas.ChargeRate(call, records.Bytes - bytesBefore) is { Ticks: > 0 } wait)
+                while (!table.DryRun && page.Count > 0 && quotas.ChargeRate(call, records.TotalBytes - bytesBefore) is { Ticks: > 0 } wait)
                     await Task.Delay(wait, time, token);
                 yield return page;
                 if (request.Last)
                     break;
             }
 
-            if (missing is not null && missing.MissingCount * 100 > missing.TotalCount * table.MaxDeletePercent)
+            if (missing is not null && missing.MissingCount * 100 > missing.ScannedKeyCount * table.MaxDeletePercent)
                 throw TooManyDeletesError(table, missing);
         }
     }
 
     /// <returns>The table to replace, or null if there is none.</returns>
-    private async Task<CatalogueTable?> AdmitAsync(Call call, ReplaceTable table, CancellationToken cancellationToken)
+    private async Task<CatalogueTable?> CheckAndFindTargetAsync(Call call, ReplaceTable table, CancellationToken cancellationToken)
     {
         call.AuditDetail = table.DryRun ? "dry run" : call.CommitMessage is { Length: > 0 } message ? $"message: {message}" : null;
         if (StagedTableNames.IsDraftOrRing(table.Name) && TableName.Validate(StagedTableNames.TableOf(table.Name)) is null)
@@ -105,12 +105,12 @@ internal sealed class TableReplacements(
         return old;
     }
 
-    private async Task<MissingKeyCounter> StartComparisonAsync(Call call, CatalogueTable old)
+    private async Task<MissingKeyCounter> CreateMissingKeyCounterAsync(Call call, CatalogueTable old)
     {
         using CallDeadline deadline = deadlines.Start(call);
         try
         {
-            return new MissingKeyCounter((await imports.OpenAsync(old, deadline)).Group.Reader, scheduler);
+            return new MissingKeyCounter((await imports.WaitUntilServedAsync(old, deadline)).Group.Reader, scheduler);
         }
         catch (OperationCanceledException)
         {
@@ -163,7 +163,7 @@ internal sealed class TableReplacements(
     private async Task ThrowIfReadOnlyAsync(CatalogueTable? table, CancellationToken cancellationToken)
     {
         if (table is { IsImporting: true })
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"cannot replace table '{table.Name}', because its migration is not finished; run `regatta migrate finish`").ToException();
         if (await staged.FindDecisionAsync(table, cancellationToken) is { } decision)
             throw StagedError(decision.Table);
@@ -177,7 +177,7 @@ internal sealed class TableReplacements(
         // Otherwise a compare with the mod revision of an old value could match a new one.
         if (restores.HighestKnownRevision(name) >= records.Revision)
             throw AbortedError($"writes or a recovery have moved table '{name}' past the revision that was chosen for the new keys");
-        quotas.ThrowIfTooLarge(name, records.Bytes);
+        quotas.ThrowIfTooLarge(name, records.TotalBytes);
     }
 
     private static ServerException ReplacedError(string name) =>
@@ -191,8 +191,9 @@ internal sealed class TableReplacements(
         $"a table that uses staged releases cannot be replaced, nor can its draft; import into '{StagedTableNames.DraftOf(name)}' without "
             + $"--replace, then run `regatta release start {name}`");
 
-    private static ServerException TooManyDeletesError(ReplaceTable table, MissingKeyCounter missing) => ServerError.Precondition(
-        $"the input lacks {missing.MissingCount} of the {missing.TotalCount} keys of table '{table.Name}', which is more than "
+    private static ServerException TooManyDeletesError(ReplaceTable table, MissingKeyCounter missing) => ServerError.FailedPrecondition(
+        $"the input lacks {missing.MissingCount} of the {missing.ScannedKeyCount} keys of table '{table.Name}', which is more than "
             + $"{table.MaxDeletePercent} %; nothing was changed. Check that the input is complete; if it is, "
-            + $"add --max-delete-percent {((missing.MissingCount * 100) + missing.TotalCount - 1) / missing.TotalCount}").ToException();
+            + $"add --max-delete-percent {((missing.MissingCount * 100) + missing.ScannedKeyCount - 1) / missing.ScannedKeyCount}")
+            .ToException();
 }

@@ -19,10 +19,10 @@ internal sealed partial class PurgeRemnantFinder(
     private static readonly TimeSpan BackupListingTimeout = TimeSpan.FromMinutes(1);
 
     private readonly WakeAllSignal _backupListingRequested = new();
-    private volatile PurgeProgress? _requestedProgress;
+    private volatile PurgeProgress? _progressAtListingRequest;
     private volatile BackupListing? _lastBackupListing;
 
-    public Task RunAsync(CancellationToken stopping) =>
+    public Task RunBackupListingLoopAsync(CancellationToken stopping) =>
         WorkLoop.RunAsync(ListBackupsAsync, [_backupListingRequested], time, logger, stopping);
 
     /// <returns>Null if no purge was ever requested, or this node has not processed the latest request yet.</returns>
@@ -31,7 +31,7 @@ internal sealed partial class PurgeRemnantFinder(
         if (catalogue.Read(PurgeOrder.ReadAll) is not [.., var latest] orders || served.Snapshot.CatalogueRevision < latest.ModRevision)
             return null;
         CatalogueState state = catalogue.Read();
-        PurgeReport report = new() { Order = CommandMessages.Id(latest.Id) };
+        PurgeReport report = new() { Order = CommandProtoMapper.Id(latest.Id) };
         foreach (PurgeOrder order in orders)
             Add(order, purger.GetUnfinishedReasons(order, state), needsOperator: false);
         foreach (Remnant unfinished in report.Remnants)
@@ -48,7 +48,7 @@ internal sealed partial class PurgeRemnantFinder(
             else if (options.Backup.Storage.Length > 0)
             {
                 Add(order, ["its backups have not been checked yet"], needsOperator: false);
-                _requestedProgress = progress;
+                _progressAtListingRequest = progress;
                 _backupListingRequested.Raise();
             }
         }
@@ -66,7 +66,8 @@ internal sealed partial class PurgeRemnantFinder(
 
     private IEnumerable<string> FindInQuarantine(PurgeOrder order)
     {
-        ILookup<string, string> tables = host.ReplacedCopies.ToLookup(static state => state.Directory, static state => state.History.Table);
+        ILookup<string, string> tables =
+            host.ReplacedCopies.ToLookup(static state => state.QuarantineDirectory, static state => state.History.Table);
         return host.Purges.QuarantinePaths.Where(path => !tables.Contains(path) || tables[path].Any(order.AppliesTo))
             .Select(path => $"{(tables.Contains(path) ? "surplus" : "an unknown table")} in quarantine/{Path.GetFileName(path)}");
     }
@@ -95,7 +96,7 @@ internal sealed partial class PurgeRemnantFinder(
 
     private async Task<TimeSpan> ListBackupsAsync(CancellationToken stopping)
     {
-        if (_requestedProgress is not { } progress || progress == _lastBackupListing?.ProgressAtRequest)
+        if (_progressAtListingRequest is not { } progress || progress == _lastBackupListing?.ProgressAtRequest)
             return Timeout.InfiniteTimeSpan;
         try
         {

@@ -37,7 +37,7 @@ internal sealed partial class TablePurger(
     /// <summary>Covers this node's tables and Raft log. Empty if the purge is complete here.</summary>
     public IEnumerable<string> GetUnfinishedReasons(PurgeOrder order, CatalogueState state)
     {
-        foreach (long groupId in state.DeletedGroupIds.Where(id => !host.Purges.IsPurged(id)).Order())
+        foreach (long groupId in state.DeletedGroupIds.Where(id => !host.Purges.IsDeletedGroupPurged(id)).Order())
         {
             if (catalogue.FindTombstone(groupId)?.Table.FinalName is { } name && order.AppliesTo(name))
                 yield return $"deleted table '{name}': {_errorsByGroup.GetValueOrDefault(groupId, UnfinishedMessage)}";
@@ -79,7 +79,7 @@ internal sealed partial class TablePurger(
         if (reconciler.ReconciledRevision > 0 && reconciler.DroppedGroups is var dropped)
         {
             string? error = await host.Purges.PurgeDeletedAsync(dropped.Except(host.GroupsOnDisk), stopping);
-            foreach (long groupId in dropped.Where(id => !host.Purges.IsPurged(id)))
+            foreach (long groupId in dropped.Where(id => !host.Purges.IsDeletedGroupPurged(id)))
                 errors[groupId] = error ?? "its files are still in use";
         }
 

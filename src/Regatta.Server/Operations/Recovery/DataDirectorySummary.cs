@@ -3,11 +3,11 @@ using System.Collections.Immutable;
 namespace Regatta.Server.Operations.Recovery;
 
 /// <summary>Describes a stopped node's data directory, as it would be after applying the rest of the node's Raft log.</summary>
-/// <param name="Leads">Whether the node's site was the leader site, as far as the node knew.</param>
+/// <param name="WasLeaderSite">Whether the node's site was the leader site, as far as the node knew.</param>
 /// <param name="Tables">All tables in the node's catalogue, sorted by name.</param>
-/// <param name="OtherSites">The replication URLs that the catalogue lists for the nodes of other sites.</param>
+/// <param name="OtherSiteUrls">The replication URLs that the catalogue lists for the nodes of other sites.</param>
 public sealed record DataDirectorySummary(
-    long NodeId, bool Leads, ImmutableArray<OfflineTableSummary> Tables, ImmutableArray<string> OtherSites);
+    long NodeId, bool WasLeaderSite, ImmutableArray<OfflineTableSummary> Tables, ImmutableArray<string> OtherSiteUrls);
 
 /// <param name="Revision">The table's latest revision on this disk.</param>
 /// <param name="Problem">Why the table is missing or incomplete on this disk, or null if it is complete.</param>

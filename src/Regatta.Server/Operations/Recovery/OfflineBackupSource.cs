@@ -27,7 +27,7 @@ internal sealed class OfflineBackupSource(
         if (diskTable.Problem is { } problem)
             throw new IOException($"table '{table}' is missing on this disk: {problem.TrimEnd('.')}. Name the others with --tables");
         (string directory, SnapshotManifest manifest) = checkpoint(table, cancellationToken);
-        TableFiles files = BackupManifestMessages.ToMessage(manifest, diskTable.Epoch);
+        TableFiles files = SnapshotManifestMessages.ToMessage(manifest, diskTable.Epoch);
         files.StalenessMs = BackedUpTable.UnknownStaleness;
         return Task.FromResult<IBackupSnapshot?>(new CheckpointFileSource(directory, files));
     }

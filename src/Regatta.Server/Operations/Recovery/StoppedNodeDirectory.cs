@@ -14,7 +14,7 @@ namespace Regatta.Server.Operations.Recovery;
 
 /// <summary>
 /// The data directory of a stopped node, for <c>regatta site recover</c> and for offline backups. Opening the directory locks it and
-/// replays the Raft logs in a temporary clone; only <see cref="RecoverAsync"/> changes the original data. Not thread-safe.
+/// replays the Raft logs in a temporary clone; only <see cref="RecoverAsSingleNodeSiteAsync"/> changes the original data. Not thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0038.</remarks>
 public sealed class StoppedNodeDirectory : IDisposable
@@ -65,7 +65,7 @@ public sealed class StoppedNodeDirectory : IDisposable
     /// <exception cref="StorageException">A table cannot be read or written.</exception>
     /// <exception cref="InvalidDataException">An entry of the log cannot be applied.</exception>
     /// <exception cref="IOException">The directory cannot be written.</exception>
-    public async Task RecoverAsync(CancellationToken cancellationToken)
+    public async Task RecoverAsSingleNodeSiteAsync(CancellationToken cancellationToken)
     {
         DeleteClone();
         _directory.BeginSiteRecover();
@@ -82,7 +82,7 @@ public sealed class StoppedNodeDirectory : IDisposable
             }
         }
 
-        _directory.CompleteSiteRecover(predecessorEpoch: Contents.Leads ? _epoch : Identity.PredecessorEpoch, _time.GetUtcNow());
+        _directory.CompleteSiteRecover(predecessorEpoch: Contents.WasLeaderSite ? _epoch : Identity.PredecessorEpoch, _time.GetUtcNow());
     }
 
     /// <summary>The source is valid until this object is disposed or a recovery begins.</summary>
@@ -124,7 +124,7 @@ public sealed class StoppedNodeDirectory : IDisposable
         (_catalogue, ImmutableArray<SiteNodeRecord> sites) = _clonedGroups.Read(CatalogueSpec, static store =>
         {
             using ITableView view = store.OpenView();
-            return (CatalogueState.Read(view), TableCatalogue.SiteNodes(view));
+            return (CatalogueState.Read(view), TableCatalogue.AddressableSiteNodes(view));
         });
         Dictionary<long, OfflineTableSummary> tablesByGroup = [];
         foreach (GroupSpec group in GetGroupSpecs())
@@ -135,7 +135,8 @@ public sealed class StoppedNodeDirectory : IDisposable
 
         Contents = new DataDirectorySummary(
             Identity.NodeId,
-            Leads: Identity.PredecessorEpoch == _epoch || (_epoch.Number == 0 ? Identity.LeadsFirstEpoch : _epoch.Site == Identity.SiteId),
+            WasLeaderSite: Identity.PredecessorEpoch == _epoch
+                || (_epoch.Number == 0 ? Identity.LeadsFirstEpoch : _epoch.Site == Identity.SiteId),
             [.. _catalogue.Tables.Select(table => MarkIfIncomplete(table, tablesByGroup[table.GroupId]))],
             [.. sites.Where(node => node.Site != Identity.SiteId).Select(static node => node.Address)]);
     }

@@ -31,7 +31,7 @@ internal sealed class RepairSources(
             ? null
             : new RepairUpstream(
                 _ => UpstreamSnapshotFetcher.CreateFetchCall(sites, name, spec.Incarnation, leadership.LatestEpoch),
-                (state, token) => ConfirmAsync(name, state, token));
+                (state, token) => VerifyWithUpstreamAsync(name, state, token));
     }
 
     /// <summary>
@@ -41,7 +41,7 @@ internal sealed class RepairSources(
     public async Task<string> GetAdviceAsync(GroupSpec spec, CancellationToken cancellationToken)
     {
         if (!leadership.IsLeaderSite)
-            return groups.Site.Nodes.Length > 1 ? RebuildAdvice : "";
+            return groups.PeerRpc.Nodes.Length > 1 ? RebuildAdvice : "";
         List<string> copies = [];
         if (await FindBestSiteAsync(spec, cancellationToken) is { } best)
             copies.Add($"site {best.Node!.Site} has revision {best.State.Revision}");
@@ -65,7 +65,7 @@ internal sealed class RepairSources(
     }
 
     /// <summary>Applies the rules of replication, so that a repair takes nothing that a puller would refuse.</summary>
-    private async Task<long?> ConfirmAsync(string name, AppliedState state, CancellationToken cancellationToken)
+    private async Task<long?> VerifyWithUpstreamAsync(string name, AppliedState state, CancellationToken cancellationToken)
     {
         FeedPosition next = new(state.Revision + 1, state.Incarnation, state.Chain)
         {

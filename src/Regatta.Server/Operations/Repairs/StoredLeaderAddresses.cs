@@ -17,25 +17,25 @@ internal sealed class StoredLeaderAddresses(
     NodeDirectory directory, UpstreamRoutes routes, SiteLeadership leadership, ServedTables served, TimeProvider time,
     ILogger<StoredLeaderAddresses> logger)
 {
-    private ImmutableArray<Uri> _stored = Read(directory);
+    private ImmutableArray<Uri> _storedAddresses = Read(directory);
 
     /// <summary>Returns the stored addresses, or none if the file is missing or damaged.</summary>
     public static ImmutableArray<Uri> Read(NodeDirectory directory) =>
     [
-        .. Encoding.UTF8.GetString(ChecksummedFile.TryRead(directory.LeaderAddressesPath) ?? [])
+        .. Encoding.UTF8.GetString(ChecksummedFile.TryRead(directory.LeaderSiteAddressesPath) ?? [])
             .Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(static address => new Uri(address)),
     ];
 
     public Task RunAsync(CancellationToken stopping) =>
-        WorkLoop.RunAsync(_ => Task.FromResult(Store()), [served.TablesPublished, leadership.Changed], time, logger, stopping);
+        WorkLoop.RunAsync(_ => Task.FromResult(SaveIfChanged()), [served.TablesPublished, leadership.Changed], time, logger, stopping);
 
-    private TimeSpan Store()
+    private TimeSpan SaveIfChanged()
     {
         if (leadership.LatestEpoch.Number > 0 && !leadership.IsLeaderSite && routes.LeaderAddresses() is [_, ..] current
-            && !current.SequenceEqual(_stored))
+            && !current.SequenceEqual(_storedAddresses))
         {
-            ChecksummedFile.Write(directory.LeaderAddressesPath, Encoding.UTF8.GetBytes(string.Join('\n', current)));
-            _stored = current;
+            ChecksummedFile.Write(directory.LeaderSiteAddressesPath, Encoding.UTF8.GetBytes(string.Join('\n', current)));
+            _storedAddresses = current;
         }
 
         return Timeout.InfiniteTimeSpan;

@@ -105,7 +105,7 @@ internal sealed partial class TableRepairs(
     {
         // No upstream sends a table that this site may not have, and its files were to be erased anyway.
         bool isClosed = !groups.TryGet(spec.GroupId, out _);
-        if (isClosed && groups.Site.Nodes.Length == 1 && served.Snapshot.Placement?.Covers(spec.Name) == false)
+        if (isClosed && groups.PeerRpc.Nodes.Length == 1 && served.Snapshot.Placement?.Covers(spec.Name) == false)
             await groups.DropAsync(spec.GroupId, stopping);
         return await groups.Repairs.RepairAsync(spec.GroupId, sources.GetUpstream(spec), stopping);
     }

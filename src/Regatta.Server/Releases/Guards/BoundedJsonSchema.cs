@@ -158,7 +158,7 @@ internal sealed class BoundedJsonSchema
             {
                 KeywordData keyword = node.Keywords[i];
                 Array.ForEach(keyword.Subschemas, pending.Push);
-                if (!PrepareForLimiter(keyword))
+                if (!PrepareAndCheckNeedsLimiter(keyword))
                     continue;
                 // Only JsonSchema.Net can construct a KeywordData, so get one by parsing a one-keyword schema.
                 node.Keywords[i] = JsonSchema.FromText($$"""{"{{_limiter.Name}}": true}""", options).Root.Keywords[0];
@@ -169,7 +169,7 @@ internal sealed class BoundedJsonSchema
 
     /// <summary>Sets a timeout on a schema keyword's regular expressions, and throws if the keyword is an unsupported reference.</summary>
     /// <returns>True if the keyword can recurse or backtrack, and so needs a <c>WorkLimiter</c>.</returns>
-    private static bool PrepareForLimiter(KeywordData keyword)
+    private static bool PrepareAndCheckNeedsLimiter(KeywordData keyword)
     {
         switch (keyword.Handler.Name)
         {

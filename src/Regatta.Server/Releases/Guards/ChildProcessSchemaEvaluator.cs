@@ -12,7 +12,7 @@ internal sealed class ChildProcessSchemaEvaluator(long maxHeapBytes) : ISchemaEv
 {
     private static readonly bool IsLowMemoryNode = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes < 256 << 20;
 
-    private readonly string[] _commandLine = [.. ChildProcess.GetCommandLine("regatta.dll"), SchemaWorker.CommandLineArgument];
+    private readonly string[] _commandLine = [.. SelfChildProcess.GetCommandLine("regatta.dll"), SchemaWorker.CommandLineArgument];
 
     // A small container has room for only one child, and only without the node's garbage.
     private SemaphoreSlim ProcessSlots { get; } = new(IsLowMemoryNode ? 1 : int.MaxValue);
@@ -70,7 +70,7 @@ internal sealed class ChildProcessSchemaEvaluator(long maxHeapBytes) : ISchemaEv
         }
     }
 
-    private static ServerException StartError(string reason) => ServerError.Precondition(
+    private static ServerException StartError(string reason) => ServerError.FailedPrecondition(
         $"the node cannot start a process to check schemas ({reason}); let it run its own program, and try again").ToException();
 
     private Process Start()

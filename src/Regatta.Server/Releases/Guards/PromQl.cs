@@ -34,7 +34,7 @@ internal static partial class PromQl
                     level = hasComparison ? outer.Pop().WithComparison() : outer.Pop();
                     break;
                 case "OR" or "AND" or "UNLESS":
-                    level = level with { IsInCondition = tokens[i] != "OR" };
+                    level = level with { IsInAndOrUnlessOperand = tokens[i] != "OR" };
                     break;
                 case "<" or ">" or "==" or "!=":
                     level = level.WithComparison();
@@ -51,8 +51,8 @@ internal static partial class PromQl
         """)]
     private static partial Regex TokenPattern();
 
-    private readonly record struct NestingLevel(bool BeginsOperand, bool IsInCondition = false, bool HasComparison = false)
+    private readonly record struct NestingLevel(bool BeginsOperand, bool IsInAndOrUnlessOperand = false, bool HasComparison = false)
     {
-        public NestingLevel WithComparison() => this with { HasComparison = HasComparison || !IsInCondition };
+        public NestingLevel WithComparison() => this with { HasComparison = HasComparison || !IsInAndOrUnlessOperand };
     }
 }

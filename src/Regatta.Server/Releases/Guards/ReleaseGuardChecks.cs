@@ -35,7 +35,7 @@ internal static class ReleaseGuardChecks
     /// of that log.
     /// </summary>
     public static ServerException ViolationError(string summary, IEnumerable<string> violations) =>
-        ServerError.Precondition(string.Join("\n  ", TruncateList(violations, MaxViolationsPerError).Prepend(summary))).ToException();
+        ServerError.FailedPrecondition(string.Join("\n  ", TruncateList(violations, MaxViolationsPerError).Prepend(summary))).ToException();
 
     /// <exception cref="ServerException">The plan does not allow this hotfix.</exception>
     public static async Task CheckHotfixAsync(
@@ -55,7 +55,8 @@ internal static class ReleaseGuardChecks
                 [$"{Quoted(disallowed.Key)} does not start with {string.Join(" or ", plan.HotfixKeys.Select(Quoted))}"]);
         }
 
-        ValueChange[] changes = [.. keys.Select(static fix => ReleaseMessages.CreateChange(fix.Key, before: null, fix.NewValue()))];
+        ValueChange[] changes =
+            [.. keys.Select(static fix => ReleaseMessageExtensions.CreateChange(fix.Key, before: null, fix.NewValue()))];
         if (await TruncateListAsync(schemas.FindMismatchesAsync(plan, changes, cancellationToken)) is [_, ..] violations)
             throw ViolationError("a guard refused the hotfix; correct the value", violations);
     }

@@ -32,7 +32,7 @@ public sealed class SchemaWorker
     /// <returns>The exit code.</returns>
     public static int Run()
     {
-        ChildProcess.MarkAsOomVictim();
+        SelfChildProcess.MarkAsOomVictim();
         using BufferedStream input = new(Console.OpenStandardInput());
         using Stream output = Console.OpenStandardOutput();
         // The process limits itself, so that it also ends if the node was killed.

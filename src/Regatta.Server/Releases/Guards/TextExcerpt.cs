@@ -14,7 +14,7 @@ internal static class TextExcerpt
 
     public static string Truncate(string text, int maxLength)
     {
-        string start = ShortText.Sanitize(text, maxLength);
+        string start = SafeDisplayText.Sanitize(text, maxLength);
         return start.Length < text.Length ? start + "..." : start;
     }
 }

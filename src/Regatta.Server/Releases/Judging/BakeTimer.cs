@@ -8,7 +8,7 @@ namespace Regatta.Server.Releases.Judging;
 internal enum BakeAction
 {
     None,
-    Record,
+    RecordVerdict,
     Pass,
     Abort,
 }
@@ -18,9 +18,9 @@ internal enum BakeAction
 /// decides whether the release waits, advances or is aborted. Times come from a monotonic clock. Immutable.
 /// </summary>
 /// <param name="VerdictChangedAt">When the release got its current verdict.</param>
-/// <param name="RecordedAt">When the release controller last tried to commit the verdict and the reasons for it.</param>
+/// <param name="LastVerdictCommitAt">When the release controller last tried to commit the verdict and the reasons for it.</param>
 internal sealed record BakeTimer(
-    Judgement Judgement, KeptEvidence StoredEvidence, BakeAction Step, TimeSpan VerdictChangedAt, TimeSpan RecordedAt)
+    Judgement Judgement, KeptEvidence EvidenceToStore, BakeAction NextAction, TimeSpan VerdictChangedAt, TimeSpan LastVerdictCommitAt)
 {
     // While a release's health verdict stays the same, commit updates to its details at most this often, because each commit is replicated
     // to every site.
@@ -50,32 +50,33 @@ internal sealed record BakeTimer(
             IsHeld = assessment.IsHeld,
         };
         if (assessment.Verdict == ReleaseVerdict.Fail)
-            return new BakeTimer(judgement, assessment.StoredEvidence, BakeAction.Abort, now, now);
+            return new BakeTimer(judgement, assessment.EvidenceToStore, BakeAction.Abort, now, now);
         if (decision.Phase == ReleasePhase.Interrupted)
-            return new BakeTimer(judgement, assessment.StoredEvidence, assessment.StoredEvidence.Equals(decision.CloneEvidence())
+            return new BakeTimer(judgement, assessment.EvidenceToStore, assessment.EvidenceToStore.Equals(decision.CloneEvidence())
                 ? BakeAction.None
-                : BakeAction.Record, now, now);
+                : BakeAction.RecordVerdict, now, now);
         if (!isSameVerdict)
-            return new BakeTimer(judgement, assessment.StoredEvidence, BakeAction.Record, now, now);
+            return new BakeTimer(judgement, assessment.EvidenceToStore, BakeAction.RecordVerdict, now, now);
 
         judgement.SinceMs = previous!.Judgement.SinceMs;
         bool hasBaked = assessment.Verdict == ReleaseVerdict.Pass
             && assessment.OldestEvidenceAt >= previous.VerdictChangedAt + decision.BakeTime();
         bool canAdvance = decision is { Phase: ReleasePhase.Baking } or { Phase: ReleasePhase.AwaitingApproval, IsApproved: true };
-        bool hasChanges = !assessment.StoredEvidence.Equals(decision.Kept)
-            || (!judgement.Equals(decision.Judgement) && now - previous.RecordedAt >= DetailCommitInterval);
-        BakeAction step = hasBaked && canAdvance ? BakeAction.Pass : hasChanges ? BakeAction.Record : BakeAction.None;
+        bool hasChanges = !assessment.EvidenceToStore.Equals(decision.Kept)
+            || (!judgement.Equals(decision.Judgement) && now - previous.LastVerdictCommitAt >= DetailCommitInterval);
+        BakeAction step = hasBaked && canAdvance ? BakeAction.Pass : hasChanges ? BakeAction.RecordVerdict : BakeAction.None;
         return new BakeTimer(
-            judgement, assessment.StoredEvidence, step, previous.VerdictChangedAt, step == BakeAction.None ? previous.RecordedAt : now);
+            judgement, assessment.EvidenceToStore, step, previous.VerdictChangedAt,
+            step == BakeAction.None ? previous.LastVerdictCommitAt : now);
     }
 
     /// <param name="next">The release state to update. It must be based on the state from which the verdict was computed.</param>
     public void ApplyTo(ReleaseStateMachine next)
     {
-        next.RecordVerdict(Judgement, StoredEvidence);
-        if (Step == BakeAction.Pass)
-            next.PassRing();
-        else if (Step == BakeAction.Abort)
+        next.RecordVerdict(Judgement, EvidenceToStore);
+        if (NextAction == BakeAction.Pass)
+            next.AdvancePastRing();
+        else if (NextAction == BakeAction.Abort)
             next.Abort();
     }
 }

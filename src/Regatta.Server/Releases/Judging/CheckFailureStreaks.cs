@@ -11,7 +11,7 @@ internal sealed class CheckFailureStreaks
 
     /// <summary>A failure within the plan's limit is pending: the bake timer keeps running, but the release cannot advance.</summary>
     /// <param name="checkIndex">The index of the check in the release plan.</param>
-    public DatedEvidence Record(Decision decision, int checkIndex, Evidence result, TimeSpan now)
+    public DatedEvidence RecordResult(Decision decision, int checkIndex, Evidence result, TimeSpan now)
     {
         if (_releaseId != decision.Release)
             _failureCounts.Clear();

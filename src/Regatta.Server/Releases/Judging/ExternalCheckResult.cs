@@ -13,7 +13,7 @@ internal sealed record ExternalCheckResult(ReleaseVerdict Verdict, string Detail
     private const int MaxDetailLength = 200;
 
     /// <summary>What the check has returned. Shortened, because it can quote the whole response.</summary>
-    public string Detail { get; } = ShortText.Sanitize(Detail, MaxDetailLength);
+    public string Detail { get; } = SafeDisplayText.Sanitize(Detail, MaxDetailLength);
 
     public static ExternalCheckResult Unusable(string detail, string remedy) => new(ReleaseVerdict.Unknown, detail, remedy);
 

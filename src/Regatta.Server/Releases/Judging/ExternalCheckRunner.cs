@@ -11,7 +11,7 @@ namespace Regatta.Server.Releases.Judging;
 internal sealed class ExternalCheckRunner(HttpClient http, TimeProvider time)
 {
     private const int MaxBodyBytes = 1 << 20;
-    private const int SmallBodyBytes = 16 << 10;
+    private const int InitialBodyBufferBytes = 16 << 10;
     private const int MaxNameLength = 200;
     private const string UnreachableRemedy =
         "make it reachable from every node of the leader site, or correct the plan and run `regatta release init`";
@@ -29,7 +29,7 @@ internal sealed class ExternalCheckRunner(HttpClient http, TimeProvider time)
             [.. plan.Checks.SelectMany(_ => plan.Rings, (check, ring) => ExpandVariables(check, table, ring.Name, release)).Distinct()];
         ExternalCheckResult[] results = await Task.WhenAll(checks.Select(check => RunCheckAsync(check, cancellationToken)));
         if (checks.Zip(results).FirstOrDefault(static pair => pair.Second.Remedy is not null) is ({ } broken, { } result))
-            throw ServerError.Precondition($"a check in the release plan does not work: {Describe(broken, result)}; {result.Remedy}")
+            throw ServerError.FailedPrecondition($"a check in the release plan does not work: {Describe(broken, result)}; {result.Remedy}")
                 .AtLine(broken.Line).ToException();
     }
 
@@ -41,7 +41,7 @@ internal sealed class ExternalCheckRunner(HttpClient http, TimeProvider time)
         (int Check, Evidence Result)[] results = await Task.WhenAll(
             ReleaseVerdictRules.ReachedRings(decision)
                 .SelectMany(ring => decision.Plan.Checks.Select((_, index) => RunOneAsync(ring.Name, index))));
-        return [.. results.Select(pair => streaks.Record(decision, pair.Check, pair.Result, now))];
+        return [.. results.Select(pair => streaks.RecordResult(decision, pair.Check, pair.Result, now))];
 
         async Task<(int, Evidence)> RunOneAsync(string ring, int index)
         {
@@ -66,7 +66,7 @@ internal sealed class ExternalCheckRunner(HttpClient http, TimeProvider time)
     private static string Describe(ReleaseCheck check, ExternalCheckResult result)
     {
         string name = check.HasHttp ? UrlCredentials.Redact(check.Http) : $"`{check.Query}` at {UrlCredentials.Redact(check.Prometheus)}";
-        return $"{ShortText.Sanitize(name, MaxNameLength)} {result.Detail}";
+        return $"{SafeDisplayText.Sanitize(name, MaxNameLength)} {result.Detail}";
     }
 
     private async Task<ExternalCheckResult> RunCheckAsync(ReleaseCheck check, CancellationToken cancellationToken)
@@ -96,7 +96,7 @@ internal sealed class ExternalCheckRunner(HttpClient http, TimeProvider time)
     private async Task<ExternalCheckResult> ReadPrometheusAsync(ReleaseCheck check, HttpResponseMessage response, CancellationToken token)
     {
         await using Stream stream = await response.Content.ReadAsStreamAsync(token);
-        byte[] body = new byte[SmallBodyBytes];
+        byte[] body = new byte[InitialBodyBufferBytes];
         int length = await stream.ReadAtLeastAsync(body, body.Length, throwOnEndOfStream: false, token);
         if (length < body.Length)
             return ExternalCheckResult.FromPrometheus(check, (int)response.StatusCode, body[..length]);

@@ -11,13 +11,13 @@ namespace Regatta.Server.Releases.Judging;
 internal sealed record DatedEvidence(Evidence Evidence, TimeSpan ObservedAt);
 
 /// <param name="OldestEvidenceAt">The time of the oldest observation on which the verdict is based.</param>
-/// <param name="StoredEvidence">The part of the evidence to store in the table's release state.</param>
+/// <param name="EvidenceToStore">The part of the evidence to store in the table's release state.</param>
 /// <param name="IsHeld">
 /// Whether the release is on hold, because readers of the changed keys have disappeared or because it is a rollback that applications have
 /// rejected. See <see cref="Judgement.IsHeld"/>.
 /// </param>
 internal sealed record ReleaseHealthAssessment(
-    ReleaseVerdict Verdict, IReadOnlyList<Evidence> Evidence, TimeSpan OldestEvidenceAt, KeptEvidence StoredEvidence, bool IsHeld);
+    ReleaseVerdict Verdict, IReadOnlyList<Evidence> Evidence, TimeSpan OldestEvidenceAt, KeptEvidence EvidenceToStore, bool IsHeld);
 
 /// <summary>Combines the health evidence about a release into a verdict (docs/design/decisions/0052). No side effects.</summary>
 internal static class ReleaseVerdictRules
@@ -46,7 +46,7 @@ internal static class ReleaseVerdictRules
             .Select(ring =>
                 new RingHealthEvaluator(decision, ring, RingSites.GetReports(decision.Plan, ring.Name, reports, hasTable), stored, now))
             .SelectMany(ring => isRollback ? ring.EvaluateRollback()
-                : decision.Phase == ReleasePhase.Interrupted ? ring.EvaluateInterrupted()
+                : decision.Phase == ReleasePhase.Interrupted ? ring.EvaluateInterruptedRelease()
                 : ring.EvaluateRelease(checks, wallClock))];
         Evidence[] evidence = [.. observations
             .Select(static item => new Evidence(item.Evidence) { IsPending = item.ObservedAt == NotObserved })

@@ -26,7 +26,7 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
 
     private bool IsLastRing => ring.Name == decision.Rings[^1].Name;
 
-    private bool HasPassed => ring.Name != decision.Ring || decision.Phase == ReleasePhase.AwaitingApproval;
+    private bool HasReleasePassedRing => ring.Name != decision.Ring || decision.Phase == ReleasePhase.AwaitingApproval;
 
     private IEnumerable<ExpectedReaders> ExpectedRingReaders => stored.Readers.Where(readers => readers.Ring == ring.Name);
 
@@ -43,9 +43,9 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
         // Wait until every node has reported before judging whether the release made clients disconnect. Clients that seem to be gone might
         // be connected to a node that did not answer.
         yield return current.IsPartial ? PendingEvidence(Kind.Readers, "waiting for a node that did not answer") : EvaluateReaders(current);
-        if (decision.Plan.Checks.Count == 0 && !HasPassed && !IsLastRing && !current.IsPartial)
-            yield return EvaluateProof(current.Proof);
-        if (IsFirstRing && !HasPassed && MinReaders > 0 && !current.IsPartial
+        if (decision.Plan.Checks.Count == 0 && !HasReleasePassedRing && !IsLastRing && !current.IsPartial)
+            yield return EvaluateMinReaders(current.Proof);
+        if (IsFirstRing && !HasReleasePassedRing && MinReaders > 0 && !current.IsPartial
             && KeySpan.KeysOutside(current.ReadRanges, stored.Suspects) is [_, ..])
             yield return NewEvidence(Kind.Proof, Unknown,
                 "a change to one of these keys has failed before, and that key's readers have not come back since");
@@ -61,10 +61,11 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
     /// Checks the health of a release that was interrupted by a restore or promotion. Considers only whether applications rejected the
     /// release. Disconnected sites, lost clients and failed health checks are ignored, because the interruption itself can cause them.
     /// </summary>
-    public IEnumerable<DatedEvidence> EvaluateInterrupted() => [EvaluateRejections(ifRejected: Fail, ifDenied: Unknown)];
+    public IEnumerable<DatedEvidence> EvaluateInterruptedRelease() => [EvaluateRejections(ifRejected: Fail, ifDenied: Unknown)];
 
     /// <summary>Only rejections count, and only from applications that had accepted the table's content before the rollback.</summary>
-    public IEnumerable<DatedEvidence> EvaluateRollback() => [EvaluateRejections(ifRejected: HasPassed ? Pass : Unknown, ifDenied: Pass)];
+    public IEnumerable<DatedEvidence> EvaluateRollback() =>
+        [EvaluateRejections(ifRejected: HasReleasePassedRing ? Pass : Unknown, ifDenied: Pass)];
 
     /// <summary>Whether a site stopped reporting before the release could have affected it.</summary>
     /// <remarks>
@@ -96,7 +97,7 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
             Kind.Sites, currentCount > 0 && currentCount * 100 >= expected.Length * percent ? Pass : Unknown,
             $"{currentCount} of {expected.Length} sites have the release{FormatList("missing", missing)}{note}");
 
-        static string FormatList(string title, string[] names) => names.Length > 0 ? $"; {title}: {ShortText.FormatList(names)}" : "";
+        static string FormatList(string title, string[] names) => names.Length > 0 ? $"; {title}: {SafeDisplayText.FormatList(names)}" : "";
     }
 
     /// <summary>A rejection still counts after the application's site has stopped reporting.</summary>
@@ -171,9 +172,9 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
         string turnover = reporting.Values.Any(static readers => readers.LeftEarly > Math.Max(readers.Before, 1))
             ? "; new readers keep leaving within the bake time: they crash, or reconnect too often"
             : "";
-        return lost is not null && !HasPassed ? NewEvidence(Kind.Readers, Fail, $"{lost} were lost{turnover}")
+        return lost is not null && !HasReleasePassedRing ? NewEvidence(Kind.Readers, Fail, $"{lost} were lost{turnover}")
             : missing is not null ? NewEvidence(Kind.Readers, Unknown, $"{missing} are missing{turnover}")
-            : unproven is not null && !HasPassed && !IsLastRing && MinReaders > 0
+            : unproven is not null && !HasReleasePassedRing && !IsLastRing && MinReaders > 0
                 ? PendingEvidence(Kind.Readers, $"waiting for {unproven}{DescribeUncounted(current.Proof)}{turnover}")
             : NewEvidence(Kind.Readers, Pass, $"{reporting.Values.Sum(static readers => readers.Present)} reading changed keys");
     }
@@ -184,7 +185,7 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
             ? $"{count} of {total} readers of a changed key"
             : null;
 
-    private DatedEvidence EvaluateProof(ProofCounts proof)
+    private DatedEvidence EvaluateMinReaders(ProofCounts proof)
     {
         string needed = $"{MinReaders} needed{DescribeUncounted(proof)}";
         return MinReaders == 0 ? NewEvidence(Kind.Proof, Pass, "none: the plan waives it with min-readers: 0")

@@ -11,7 +11,7 @@ internal static partial class UrlCredentials
     public static string Redact(string url) => CredentialsPattern().Replace(url, "***");
 
     /// <summary>Hides everything but the scheme, host and port, because the path of a webhook URL is often a secret too.</summary>
-    public static string RedactWithPath(string url) =>
+    public static string RedactToOrigin(string url) =>
         new Uri(url).GetComponents(UriComponents.SchemeAndServer, UriFormat.UriEscaped) + "/***";
 
     public static AuthenticationHeaderValue? ToBasicAuth(Uri url) => url.UserInfo.Length == 0

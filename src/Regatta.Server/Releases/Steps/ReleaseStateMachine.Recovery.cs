@@ -42,15 +42,15 @@ internal sealed partial class ReleaseStateMachine
                 PutHotfix(fix);
         }
 
-        // If any hotfixes were recovered, return so that the caller commits them first. RecoverRingRelease rebuilds a lost release from the
-        // differences between a ring table and the staged table, and those differences must not include hotfixes.
+        // If any hotfixes were recovered, return so that the caller commits them first. ChooseRecoveredRingRelease rebuilds a lost release
+        // from the differences between a ring table and the staged table, and those differences must not include hotfixes.
         if (_pendingWrites.Count > 0)
             return;
         // After a history break, the staged table might be wrong about which release each ring has, so consult the ring's own table. A
         // planned promotion loses nothing and does not need this.
         foreach (RingTarget ring in
             Decision.Rings.Where(ring => rings.ContainsKey(ring.Name) && Decision.HistoryBreak != Table.HistoryBreakRevision))
-            ring.Release = RecoverRingRelease(states[ring.Name].Release, rings[ring.Name]);
+            ring.Release = ChooseRecoveredRingRelease(states[ring.Name].Release, rings[ring.Name]);
 
         ResetToIdle();
         (Decision.HistoryBreak, Decision.Epoch) = (Table.HistoryBreakRevision, Table.Epoch.Number);
@@ -66,11 +66,11 @@ internal sealed partial class ReleaseStateMachine
     /// If the staged table has no record of the unfinished release, this method recreates it from the differences between the ring table
     /// and the staged table.
     /// </remarks>
-    private long RecoverRingRelease(Release installed, StagedView ring)
+    private long ChooseRecoveredRingRelease(Release installed, StagedView ring)
     {
         if (installed.Id <= Decision.Stable || Decision.Aborted.Contains(installed.Id))
             return Decision.Stable;
         return Decision.FindRelease(installed.Id)?.Id
-            ?? AddRelease(new Release(installed) { State = State.InProgress }, ContentChanges.Between(Table.KeyView, ring.KeyView));
+            ?? AddRelease(new Release(installed) { State = State.InProgress }, ReleaseValueChanges.Between(Table.KeyView, ring.KeyView));
     }
 }

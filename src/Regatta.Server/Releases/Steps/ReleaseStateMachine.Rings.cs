@@ -29,7 +29,7 @@ internal sealed partial class ReleaseStateMachine
     /// Advances the release beyond its current ring, which must already have received it. A user can advance a paused release, but cannot
     /// skip a required approval.
     /// </summary>
-    public void PassRing()
+    public void AdvancePastRing()
     {
         RequireRunning();
         if (Decision.Phase == ReleasePhase.AwaitingApproval && NeedsApproval)

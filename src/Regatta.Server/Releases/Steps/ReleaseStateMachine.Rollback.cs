@@ -14,7 +14,7 @@ internal sealed partial class ReleaseStateMachine
     /// Starts a rollback to the release with id <c>target</c>, and aborts any release in progress. If the same rollback is already in
     /// progress, continues it instead.
     /// </summary>
-    /// <param name="changes">The changes that return the table to that release, from <see cref="ContentChanges.ForRollback"/>.</param>
+    /// <param name="changes">The changes that return the table to that release, from <see cref="ReleaseValueChanges.ForRollback"/>.</param>
     /// <param name="isImmediate">Whether to send the rollback to all rings at once.</param>
     public void RollBack(long target, IReadOnlyList<ValueChange> changes, bool isImmediate)
     {
@@ -23,7 +23,7 @@ internal sealed partial class ReleaseStateMachine
         else if (Decision.Phase is ReleasePhase.Paused or ReleasePhase.Interrupted)
             Resume();
         while (isImmediate && Decision.Release != 0 && !Decision.IsInLastRing())
-            PassRing();
+            AdvancePastRing();
     }
 
     private void BeginRollback(Release rollback, IReadOnlyList<ValueChange> changes)
@@ -49,7 +49,7 @@ internal sealed partial class ReleaseStateMachine
 
     /// <summary>Records the releases that a rollback undoes as failed, so that an attempt to repeat them can be detected.</summary>
     /// <param name="changes">The changes of the rollback that is being completed.</param>
-    private void RecordRolledBack(ValueChange[] changes)
+    private void MarkUndoneReleasesFailed(ValueChange[] changes)
     {
         Release rollback = CurrentRelease;
         Dictionary<ByteString, ByteString?> restored =

@@ -83,7 +83,7 @@ internal sealed partial class ReleaseStateMachine
         if (repeated is not null && !source.IsInsisted)
         {
             // The details can quote values, so they go on the second line, which the audit log omits.
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 "the release was not started: these changes have failed before, in a release that was aborted or rolled back; "
                 + "correct the draft, or release them anyway with `regatta release start --insist`"
                 + (_actor.CanReadValues ? $"\n  {repeated}" : "")).ToException();
@@ -123,7 +123,7 @@ internal sealed partial class ReleaseStateMachine
     {
         long total = keys.UnionBy(Decision.Hotfixes, static fix => fix.Key).Sum(static fix => (long)fix.CalculateSize());
         if (total > MaxTotalHotfixBytes)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"this hotfix would bring the table's hotfixes to {total} bytes, but they are limited to {MaxTotalHotfixBytes >> 10} KiB "
                 + "in total; use a release instead").ToException();
     }
@@ -140,7 +140,7 @@ internal sealed partial class ReleaseStateMachine
         ReleaseCommand command = Table.CreateCommand(
             Decision.Mark, Table.Staging.IsStaged
                 ? Table.Staging
-                : new StagedRevisionScheme(RingSlot: 0, StagedSinceRevision: Decision.Mark, ForkRevision: 0),
+                : new StagedRevisionScheme(RingSlot: 0, StagedSinceRevision: Decision.Mark, RingForkRevision: 0),
             [StagedView.ToStateRecord(Decision), .. _changeRecords.Select(static record => new HiddenRecord(record.Key, record.Value))]);
         return command with { Operations = [.. _pendingWrites], Origin = _actor.Origin };
     }
@@ -156,7 +156,7 @@ internal sealed partial class ReleaseStateMachine
     }
 
     private Release NewRelease(Release source) =>
-        new(source) { Id = Decision.Mark, Author = _actor.Name ?? "", Message = _actor.Message, StartedMs = _actor.Origin.Time };
+        new(source) { Id = Decision.Mark, Author = _actor.Name ?? "", Message = _actor.Message, StartedMs = _actor.Origin.UnixTimeMs };
 
     private long AddRelease(Release release, IReadOnlyList<ValueChange> changes)
     {
@@ -184,7 +184,7 @@ internal sealed partial class ReleaseStateMachine
         HashSet<ByteString> changed = [.. changes.Select(static change => change.Key)];
         RemoveAll(Decision.Hotfixes, fix => changed.Contains(fix.Key));
         if (CurrentRelease.RollbackTo > 0)
-            RecordRolledBack(changes);
+            MarkUndoneReleasesFailed(changes);
         else
             ClearFailures(changes);
         CurrentRelease.State = State.Completed;
@@ -225,7 +225,7 @@ internal sealed partial class ReleaseStateMachine
     private void AppendEvent(EventKind kind, string message)
     {
         ReleaseEvent entry =
-            new() { Kind = kind, TimeMs = _actor.Origin.Time, Release = Decision.Release, Ring = Decision.Ring, Message = message };
+            new() { Kind = kind, TimeMs = _actor.Origin.UnixTimeMs, Release = Decision.Release, Ring = Decision.Ring, Message = message };
         if (_actor.Name is { } name)
             entry.Author = name;
         NewEvents.Add(entry);
@@ -268,7 +268,7 @@ internal sealed partial class ReleaseStateMachine
     {
         if (Decision.Release == 0)
         {
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"table '{Decision.Table}' has no release in progress; `regatta release log {Decision.Table}` shows how the last one ended")
                 .ToException();
         }
@@ -283,5 +283,5 @@ internal sealed partial class ReleaseStateMachine
     }
 
     private ServerException InvalidStateError(string state) =>
-        ServerError.Precondition($"release {Decision.Release} of table '{Decision.Table}' {state}").ToException();
+        ServerError.FailedPrecondition($"release {Decision.Release} of table '{Decision.Table}' {state}").ToException();
 }

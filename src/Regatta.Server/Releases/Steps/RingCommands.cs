@@ -44,22 +44,23 @@ internal static class RingCommands
     public static ReleaseCommand InitializeRing(StagedView copy, int slot)
     {
         Decision decision = copy.ReadDecision()!;
-        StagedRevisionScheme staging = copy.Staging with { RingSlot = slot, ForkRevision = copy.KeyView.Revision };
+        StagedRevisionScheme staging = copy.Staging with { RingSlot = slot, RingForkRevision = copy.KeyView.Revision };
         // Mark is the version of the release state, and a ring table accepts only versions newer than its own. Start at Mark - 1, so that
         // it accepts the current state but no earlier one.
         RingState state = CreateState(decision, decision.Stable, decision.Mark - 1);
         return copy.CreateCommand(
-            staging.NextRevision(copy.KeyView.Revision), staging, [StagedView.ToStateRecord(state), .. DeleteChanges(decision)]);
+            staging.NextRevision(copy.KeyView.Revision), staging, [StagedView.ToStateRecord(state), .. ChangeRecordDeletions(decision)]);
     }
 
     /// <summary>Also works on a copy of a staged table or ring table.</summary>
     public static ReleaseCommand Unstage(StagedView table) => table.CreateCommand(
         table.Staging.NextRevision(table.KeyView.Revision), default,
-        [StagedView.ToStateRecord(null), .. DeleteChanges(table.ReadDecision())]);
+        [StagedView.ToStateRecord(null), .. ChangeRecordDeletions(table.ReadDecision())]);
 
-    private static IEnumerable<HiddenRecord> DeleteChanges(Decision? decision) => decision?.Releases.Select(static release => release.Id)
-        .Concat(decision.Failures.Select(static failure => StagedView.HashRecordId(failure.Id)))
-        .Select(static id => new HiddenRecord(id, default)) ?? [];
+    private static IEnumerable<HiddenRecord> ChangeRecordDeletions(Decision? decision) =>
+        decision?.Releases.Select(static release => release.Id)
+            .Concat(decision.Failures.Select(static failure => StagedView.HashRecordId(failure.Id)))
+            .Select(static id => new HiddenRecord(id, default)) ?? [];
 
     private static RingState CreateState(Decision decision, long release, long mark) =>
         new() { Mark = mark, Release = decision.FindRelease(release), Aborted = { decision.Aborted }, Hotfixes = { decision.Hotfixes } };
@@ -77,9 +78,9 @@ internal static class RingCommands
         if (current.Release.Id == target)
             return LookUp(hotfixed.Except(current.Hotfixes.Intersect(decision.Hotfixes).Select(static fix => fix.Key)));
         if (current.Release.Id == decision.Stable)
-            return FromChanges(released.Value.Values, ReleaseMessages.NewValue);
+            return FromChanges(released.Value.Values, ReleaseMessageExtensions.NewValue);
         if (target == decision.Stable && decision.FindRelease(current.Release.Id)?.Id > target)
-            return FromChanges(table.ReadChanges(current.Release.Id), ReleaseMessages.OldValue);
+            return FromChanges(table.ReadChanges(current.Release.Id), ReleaseMessageExtensions.OldValue);
         return LookUp(
             hotfixed.Union(released.Value.Keys).Union(DiffFromStable(table, decision, ring, current).Select(static change => change.Key)));
 
@@ -100,7 +101,7 @@ internal static class RingCommands
     private static IEnumerable<ValueChange> DiffFromStable(StagedView table, Decision decision, StagedView ring, RingState current)
     {
         if (decision.FindRelease(current.Release.Id) is not { } installed)
-            return ContentChanges.Between(table.KeyView, ring.KeyView);
+            return ReleaseValueChanges.Between(table.KeyView, ring.KeyView);
         IEnumerable<Release> later = decision.CompletedReleases().Where(release => release.Id > installed.Id);
         return (installed.State == Release.Types.State.Completed ? later : later.Append(installed))
             .SelectMany(release => table.ReadChanges(release.Id));

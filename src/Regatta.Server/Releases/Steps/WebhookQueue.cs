@@ -21,16 +21,21 @@ internal static class WebhookQueue
         decision.Webhook = decision.Plan.Webhook is null ? null : decision.Webhook ?? new WebhookCursor { Done = lastSequence };
     }
 
-    public static IEnumerable<ReleaseEvent> Pending(Decision decision) =>
+    public static IEnumerable<ReleaseEvent> UndeliveredEvents(Decision decision) =>
         decision.Log.Where(entry => entry.Sequence > decision.Webhook?.Done);
 
     public static WebhookCursor Advance(WebhookCursor cursor, ReleaseEvent entry) =>
-        new() { Done = entry.Sequence, Dropped = DroppedBefore(cursor, entry) };
+        new() { Done = entry.Sequence, Dropped = CountDroppedBefore(cursor, entry) };
 
     public static WebhookStatus? GetStatus(Decision decision) => decision.Webhook is { } cursor
-        ? new() { Pending = Pending(decision).Count(), Dropped = DroppedBefore(cursor, decision.Log[0]), Problem = cursor.Problem }
+        ? new()
+        {
+            Pending = UndeliveredEvents(decision).Count(),
+            Dropped = CountDroppedBefore(cursor, decision.Log[0]),
+            Problem = cursor.Problem,
+        }
         : null;
 
-    private static long DroppedBefore(WebhookCursor cursor, ReleaseEvent entry) =>
+    private static long CountDroppedBefore(WebhookCursor cursor, ReleaseEvent entry) =>
         cursor.Dropped + Math.Max(0, entry.Sequence - cursor.Done - 1);
 }

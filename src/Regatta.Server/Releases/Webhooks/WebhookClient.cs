@@ -21,7 +21,7 @@ internal sealed partial class WebhookClient(HttpClient http, ServerOptions optio
     public async Task<WebhookCursor> SendAsync(Decision decision, CancellationToken cancellationToken)
     {
         WebhookCursor cursor = decision.Webhook;
-        foreach (ReleaseEvent entry in WebhookQueue.Pending(decision))
+        foreach (ReleaseEvent entry in WebhookQueue.UndeliveredEvents(decision))
         {
             if (await PostAsync(decision, WebhookMessage.FromEvent(decision.Table, entry), cancellationToken) is { } problem)
             {

@@ -30,7 +30,7 @@ internal static class WebhookSecrets
             throw LoadError(e.Message.TrimEnd('.'));
         }
 
-        ServerException LoadError(string reason) => ServerError.Precondition(
+        ServerException LoadError(string reason) => ServerError.FailedPrecondition(
             $"{options.EffectiveNodeName} cannot load the webhook secret: {reason}. "
             + $"Every node of the leader site needs the same secret, in a readable file named '{table}' in webhook.secrets-dir. "
             + $"To generate a secret, run `echo \"{SecretPrefix}$(openssl rand -base64 32)\"`").ToException();

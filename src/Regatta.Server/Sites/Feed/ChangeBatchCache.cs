@@ -7,11 +7,13 @@ namespace Regatta.Server.Sites.Feed;
 /// <summary>
 /// An encoded batch of changes from a changelog, which can be sent to any follower that is at the batch's start position.
 /// </summary>
-/// <param name="Item">The result of reading the changelog, without the changes themselves. Those are encoded in <c>Commands</c>.</param>
+/// <param name="ItemWithoutChanges">
+/// The result of reading the changelog, without the changes themselves. Those are encoded in <c>Commands</c>.
+/// </param>
 /// <param name="NextRevision">
 /// The next revision to read. Together with <paramref name="Chain"/>, it is the position after these changes.
 /// </param>
-internal sealed record EncodedChanges(FeedItem Item, ByteString Commands, long NextRevision, ChainHash? Chain)
+internal sealed record EncodedChanges(FeedItem ItemWithoutChanges, ByteString Commands, long NextRevision, ChainHash? Chain)
 {
     public int UncompressedBytes { get; } = Commands.Length;
 

@@ -44,7 +44,7 @@ internal sealed class FollowerStream(
 
     public bool HasQueuedTables => _sendQueue.Count > 0;
 
-    public bool CanSend => HasQueuedTables && _pacer is not { Window.CanSend: false };
+    public bool HasSendableUpdates => HasQueuedTables && _pacer is not { Window.CanSend: false };
 
     /// <summary>
     /// Processes a follower's request: adds and removes subscriptions, and adds flow-control credit. If the request also asks for freshness
@@ -95,9 +95,9 @@ internal sealed class FollowerStream(
 
     public ValueTask<bool> WaitForWorkAsync(CancellationToken cancellationToken)
     {
-        if (_pacer is { CurrentSender: { IsClosed: true } closed } pacer)
+        if (_pacer is { CurrentLargeBatchSender: { IsClosed: true } closed } pacer)
             pacer.EndTurn(closed);
-        return CanSend ? ValueTask.FromResult(true) : _wakeups.Reader.ReadAsync(cancellationToken);
+        return HasSendableUpdates ? ValueTask.FromResult(true) : _wakeups.Reader.ReadAsync(cancellationToken);
     }
 
     /// <summary>Returns null if no probe is pending.</summary>
@@ -115,7 +115,7 @@ internal sealed class FollowerStream(
         _lastAccessCheck = (policy, probe.Round.TableSetGeneration);
         foreach ((_, FollowerSubscription subscription) in _subscriptions)
             Enqueue(subscription);
-        return _sentWatermarks.ReselectTables(probe, access.GetTableFilter(call));
+        return _sentWatermarks.ReselectTables(probe, access.GetReplicableTableFilter(call));
     }
 
     public void AddUpdates(FollowResponse message)

@@ -17,7 +17,7 @@ internal sealed class FollowerStreamServer(
     /// <summary>Must stay well below 2.5 seconds, after which a follower treats a silent stream as stalled.</summary>
     private static readonly TimeSpan HeartbeatInterval = TimeSpan.FromSeconds(1);
 
-    private readonly StreamStartLimiter _admission = new(time);
+    private readonly StreamStartLimiter _startLimiter = new(time);
     private readonly SubscriptionMemoryLimit _subscriptionLimit = new(options.HeapBytes / 4);
 
     /// <summary>
@@ -32,7 +32,8 @@ internal sealed class FollowerStreamServer(
         using FollowerStream stream = new(call, access, rules, tableFeeds, feeds, _subscriptionLimit, time);
         using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         TaskCompletionSource admitted = new(TaskCreationOptions.RunContinuationsAsynchronously);
-        Task admission = _admission.RunAsync(call.CallingSite?.Name, admitted.SetResult, () => stream.HasQueuedTables, cancellation.Token);
+        Task admission =
+            _startLimiter.RunAsync(call.CallingSite?.Name, admitted.SetResult, () => stream.HasQueuedTables, cancellation.Token);
         Task[] loops =
             [ReceiveAsync(stream, admitted.Task, requests, cancellation.Token), SendAsync(stream, admitted.Task, send, cancellation.Token)];
         Task first = await Task.WhenAny(loops);
@@ -44,7 +45,7 @@ internal sealed class FollowerStreamServer(
     public void Dispose()
     {
         _changelogReadSlots.Dispose();
-        _admission.Dispose();
+        _startLimiter.Dispose();
     }
 
     private async Task ReceiveAsync(
@@ -62,7 +63,7 @@ internal sealed class FollowerStreamServer(
             // The stream's first request for freshness watermarks must get current ones, not cached ones. A new follower node uses their
             // revisions to decide when it has caught up enough to serve its tables.
             stream.SetPendingProbe(new ReceivedWatermarkProbe(
-                request.Probe, rounds.ToMicroseconds(receivedAt) + 1, await rounds.GetCurrentAsync(isFirstProbe)));
+                request.Probe, rounds.ToUptimeMicroseconds(receivedAt) + 1, await rounds.GetCurrentAsync(isFirstProbe)));
             isFirstProbe = false;
         }
     }
@@ -82,7 +83,7 @@ internal sealed class FollowerStreamServer(
         {
             await stream.WaitForWorkAsync(cancellationToken);
             FollowResponse message = new() { Watermarks = stream.NextWatermarks() };
-            if (stream.CanSend)
+            if (stream.HasSendableUpdates)
             {
                 await _changelogReadSlots.WaitAsync(cancellationToken);
                 try
@@ -97,7 +98,7 @@ internal sealed class FollowerStreamServer(
 
             if (message is not { Watermarks: null, Updates.Count: 0 })
                 await send(message, cancellationToken);
-            if (stream.CanSend)
+            if (stream.HasSendableUpdates)
                 await Task.Yield();
         }
     }

@@ -42,7 +42,8 @@ internal sealed class FollowerSubscription(
     public bool IsCatalogue { get; private set; }
 
     // A subscription that has the turn needs no credit. Otherwise a table that has stalled at the follower would block the others.
-    private bool CanSend => pacer?.CurrentSender == this || (Volatile.Read(ref _creditBytes) > 0 && pacer?.IsWaiting(this) != true);
+    private bool CanSend =>
+        pacer?.CurrentLargeBatchSender == this || (Volatile.Read(ref _creditBytes) > 0 && pacer?.IsWaiting(this) != true);
 
     public static FollowFailure ToFailure(ServerError error) => new() { Code = (uint)error.GeneralKind, Message = error.Message };
 
@@ -62,7 +63,7 @@ internal sealed class FollowerSubscription(
             long followerRevision = _position.NextRevision - 1;
             _unpinChangelog = () => tableFeeds.UnpinChangelog(table, followerRevision);
             _feed = feeds.GetOrCreate(table);
-            _ = CatchUpAsync(call, tableFeeds, _feed);
+            _ = WaitForFollowerIncarnationAsync(call, tableFeeds, _feed);
             _feed.Subscribe(this);
         }
         catch (ServerException e)
@@ -118,11 +119,11 @@ internal sealed class FollowerSubscription(
         return new TableUpdate { Id = id, Failure = ToFailure(_failure!) };
     }
 
-    private async Task CatchUpAsync(Call call, ReplicationSource tableFeeds, SharedTableFeed feed)
+    private async Task WaitForFollowerIncarnationAsync(Call call, ReplicationSource tableFeeds, SharedTableFeed feed)
     {
         try
         {
-            await tableFeeds.CatchUpAsync(call, feed.Table, _position);
+            await tableFeeds.CatchUpCatalogueAsync(call, feed.Table, _position);
             _hasCaughtUp = true;
             Wake();
         }
@@ -136,8 +137,9 @@ internal sealed class FollowerSubscription(
     {
         EncodedChanges batch = _splitBatch?.Batch
             ?? feed.Read(_position, isFirst: _sentCompactedRevision == NoRevisionSent, BatchBytes(), acceptsZstd);
-        _checkMaySend!(batch.Item);
-        if (batch.Item is FeedItem.End && feed.Table.Group.Reader.CompactRevision == _sentCompactedRevision && pacer?.CurrentSender != this)
+        _checkMaySend!(batch.ItemWithoutChanges);
+        if (batch.ItemWithoutChanges is FeedItem.CaughtUp && feed.Table.Group.Reader.CompactRevision == _sentCompactedRevision
+            && pacer?.CurrentLargeBatchSender != this)
             return null;
         if (batch.UncompressedBytes > maxBytes)
         {
@@ -150,7 +152,8 @@ internal sealed class FollowerSubscription(
         TableUpdate update = new()
         {
             Id = id,
-            State = ReplicationFeedMessages.ToStateResponse(ReplicationSource.WithState(batch.Item, feed.Table), includeHistory: true),
+            State = ReplicationFeedMessages.ToStateResponse(
+                ReplicationSource.WithTableState(batch.ItemWithoutChanges, feed.Table), includeHistory: true),
         };
         _sentCompactedRevision = (long)update.State.Compacted;
         bool isSent = AddChanges(update, batch);
@@ -175,8 +178,8 @@ internal sealed class FollowerSubscription(
     /// <summary>The size of the batch to read. It is small if it cannot be sent in parts now.</summary>
     private long BatchBytes() => Math.Min(Volatile.Read(ref _creditAtLastGrant), pacer switch
     {
-        not null when IsCatalogue => pacer.Window.Bytes,
-        { CurrentSender: { } sender } when sender != this => pacer.Window.ChunkBytes / 2,
+        not null when IsCatalogue => pacer.Window.LimitBytes,
+        { CurrentLargeBatchSender: { } sender } when sender != this => pacer.Window.ChunkBytes / 2,
         _ => long.MaxValue,
     });
 
@@ -189,7 +192,7 @@ internal sealed class FollowerSubscription(
             if (!pacer.TryTakeTurn(this))
                 return false;
             // If the port is short of memory, the batch goes out whole, and waits for memory like any large message.
-            if (pacer.TryReserve(batch))
+            if (pacer.TryReserveMemory(batch))
                 _splitBatch = new SplitBatch(batch, _receivedPrefix);
         }
 

@@ -21,7 +21,7 @@ internal static class LinkCompression
     private const int ZstdLevel = 1;
 
     /// <summary>Returns the zstd frames. Null if the data is small, or as soon as the frames so far save less than an eighth.</summary>
-    public static ByteString? TryCompress(ReadOnlySpan<byte> data) => data.Length < MinBytesToCompress ? null : TryWriteFrames(data);
+    public static ByteString? TryCompress(ReadOnlySpan<byte> data) => data.Length < MinBytesToCompress ? null : TryCompressZstdFrames(data);
 
     /// <summary>Decompresses straight into the result, so the window that a frame asks for is never allocated.</summary>
     /// <param name="length">The uncompressed length that the sender states.</param>
@@ -53,7 +53,7 @@ internal static class LinkCompression
 
     public static long UncompressedSize(TableUpdate update) => update.CalculateSize() + SavedBytes(update);
 
-    private static ByteString? TryWriteFrames(ReadOnlySpan<byte> data)
+    private static ByteString? TryCompressZstdFrames(ReadOnlySpan<byte> data)
     {
         using Compressor zstd = new(ZstdLevel);
         zstd.SetParameter(ZSTD_cParameter.ZSTD_c_checksumFlag, 1);

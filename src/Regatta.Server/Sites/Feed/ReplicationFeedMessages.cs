@@ -18,27 +18,27 @@ internal static class ReplicationFeedMessages
         $"invalid leaderIndex: leaderIndex must be at most {long.MaxValue}");
     private static readonly ServerError InvalidHistoryId = ServerError.Invalid("invalid history_id: must be empty or 16 bytes");
     private static readonly ServerError IncarnationTooLarge = ServerError.Invalid($"invalid incarnation: must be at most {long.MaxValue}");
-    private static readonly ServerError InvalidChainHash =
-        ServerError.Invalid($"invalid chain_hash: must be empty or {ChainHash.Bytes} bytes");
+    private static readonly ServerError InvalidChainHashError =
+        ServerError.Invalid($"invalid chain_hash: must be empty or {ChainHash.SizeInBytes} bytes");
 
     /// <exception cref="ServerException">The request is invalid.</exception>
     public static FeedPosition ReadPosition(ReplicateRequest request)
     {
-        RequestValidation.ThrowIfEmpty(request.Table);
+        RequestValidation.ThrowIfTableNameEmpty(request.Table);
         ServerError? error = request switch
         {
             { LeaderIndex: 0 } => IndexMustBePositive,
             { LeaderIndex: > long.MaxValue } => IndexTooLarge,
             { HistoryId.Length: not (0 or 16) } => InvalidHistoryId,
             { Incarnation: > long.MaxValue } => IncarnationTooLarge,
-            { ChainHash.Length: not (0 or ChainHash.Bytes) } => InvalidChainHash,
+            { ChainHash.Length: not (0 or ChainHash.SizeInBytes) } => InvalidChainHashError,
             _ => null,
         };
         if (error is not null)
             throw error.ToException();
         Incarnation? incarnation = request.HistoryId.IsEmpty
             ? null
-            : new Incarnation(CommandMessages.Id(request.HistoryId), (long)request.Incarnation);
+            : new Incarnation(CommandProtoMapper.Id(request.HistoryId), (long)request.Incarnation);
         return new FeedPosition((long)request.LeaderIndex, incarnation, WireBytes.DecodeChainHash(request.ChainHash))
         {
             FollowedEpoch = ReadEpoch(request.FollowedEpoch),
@@ -48,7 +48,7 @@ internal static class ReplicationFeedMessages
 
     /// <exception cref="ServerException">The epoch's ids are not 16 bytes long.</exception>
     public static SiteEpoch ReadEpoch(Protocol.Mvcc.SiteEpoch? epoch) => epoch is null or { Site.Length: 16, By.Length: 16 }
-        ? CommandMessages.FromProto(epoch)
+        ? CommandProtoMapper.FromProto(epoch)
         : throw ServerError.Invalid("invalid epoch: the fields 'site' and 'by' must be 16 bytes each").ToException();
 
     /// <summary>
@@ -75,7 +75,7 @@ internal static class ReplicationFeedMessages
         };
         if (includeHistory && pulled.Incarnation is { } incarnation)
         {
-            message.HistoryId = CommandMessages.Id(incarnation.History);
+            message.HistoryId = CommandProtoMapper.Id(incarnation.History);
             message.Incarnation = (ulong)incarnation.Number;
         }
 
@@ -89,10 +89,10 @@ internal static class ReplicationFeedMessages
         message.Commands.AddRange(commands.Items.Select(command => new ReplicateCommand
         {
             LeaderIndex = (ulong)command.Revision,
-            Command = CommandMessages.ToProto(table, command),
+            Command = CommandProtoMapper.ToProto(table, command),
             Trace = EncodeTrace(incarnation, command.Revision),
             Origin = command.Command.Origin is { } origin && includeHistory
-                ? new WriteOrigin { Author = origin.Author, TimeMs = origin.Time, Message = origin.Message }
+                ? new WriteOrigin { Author = origin.Author, TimeMs = origin.UnixTimeMs, Message = origin.Message }
                 : null,
         }));
         return message;

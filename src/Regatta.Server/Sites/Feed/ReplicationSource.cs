@@ -36,7 +36,7 @@ internal sealed class ReplicationSource(
     /// <summary>
     /// Limits the number of read views open for snapshots and backups. A slow receiver ties up only one view and one chunk.
     /// </summary>
-    public OpenViewLimiter SnapshotLimit { get; } = new((int)options.ReplicationMaxSnapshots, "Snapshot.Stream");
+    public OpenViewLimiter SnapshotViewLimiter { get; } = new((int)options.ReplicationMaxSnapshots, "Snapshot.Stream");
 
     /// <summary>
     /// Whether a table must not be compressed. The catalogue has secrets beside text that other sites choose, so its compressed size could
@@ -52,7 +52,7 @@ internal sealed class ReplicationSource(
     {
         (ServedTable table, Action<FeedItem> check) = isForPromotion ? AdmitForPromotion(call, name) : Admit(call, name, position);
         if (!isForPromotion)
-            await Task.WhenAll(BarrierAsync(call, table), CatchUpAsync(call, table, position));
+            await Task.WhenAll(BarrierAsync(call, table), CatchUpCatalogueAsync(call, table, position));
         ChangeFeed feed = new(table.Group, table.Incarnation, (int)options.ReplicationMessageBytes, time)
         {
             // Wait for memory without the batch. Otherwise many streams that one revision wakes would each load a copy first.
@@ -64,7 +64,7 @@ internal sealed class ReplicationSource(
             // Sending reserves the actual size.
             call.ReplyMemory.TrimReservation(0);
             check(item);
-            yield return WithState(item, table);
+            yield return WithTableState(item, table);
         }
     }
 
@@ -75,10 +75,10 @@ internal sealed class ReplicationSource(
     /// The state must be read after the changes. A follower uses the compacted revision to skip aborted releases, so an older value could
     /// make it serve a release that this node knows was aborted.
     /// </remarks>
-    public static PulledItem WithState(FeedItem item, ServedTable table) => new(item, table.Group.Reader.Revision, table.Incarnation)
+    public static PulledItem WithTableState(FeedItem item, ServedTable table) => new(item, table.Group.Reader.Revision, table.Incarnation)
     {
         CompactedRevision = table.Group.Reader.CompactRevision,
-        IsStaged = table.Group.Reader.Staging.IsStaged,
+        IsStaged = table.Group.Reader.RevisionScheme.IsStaged,
     };
 
     /// <summary>Finds a table that this node may send to the caller.</summary>
@@ -100,7 +100,8 @@ internal sealed class ReplicationSource(
             reauthorize();
             if (Find(name, position.FollowedEpoch) != table)
                 throw ServerError.TableClosed.ToException();
-            if (relayEpoch is { } epoch && (RelayRules.IsBehind(item, position, epoch) || gate.IsUnverifiedSnapshot(table, item, position)))
+            if (relayEpoch is { } epoch
+                && (RelayRules.MayBeRelayLag(item, position, epoch) || gate.IsUnverifiedSnapshot(table, item, position)))
                 throw gate.ToError(RelayRefusal.Behind, table.Name).ToException();
         }
     }
@@ -113,7 +114,7 @@ internal sealed class ReplicationSource(
     /// diverged. Once the node has caught up, the check that <see cref="Admit"/> returns sees that the table was replaced, and fails the
     /// request for that reason.
     /// </remarks>
-    public async Task CatchUpAsync(Call call, ServedTable table, FeedPosition position)
+    public async Task CatchUpCatalogueAsync(Call call, ServedTable table, FeedPosition position)
     {
         if (leadership.IsLeaderSite && position.Incarnation?.Number > table.Incarnation.Number)
         {
@@ -136,7 +137,7 @@ internal sealed class ReplicationSource(
         Action reauthorize = access.AuthorizeStream(call, RequiredRights(name));
         ServedTable table = Find(name, followedEpoch: default);
         await BarrierAsync(call, table);
-        await SendAsync(table, isBackup: false, reauthorize, send, cancellationToken);
+        await SendGoSnapshotAsync(table, isBackup: false, reauthorize, send, cancellationToken);
     }
 
     /// <summary>Uses Go Regatta's format. Works at any site.</summary>
@@ -148,18 +149,18 @@ internal sealed class ReplicationSource(
         ServedTable table = tables.Get(name);
         using (CallDeadline deadline = deadlines.Start(call))
             await table.Group.ReadBarrierOrThrowAsync(deadline);
-        await SendAsync(table, isBackup: true, reauthorize, send, cancellationToken);
+        await SendGoSnapshotAsync(table, isBackup: true, reauthorize, send, cancellationToken);
     }
 
     /// <summary>The catalogue requires no rights, because every site gets it.</summary>
     private static RequiredAccess[] RequiredRights(ByteString name) =>
         name == CatalogueName ? [] : [RequiredAccess.Replicate(name.ToStringUtf8())];
 
-    private async Task SendAsync(
+    private async Task SendGoSnapshotAsync(
         ServedTable table, bool isBackup, Action reauthorize, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send,
         CancellationToken cancellationToken)
     {
-        using IDisposable slot = SnapshotLimit.Acquire();
+        using IDisposable slot = SnapshotViewLimiter.Acquire();
         using ITableView view = table.Group.Reader.OpenView();
         if (table.Group.Reader.IsErased)
             throw ServerError.TableClosed.ToException();
@@ -195,7 +196,7 @@ internal sealed class ReplicationSource(
         access.Authorize(call, RequiredRights(name));
         ServedTable table = isForPromotion ? FindForPromotion(name) : Find(name, followedEpoch);
         if (incarnation != table.Incarnation)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"cannot send a snapshot: incarnation {incarnation} of table '{table.Name}' was requested, "
                     + $"but the sending site has incarnation {table.Incarnation}; it may have been recreated or restored").ToException();
         try
@@ -245,7 +246,7 @@ internal sealed class ReplicationSource(
     {
         // A relay reports an unknown table as not yet replicated, because only the leader site can know that it does not exist.
         if (!leadership.IsLeaderSite && name != CatalogueName && name.Length <= TableName.MaxLength && tables.Find(name) is null)
-            throw gate.ToError(RelayRefusal.NotArrived, name.ToStringUtf8()).ToException();
+            throw gate.ToError(RelayRefusal.InitialSyncPending, name.ToStringUtf8()).ToException();
         ServedTable table = name == CatalogueName && tables.CloseError is null ? Catalogue : tables.Get(name);
         return GetServeError(table, followedEpoch) is { } refusal ? throw refusal.ToException() : table;
     }

@@ -37,7 +37,7 @@ internal sealed partial class SharedTableFeed(ServedTable table, ChangeBatchCach
             _barrierLoop ??= Task.Run(RunBarriersAsync);
             if (_revisionWaiter is null)
             {
-                RevisionWaiter waiter = _revisionWaiter = new RevisionWaiter { Revision = table.Group.Reader.Revision };
+                RevisionWaiter waiter = _revisionWaiter = new RevisionWaiter { LastSeenRevision = table.Group.Reader.Revision };
                 _ = Task.Run(() => WatchRevisionsAsync(waiter));
             }
         }
@@ -61,7 +61,7 @@ internal sealed partial class SharedTableFeed(ServedTable table, ChangeBatchCach
         lock (_gate)
         {
             ITableReader reader = table.Group.Reader;
-            if (reader.Revision < _revisionWaiter?.Revision)
+            if (reader.Revision < _revisionWaiter?.LastSeenRevision)
                 FailAll();
             if (reader.CompactRevision is var compacted && compacted != _compactedRevision)
                 WakeAll();
@@ -166,12 +166,13 @@ internal sealed partial class SharedTableFeed(ServedTable table, ChangeBatchCach
                     FailAll();
                 if (_revisionWaiter != waiter)
                     return;
-                waiter.Revision = table.Group.Reader.Revision;
+                waiter.LastSeenRevision = table.Group.Reader.Revision;
                 WakeAll();
             }
         }
 
-        async Task WaitForNextRevisionAsync() => await table.Group.WaitForRevisionAsync(waiter.Revision + 1, CancellationToken.None);
+        async Task WaitForNextRevisionAsync() =>
+            await table.Group.WaitForRevisionAsync(waiter.LastSeenRevision + 1, CancellationToken.None);
     }
 
     private void WakeAll()
@@ -193,6 +194,6 @@ internal sealed partial class SharedTableFeed(ServedTable table, ChangeBatchCach
     /// <summary>The waiting task exits if this object is no longer the current <c>_revisionWaiter</c>.</summary>
     private sealed class RevisionWaiter
     {
-        public long Revision { get; set; }
+        public long LastSeenRevision { get; set; }
     }
 }

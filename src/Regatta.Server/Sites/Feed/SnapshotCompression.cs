@@ -18,7 +18,7 @@ internal sealed class SnapshotCompression(ServerOptions options, TimeProvider ti
     // Many followers that fetch at once leave half of the cores to clients.
     private readonly SemaphoreSlim _compressionSlots = new(Math.Max(1, Environment.ProcessorCount / 2));
 
-    private readonly CompressedReadCache _cache = new(Math.Min(64 << 20, options.HeapBytes / 64), time);
+    private readonly CompressedSnapshotChunkCache _cache = new(Math.Min(64 << 20, options.HeapBytes / 64), time);
     private readonly long _maxWaitingBytes = options.HeapBytes / 16;
 
     // The replies that wait for a turn. Beyond the limit, they are sent as they are.

@@ -9,13 +9,13 @@ namespace Regatta.Server.Sites.Feed;
 internal sealed class SplitBatch(EncodedChanges batch, BatchPrefix? receivedPrefix)
 {
     private int _sentBytes = receivedPrefix is not null && receivedPrefix.Length < batch.Commands.Length
-        && receivedPrefix.Equals(PrefixOf(batch.Commands.Span[..(int)receivedPrefix.Length])) ? (int)receivedPrefix.Length : 0;
+        && receivedPrefix.Equals(FingerprintPrefix(batch.Commands.Span[..(int)receivedPrefix.Length])) ? (int)receivedPrefix.Length : 0;
 
     public EncodedChanges Batch => batch;
 
     public bool IsFullySent => _sentBytes == batch.Commands.Length;
 
-    public static BatchPrefix PrefixOf(ReadOnlySpan<byte> bytes) =>
+    public static BatchPrefix FingerprintPrefix(ReadOnlySpan<byte> bytes) =>
         new() { Length = (uint)bytes.Length, Hash = ByteString.CopyFrom(XxHash128.Hash(bytes)) };
 
     public BatchPart NextPart(int maxBytes)

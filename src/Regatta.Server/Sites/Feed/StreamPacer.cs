@@ -15,38 +15,38 @@ internal sealed class StreamPacer(IReplyMemoryBudget memory, TimeProvider time)
     private readonly ConcurrentQueue<(ulong Sequence, SentChunk Chunk)> _unacknowledged = new();
 
     // The subscriptions whose next batch is large. The first one has the turn.
-    private readonly List<FollowerSubscription> _largeBatchSenders = [];
+    private readonly List<FollowerSubscription> _largeBatchQueue = [];
 
     private ulong _lastSequence;
     private int _bytesSinceLastSequence;
 
     public TransferWindow Window { get; } = new(time);
 
-    public FollowerSubscription? CurrentSender => _largeBatchSenders.Count > 0 ? _largeBatchSenders[0] : null;
+    public FollowerSubscription? CurrentLargeBatchSender => _largeBatchQueue.Count > 0 ? _largeBatchQueue[0] : null;
 
     public bool IsLarge(EncodedChanges batch) => batch.Commands.Length > Math.Max(Window.ChunkBytes, IReplyMemoryBudget.MaxUnreservedBytes);
 
-    public bool IsWaiting(FollowerSubscription subscription) => _largeBatchSenders.IndexOf(subscription) > 0;
+    public bool IsWaiting(FollowerSubscription subscription) => _largeBatchQueue.IndexOf(subscription) > 0;
 
     /// <summary>Takes the turn, or queues for it. A queued subscription is woken when its turn has come.</summary>
     public bool TryTakeTurn(FollowerSubscription subscription)
     {
-        if (CurrentSender != subscription)
-            _largeBatchSenders.Add(subscription);
-        return CurrentSender == subscription;
+        if (CurrentLargeBatchSender != subscription)
+            _largeBatchQueue.Add(subscription);
+        return CurrentLargeBatchSender == subscription;
     }
 
     /// <summary>Reserves the port's memory for a batch until the turn ends.</summary>
-    public bool TryReserve(EncodedChanges batch) => memory.TryReserve(batch.Commands.Length);
+    public bool TryReserveMemory(EncodedChanges batch) => memory.TryReserve(batch.Commands.Length);
 
     public void EndTurn(FollowerSubscription subscription)
     {
-        if (CurrentSender != subscription)
+        if (CurrentLargeBatchSender != subscription)
             return;
-        _largeBatchSenders.RemoveAt(0);
-        _largeBatchSenders.RemoveAll(static waiting => waiting.IsClosed);
+        _largeBatchQueue.RemoveAt(0);
+        _largeBatchQueue.RemoveAll(static waiting => waiting.IsClosed);
         memory.TrimReservation(0);
-        CurrentSender?.Wake();
+        CurrentLargeBatchSender?.Wake();
     }
 
     /// <summary>Counts a message that is about to be sent. Small messages share one acknowledgement.</summary>

@@ -12,12 +12,12 @@ internal sealed record ReceivedWatermarkProbe(ulong Number, long ReceivedAtUs, W
 /// thread-safe.
 /// </summary>
 /// <remarks>
-/// Watermarks are collected in numbered rounds. For each table in <c>_tables</c>, the follower holds the watermark from round
+/// Watermarks are collected in numbered rounds. For each table in <c>_sentTableIds</c>, the follower holds the watermark from round
 /// <c>_lastSentRound</c>.
 /// </remarks>
 internal sealed class WatermarkDeltaTracker
 {
-    private HashSet<ulong> _tables = [];
+    private HashSet<ulong> _sentTableIds = [];
     private long _lastSentRound;
 
     /// <summary>
@@ -27,14 +27,14 @@ internal sealed class WatermarkDeltaTracker
     public Watermarks NextDelta(ReceivedWatermarkProbe probe)
     {
         WatermarkRound round = probe.Round;
-        Watermarks delta = new() { Probe = probe.Number, ReceivedUs = probe.ReceivedAtUs, TimeUs = round.TimeUs };
+        Watermarks delta = new() { Probe = probe.Number, ReceivedUs = probe.ReceivedAtUs, TimeUs = round.SharedFreshAsOfUs };
         for (int i = 0; i < round.Rows.Length && round.Rows[i].ChangedInRound > _lastSentRound; i++)
         {
-            if (_tables.Contains(round.Rows[i].Watermark.Incarnation))
+            if (_sentTableIds.Contains(round.Rows[i].Watermark.Incarnation))
                 delta.Changed.Add(round.Rows[i].Watermark);
         }
 
-        if (round.ServeError is { } refusal)
+        if (round.CatalogueServeError is { } refusal)
             delta.Failure = FollowerSubscription.ToFailure(refusal);
         _lastSentRound = round.Number;
         return delta;
@@ -47,14 +47,14 @@ internal sealed class WatermarkDeltaTracker
     public Watermarks ReselectTables(ReceivedWatermarkProbe probe, Func<string, bool> isAllowed)
     {
         TableWatermark[] selected = [.. probe.Round.Rows.Where(row => isAllowed(row.Table)).Select(static row => row.Watermark)];
-        ulong[] withdrawn = [.. _tables.Except(selected.Select(static watermark => watermark.Incarnation))];
-        _tables.ExceptWith(withdrawn);
+        ulong[] withdrawn = [.. _sentTableIds.Except(selected.Select(static watermark => watermark.Incarnation))];
+        _sentTableIds.ExceptWith(withdrawn);
         Watermarks delta = NextDelta(probe);
         delta.HistoryId = probe.Round.HistoryId;
-        delta.Epoch = CommandMessages.ToProto(probe.Round.Epoch);
+        delta.Epoch = CommandProtoMapper.ToProto(probe.Round.Epoch);
         delta.Withdrawn.AddRange(withdrawn);
-        delta.Changed.AddRange(selected.Where(watermark => !_tables.Contains(watermark.Incarnation)));
-        _tables = [.. selected.Select(static watermark => watermark.Incarnation)];
+        delta.Changed.AddRange(selected.Where(watermark => !_sentTableIds.Contains(watermark.Incarnation)));
+        _sentTableIds = [.. selected.Select(static watermark => watermark.Incarnation)];
         return delta;
     }
 }

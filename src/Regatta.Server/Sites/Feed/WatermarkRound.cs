@@ -6,9 +6,9 @@ using Regatta.Protocol.Replication;
 namespace Regatta.Server.Sites.Feed;
 
 /// <summary>
-/// A table's latest freshness watermark: <c>Revision</c> includes all writes committed before <c>TimeUs</c>, in microseconds.
+/// A table's latest freshness watermark: <c>Revision</c> includes all writes committed before <c>FreshAsOfUs</c>, in microseconds.
 /// </summary>
-internal readonly record struct CollectedWatermark(string Table, long Incarnation, long Revision, ChainHash Chain, long TimeUs);
+internal readonly record struct CollectedWatermark(string Table, long Incarnation, long Revision, ChainHash Chain, long FreshAsOfUs);
 
 /// <param name="ChangedInRound">The number of the collection round in which the watermark last changed.</param>
 internal sealed record WatermarkRow(string Table, TableWatermark Watermark, long ChangedInRound);
@@ -36,7 +36,7 @@ internal sealed record WatermarkRound(ByteString HistoryId)
     /// <summary>
     /// The shared timestamp, in microseconds. Watermarks with similar times are all sent with the earliest of those times.
     /// </summary>
-    public long TimeUs { get; private init; }
+    public long SharedFreshAsOfUs { get; private init; }
 
     /// <summary>One row per table, with the most recently changed first.</summary>
     public ImmutableArray<WatermarkRow> Rows { get; private init; } = [];
@@ -44,36 +44,36 @@ internal sealed record WatermarkRound(ByteString HistoryId)
     /// <summary>The latest epoch that this node knows of. A change of epoch also increases <see cref="TableSetGeneration"/>.</summary>
     public SiteEpoch Epoch { get; init; }
 
-    public ServerError? ServeError { get; init; }
+    public ServerError? CatalogueServeError { get; init; }
 
     /// <summary>A copy of each watermark's fields, in table order. Keeping them in one array makes it cheap to check for changes.</summary>
-    private (WatermarkValue Content, WatermarkRow Row)[] Contents { get; init; } = [];
+    private (WatermarkValue Content, WatermarkRow Row)[] RowsWithValues { get; init; } = [];
 
     /// <param name="haveTablesChanged">Whether the set of tables that this node can send has changed since this round was built.</param>
     public WatermarkRound Next(List<CollectedWatermark> watermarks, bool haveTablesChanged)
     {
-        long[] times = [.. watermarks.Select(static watermark => watermark.TimeUs)];
+        long[] times = [.. watermarks.Select(static watermark => watermark.FreshAsOfUs)];
         Array.Sort(times);
         long median = times.Length == 0 ? 0 : times[times.Length / 2];
-        (bool isSameSet, bool isSame) = (watermarks.Count == Contents.Length, true);
+        (bool isSameSet, bool isSame) = (watermarks.Count == RowsWithValues.Length, true);
         for (int i = 0; isSameSet && i < watermarks.Count; i++)
         {
-            isSameSet = watermarks[i].Incarnation == Contents[i].Content.Incarnation;
-            isSame &= WatermarkValue.Of(watermarks[i], median) == Contents[i].Content;
+            isSameSet = watermarks[i].Incarnation == RowsWithValues[i].Content.Incarnation;
+            isSame &= WatermarkValue.Of(watermarks[i], median) == RowsWithValues[i].Content;
         }
 
         WatermarkRound next = this with
         {
             Number = Number + 1,
             TableSetGeneration = TableSetGeneration + (isSameSet && !haveTablesChanged ? 0 : 1),
-            TimeUs = Array.Find(times, time => time >= median - MaxSharedTimeSpreadUs),
+            SharedFreshAsOfUs = Array.Find(times, time => time >= median - MaxSharedTimeSpreadUs),
         };
         return isSameSet && isSame ? next : next.WithRows(watermarks, median);
     }
 
     private WatermarkRound WithRows(List<CollectedWatermark> watermarks, long median)
     {
-        Dictionary<WatermarkValue, WatermarkRow> previousRows = Contents.ToDictionary();
+        Dictionary<WatermarkValue, WatermarkRow> previousRows = RowsWithValues.ToDictionary();
         (WatermarkValue, WatermarkRow Row)[] contents = [.. watermarks.Select(watermark =>
         {
             WatermarkValue content = WatermarkValue.Of(watermark, median);
@@ -81,7 +81,7 @@ internal sealed record WatermarkRound(ByteString HistoryId)
         })];
         return this with
         {
-            Contents = contents,
+            RowsWithValues = contents,
             Rows = [.. contents.Select(static entry => entry.Row).OrderByDescending(static row => row.ChangedInRound)],
         };
     }
@@ -89,8 +89,8 @@ internal sealed record WatermarkRound(ByteString HistoryId)
     private readonly record struct WatermarkValue(long Incarnation, long Revision, ChainHash Chain, long? OutlierTimeUs)
     {
         public static WatermarkValue Of(CollectedWatermark watermark, long median) =>
-            new(watermark.Incarnation, watermark.Revision, watermark.Chain, Math.Abs(watermark.TimeUs - median) > MaxSharedTimeSpreadUs
-                ? watermark.TimeUs
+            new(watermark.Incarnation, watermark.Revision, watermark.Chain, Math.Abs(watermark.FreshAsOfUs - median) > MaxSharedTimeSpreadUs
+                ? watermark.FreshAsOfUs
                 : null);
 
         public TableWatermark ToMessage()

@@ -25,10 +25,10 @@ internal sealed class WatermarkRoundCache(
     /// <summary>How long after a follower's last request for watermarks this node keeps preparing them in advance.</summary>
     private static readonly TimeSpan IdleTimeout = TimeSpan.FromSeconds(2);
 
-    private readonly long _startedAt = time.GetTimestamp();
+    private readonly long _clockOriginTimestamp = time.GetTimestamp();
     private readonly Lock _gate = new();
     private readonly List<CollectedWatermark> _watermarks = [];
-    private WatermarkRound _latestRound = new(CommandMessages.Id(catalogue.HistoryId));
+    private WatermarkRound _latestRound = new(CommandProtoMapper.Id(catalogue.HistoryId));
     private TableSample[] _tableSamples = [];
     private (ServedTableSet? Tables, SiteEpoch Epoch) _lastInputs;
     private long _builtAt;
@@ -43,8 +43,8 @@ internal sealed class WatermarkRoundCache(
     /// <summary>
     /// Converts a local timestamp to the unit used in messages: microseconds since this object was created, rounded down.
     /// </summary>
-    public long ToMicroseconds(long timestamp) =>
-        (long)Math.Floor((timestamp - _startedAt) * ((double)TimeSpan.MicrosecondsPerSecond / time.TimestampFrequency));
+    public long ToUptimeMicroseconds(long timestamp) =>
+        (long)Math.Floor((timestamp - _clockOriginTimestamp) * ((double)TimeSpan.MicrosecondsPerSecond / time.TimestampFrequency));
 
     /// <exception cref="ServerException">This node is not serving requests.</exception>
     public async ValueTask<WatermarkRound> GetCurrentAsync(bool bypassCache)
@@ -97,16 +97,17 @@ internal sealed class WatermarkRoundCache(
             }
 
             if (sample.IsServed && table.Freshness.Latest is var (revision, chain, timestamp))
-                _watermarks.Add(new CollectedWatermark(table.Name, table.Incarnation.Number, revision, chain, ToMicroseconds(timestamp)));
+                _watermarks.Add(
+                    new CollectedWatermark(table.Name, table.Incarnation.Number, revision, chain, ToUptimeMicroseconds(timestamp)));
         }
 
         return _latestRound.Next(_watermarks, haveChanged) with
         {
-            ServeError = tableFeeds.GetServeError(tableFeeds.Catalogue, inputs.Epoch),
+            CatalogueServeError = tableFeeds.GetServeError(tableFeeds.Catalogue, inputs.Epoch),
             Epoch = inputs.Epoch,
         };
     }
 
     /// <summary>A table's state when watermarks were last gathered, used to detect changes.</summary>
-    private readonly record struct TableSample(ServedTable Table, bool IsServed, long Revision, long Compacted);
+    private readonly record struct TableSample(ServedTable Table, bool IsServed, long Revision, long CompactRevision);
 }

@@ -105,7 +105,7 @@ internal sealed class GoLeaderSiteClient(
         await foreach (PulledItem item in
             PullAsync(table.Name, new FeedPosition(localRevision + 1, table.Incarnation, null), cancellationToken))
         {
-            if (item.Item is FeedItem.Commands or FeedItem.End)
+            if (item.Item is FeedItem.Commands or FeedItem.CaughtUp)
                 return item.LeaderSiteRevision;
         }
 

@@ -29,9 +29,9 @@ internal sealed partial class GoTableListSync(
     private CatalogueTable[] _tablesMissingUpstream = [];
 
     /// <summary>The status of polling the leader site's list of tables. Null if another node polls, or if there is no result yet.</summary>
-    public PullStatus? Status => IsLeader ? _status : null;
+    public PullStatus? Status => IsCatalogueRaftLeader ? _status : null;
 
-    private bool IsLeader => catalogue.Group.LeaderNodeId == options.RaftNodeId;
+    private bool IsCatalogueRaftLeader => catalogue.Group.LeaderNodeId == options.RaftNodeId;
 
     /// <summary>
     /// Polls the leader site's list of tables whenever this node is the catalogue's Raft leader. Runs until cancelled. It is safe for two
@@ -42,7 +42,7 @@ internal sealed partial class GoTableListSync(
         {
             for (Task leaderChanged = leaders.Changed.Next; catalogue.FollowsGoRegatta; leaderChanged = leaders.Changed.Next)
             {
-                if (IsLeader)
+                if (IsCatalogueRaftLeader)
                     return await PollAsync(token);
                 await leaderChanged.WaitAsync(token);
             }
@@ -112,7 +112,8 @@ internal sealed partial class GoTableListSync(
         _tablesMissingUpstream = [.. catalogue.Read().Tables.ExceptBy(names, static table => table.Name)];
         foreach (CatalogueTable table in _tablesMissingUpstream.Intersect(previous))
         {
-            if (await ChangeAsync(revision => catalogue.ForgetShardAsync(revision, table, cancellationToken)) is { } reason)
+            if (await ChangeCatalogueAsync(
+                revision => catalogue.RemoveTableKeepingDataAsync(revision, table, cancellationToken)) is { } reason)
                 return $"table '{table.Name}' could not be removed: {reason}";
             LogRemoved(table.Name);
         }
@@ -131,7 +132,8 @@ internal sealed partial class GoTableListSync(
             // node, and is reported when the table's changes are pulled.
             if (catalogue.Find(name) is var existing && existing?.GoShardId >= shard)
                 return null;
-            if (await ChangeAsync(revision => catalogue.CreateForGoShardAsync(revision, name, shard, cancellationToken)) is { } reason)
+            if (await ChangeCatalogueAsync(
+                revision => catalogue.CreateForGoShardAsync(revision, name, shard, cancellationToken)) is { } reason)
                 return $"table '{name}' of the leader site could not be created: {reason}";
             if (existing is not null)
                 LogReplaced(name);
@@ -146,7 +148,7 @@ internal sealed partial class GoTableListSync(
     /// <summary>Changes the catalogue, unless this site is promoted first.</summary>
     /// <param name="propose">Proposes the change, on the condition that the catalogue is still at the given revision.</param>
     /// <returns>Null on success, otherwise the reason for the failure.</returns>
-    private async Task<string?> ChangeAsync(Func<long, ValueTask<ProposalOutcome>> propose)
+    private async Task<string?> ChangeCatalogueAsync(Func<long, ValueTask<ProposalOutcome>> propose)
     {
         long revision = catalogue.Group.Reader.Revision;
         if (!catalogue.FollowsGoRegatta)

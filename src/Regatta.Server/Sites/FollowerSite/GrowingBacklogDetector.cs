@@ -12,7 +12,7 @@ namespace Regatta.Server.Sites.FollowerSite;
 internal sealed class GrowingBacklogDetector(ServedTables served, TimeProvider time)
 {
     // How much older a table may be than the newest watermark that this node knows.
-    private static readonly TimeSpan MaxLag = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan MaxWatermarkLag = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan MaxTimeSinceAdvance = TimeSpan.FromSeconds(2.5);
 
     // By Raft group id. An entry outlives this node's leadership, and ends when the table has caught up.
@@ -28,7 +28,7 @@ internal sealed class GrowingBacklogDetector(ServedTables served, TimeProvider t
         {
             (long group, long revision, long freshAt) = (table.Group.GroupId, table.Group.Reader.Revision, table.Freshness.FreshAsOf);
             if (table.Freshness.Latest is not { } latest
-                || (freshAt != TableFreshness.UnknownTimestamp && time.GetElapsedTime(freshAt, latest.Timestamp) <= MaxLag))
+                || (freshAt != TableFreshness.UnknownTimestamp && time.GetElapsedTime(freshAt, latest.Timestamp) <= MaxWatermarkLag))
                 continue;
             BacklogSample? last = _laggingByGroup.GetValueOrDefault(group);
             long? backlog = isPulled(group) ? latest.Revision - revision : null;

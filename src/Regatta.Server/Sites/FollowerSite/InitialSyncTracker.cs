@@ -28,7 +28,7 @@ internal sealed class InitialSyncTracker(
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(200);
 
     private readonly long _startedAt = time.GetTimestamp();
-    private volatile bool _wasReady = !store.IsNew;
+    private volatile bool _wasReady = !store.IsInitialSyncPending;
 
     public IEnumerable<ServedTable> SyncingTables => served.Snapshot.Tables.Where(static table => !table.IsInitialSyncDone);
 
@@ -60,7 +60,7 @@ internal sealed class InitialSyncTracker(
     /// Answers another node of this site that is still fetching tables. For each table, returns the revision that the node must reach
     /// before it serves the table.
     /// </summary>
-    public ArrivalsResponse Handle(ArrivalsRequest request)
+    public ArrivalsResponse GetSyncTargets(ArrivalsRequest request)
     {
         Dictionary<long, long> revisions = served.Snapshot.Tables.ToDictionary(
             static table => table.Group.GroupId, static table => Math.Max(table.InitialSync.TargetRevision, table.Group.Reader.Revision));
@@ -85,8 +85,8 @@ internal sealed class InitialSyncTracker(
             store.RecordTargets(responses.SelectMany(other => request.Groups.Zip(other.Response.Arrivals?.Revisions ?? [])));
         }
 
-        if (store.IsNew && GetNotReadyReasons().Count == 0)
-            store.RecordAllArrived();
+        if (store.IsInitialSyncPending && GetNotReadyReasons().Count == 0)
+            store.MarkAllTablesSynced();
         bool isInGracePeriod = missing.Any(table => RemainingGrace(table) > TimeSpan.Zero)
             || (!served.HasCatalogue && time.GetElapsedTime(_startedAt) < ReadGracePeriod);
         if (targets.Count > 0)
@@ -101,20 +101,20 @@ internal sealed class InitialSyncTracker(
     // Otherwise it must reach the leader site's revision, which this node learns from replication or from a freshness watermark.
     private long TargetRevision(ServedTable table) => gate.CanWrite(table)
         ? table.Group.Reader.Revision
-        : Math.Min(UpstreamRevision(table.Group.GroupId), table.Freshness.Latest?.Revision ?? InitialSyncTarget.UnknownRevision);
+        : Math.Min(GetLeaderSiteRevision(table.Group.GroupId), table.Freshness.Latest?.Revision ?? InitialSyncTarget.UnknownRevision);
 
     // Go Regatta's list of tables has no revisions, so the catalogue counts as fetched once all listed tables have been created here.
     private long CatalogueTargetRevision() =>
         leadership.IsLeaderSite
-            || (catalogue.FollowsGoRegatta && UpstreamRevision(CatalogueKeys.CatalogueGroupId) < InitialSyncTarget.UnknownRevision)
+            || (catalogue.FollowsGoRegatta && GetLeaderSiteRevision(CatalogueKeys.CatalogueGroupId) < InitialSyncTarget.UnknownRevision)
             ? catalogue.Group.Reader.Revision
-            : UpstreamRevision(CatalogueKeys.CatalogueGroupId);
+            : GetLeaderSiteRevision(CatalogueKeys.CatalogueGroupId);
 
     /// <summary>
     /// Returns the table's revision at the leader site, as this node last learned it through replication, or
     /// <c>InitialSyncTarget.UnknownRevision</c>. The revision is returned even if the leader site has since become unreachable.
     /// </summary>
-    private long UpstreamRevision(long groupId) =>
+    private long GetLeaderSiteRevision(long groupId) =>
         follower.GetStatus(groupId) is { } status && (status.State == PullState.Following || status.LeaderSiteRevision > 0)
             ? status.LeaderSiteRevision
             : InitialSyncTarget.UnknownRevision;

@@ -21,7 +21,7 @@ internal sealed partial class PullLeadershipTransfer(
 
     // How long this node must be unable to reach the leader site before it gives up a table's Raft leadership. If only one node of the
     // leader site has failed, this is long enough to notice and switch to another.
-    private static readonly TimeSpan UnreachableTimeout = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan LeaderSiteUnreachableTimeout = TimeSpan.FromSeconds(3);
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(3);
     private static readonly TimeSpan TransferTimeout = TimeSpan.FromSeconds(5);
 
@@ -37,7 +37,7 @@ internal sealed partial class PullLeadershipTransfer(
         if (toTransfer.Count == 0)
             return;
         // Checking one table is enough: the connection to the leader site is what matters.
-        long[] connectedNodes = await FindConnectedNodesAsync(toTransfer[0].Name, cancellationToken);
+        long[] connectedNodes = await FindPeersReachingUpstreamAsync(toTransfer[0].Name, cancellationToken);
         for (int i = 0; i < toTransfer.Count && connectedNodes.Length > 0; i++)
         {
             // Check again, because this node might have reconnected to the leader site in the meantime. A needless transfer could lose a
@@ -51,7 +51,7 @@ internal sealed partial class PullLeadershipTransfer(
 
     /// <summary>
     /// Returns the tables whose Raft leadership should move, because their replication has been unable to reach the leader site for at
-    /// least <c>UnreachableTimeout</c>. The waiting period then starts over for those tables.
+    /// least <c>LeaderSiteUnreachableTimeout</c>. The waiting period then starts over for those tables.
     /// </summary>
     /// <param name="slowGroups">The group ids of tables that are due at once.</param>
     private List<PullTarget> SelectTablesToTransfer(List<long> slowGroups)
@@ -64,7 +64,7 @@ internal sealed partial class PullLeadershipTransfer(
             if (!IsDisconnected(target) && !slowGroups.Contains(group))
                 continue;
             long since = _unreachableSince.GetValueOrDefault(group, time.GetTimestamp());
-            if (time.GetElapsedTime(since) >= UnreachableTimeout || slowGroups.Contains(group))
+            if (time.GetElapsedTime(since) >= LeaderSiteUnreachableTimeout || slowGroups.Contains(group))
                 toTransfer.Add(target);
             else
                 waiting.Add(group, since);
@@ -74,7 +74,7 @@ internal sealed partial class PullLeadershipTransfer(
         return toTransfer;
     }
 
-    private async Task<long[]> FindConnectedNodesAsync(string table, CancellationToken cancellationToken)
+    private async Task<long[]> FindPeersReachingUpstreamAsync(string table, CancellationToken cancellationToken)
     {
         NodeRequest request = new() { Reach = new ReachRequest { Table = ByteString.CopyFromUtf8(table) } };
         var responses = await rpc.CallPeersAsync(request, RequestTimeout, cancellationToken);

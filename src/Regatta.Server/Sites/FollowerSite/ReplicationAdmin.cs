@@ -31,7 +31,7 @@ internal sealed class ReplicationAdmin(
         FollowingResponse reply = new() { IsFollower = !leadership.IsLeaderSite };
         if (!reply.IsFollower)
             return reply;
-        reply.LeaderAddresses.AddRange(sites.LeaderAddresses.Select(static address => address.GetLeftPart(UriPartial.Authority)));
+        reply.LeaderAddresses.AddRange(sites.LeaderSiteAddresses.Select(static address => address.GetLeftPart(UriPartial.Authority)));
         // The catalogue's staleness is not measured: clients do not read it.
         Following catalogueStatus = Describe(catalogue.Group, follower.GetStatus(CatalogueKeys.CatalogueGroupId), staleness: null);
         reply.Tables.Add(CreateRow(LeaderSiteTables.CatalogueTableName, catalogue.Group, catalogueStatus));
@@ -66,7 +66,7 @@ internal sealed class ReplicationAdmin(
 
     /// <summary>
     /// Starts replacing a diverged table with the leader site's copy. The request goes to the table's Raft leader, which pulls its changes.
-    /// See <see cref="TablePuller.AdoptLeaderCopy"/>.
+    /// See <see cref="TablePuller.AllowAdoptingLeaderSiteCopy"/>.
     /// </summary>
     /// <remarks>If the Raft leader is changing, retries until the deadline.</remarks>
     /// <returns>Null if the replacement has started, otherwise the error.</returns>
@@ -77,7 +77,7 @@ internal sealed class ReplicationAdmin(
             ChangeWaiter next = new();
             next.Register(leaders.Changed, leadership.Changed);
             bool hasLeader = table.Group.LeaderNodeId != 0;
-            ServerError? error = await TryAdoptAsync(table, deadline);
+            ServerError? error = await TryAdoptLeaderSiteCopyAsync(table, deadline);
             if (error is not { GeneralKind: ErrorKind.Unavailable })
                 return error;
             await next.WaitAsync(hasLeader ? RetryDelay : Timeout.InfiniteTimeSpan, time, deadline);
@@ -93,7 +93,7 @@ internal sealed class ReplicationAdmin(
     /// <exception cref="ServerException">The table can no longer be replaced.</exception>
     public async Task RetryAdoptAsync(ServedTable table, CancellationToken deadline)
     {
-        if ((leadership.IsLeaderSite ? AdoptLocally(table) : follower.PauseGate.PauseError) is { } refusal)
+        if ((leadership.IsLeaderSite ? StartAdoptingLeaderSiteCopy(table) : follower.PauseGate.PauseError) is { } refusal)
             throw refusal.ToException();
         // Ignore the error, which can be temporary. A node that has just taken over the table's replication refuses the request until it
         // too has detected that the table has diverged.
@@ -102,22 +102,22 @@ internal sealed class ReplicationAdmin(
 
     /// <summary>Works only on the table's Raft leader, which is the node that pulls its changes.</summary>
     /// <returns>Null if the replacement has started, otherwise the error.</returns>
-    public ServerError? AdoptLocally(ServedTable table) => leadership.IsLeaderSite
+    public ServerError? StartAdoptingLeaderSiteCopy(ServedTable table) => leadership.IsLeaderSite
         ? new ServerError(ErrorKind.FailedPrecondition,
             "`regatta table adopt` works only at a follower site, but this is the leader site; "
                 + "run it at the site whose copy of the table you want to replace with the leader site's")
-        : follower.AdoptLeaderCopy(table.Group.GroupId);
+        : follower.AllowAdoptingLeaderSiteCopy(table.Group.GroupId);
 
     /// <summary>Asks the table's Raft leader, once, to replace the table with the leader site's copy.</summary>
     /// <returns>
     /// Null if the replacement has started, otherwise the error. <see cref="ErrorKind.Unavailable"/> means that no node can start it right
     /// now.
     /// </returns>
-    private async Task<ServerError?> TryAdoptAsync(ServedTable table, CancellationToken deadline)
+    private async Task<ServerError?> TryAdoptLeaderSiteCopyAsync(ServedTable table, CancellationToken deadline)
     {
         long puller = table.Group.LeaderNodeId;
         if (leadership.IsLeaderSite || puller == options.RaftNodeId)
-            return AdoptLocally(table);
+            return StartAdoptingLeaderSiteCopy(table);
         if (puller == 0)
             return new ServerError(
                 ErrorKind.Unavailable,

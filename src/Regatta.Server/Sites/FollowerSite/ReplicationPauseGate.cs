@@ -39,7 +39,7 @@ internal sealed class ReplicationPauseGate(
     /// The error for commands that depend on replication. Null unless replication is paused for a reason that an operator must fix.
     /// </summary>
     public ServerError? PauseError => _lastCheck.PauseReason is { Length: > 0 } reason && !IsBypassed
-        ? ServerError.Precondition($"{reason}; `regatta status` shows what to do")
+        ? ServerError.FailedPrecondition($"{reason}; `regatta status` shows what to do")
         : null;
 
     private bool IsBypassed => leadership.IsLeaderSite || catalogue.FollowsGoRegatta;
@@ -69,7 +69,7 @@ internal sealed class ReplicationPauseGate(
         WorkLoop.RunAsync(CheckAsync, [leadership.Changed, _checkRequested], time, logger, stopping);
 
     /// <returns>Null if this node cannot tell yet, or if another node pulls the catalogue.</returns>
-    public CatalogueVerdict? GetVerdict() => getStatus() switch
+    public CatalogueVerdict? GetPauseVerdict() => getStatus() switch
     {
         { State: PullState.Following } or { State: PullState.CatchingUp, Reason: "", LeaderSiteRevision: > 0 } => new CatalogueVerdict(),
         { State: PullState.Fenced or PullState.LeaderBehind } => new CatalogueVerdict { Hold = PausedMessage },
@@ -90,7 +90,7 @@ internal sealed class ReplicationPauseGate(
 
         long puller = catalogue.Group.LeaderNodeId;
         CatalogueVerdict? verdict = puller == 0 || puller == options.RaftNodeId
-            ? GetVerdict()
+            ? GetPauseVerdict()
             : (await rpc.TryCallAsync(puller, new NodeRequest { Catalogue = new() }, PollInterval, stopping))?.Catalogue;
         if (verdict is not null)
             Publish(new CataloguePullCheck(verdict.HasHold ? verdict.Hold : null, startedAt));

@@ -82,7 +82,7 @@ internal sealed partial class RevocationSafeSnapshotSource(
     /// <returns>A revision of the leader site's catalogue that includes those revocations, or 0 if no request was needed.</returns>
     private async Task<long> SendRevocationsAsync(ITableReader catalogue, Guid history, CancellationToken cancellationToken)
     {
-        RevokeRequest request = new() { HistoryId = CommandMessages.Id(history), Revocations = { RevocationReplay.ReadAll(catalogue) } };
+        RevokeRequest request = new() { HistoryId = CommandProtoMapper.Id(history), Revocations = { RevocationReplay.ReadAll(catalogue) } };
         bool hasRules = !access.Policy.Rules.IsEmpty;
         if (request.Revocations.Count == 0 && !hasRules)
             return 0;

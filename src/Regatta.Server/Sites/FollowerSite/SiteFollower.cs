@@ -55,7 +55,7 @@ internal sealed class SiteFollower
         (_groupHost, _smallerOnlySnapshots) = (groups, files.SmallerOnlySource);
         _logger = loggers.CreateLogger<SiteFollower>();
         PullOptions pullOptions =
-            new() { PollInterval = options.ReplicationPollInterval, MaxBufferedBytes = options.ReplicationBudgetBytes / 64 };
+            new() { PollInterval = options.ReplicationPollInterval, MaxBufferedBytes = options.MaxReplicationBytesInFlight / 64 };
         ILogger<SitePuller> logger = loggers.CreateLogger<SitePuller>();
         _puller = new SitePuller(
             () => catalogue.FollowsGoRegatta ? [] : GetTargets(), options.RaftNodeId, comparesHistory: true, sites, pullOptions,
@@ -93,14 +93,14 @@ internal sealed class SiteFollower
         : groupId == CatalogueKeys.CatalogueGroupId ? _goTableListSync.Status
         : _goPuller.GetStatus(groupId);
 
-    /// <summary>Lets the leader site's copy replace a diverged table. See <see cref="TablePuller.AdoptLeaderCopy"/>.</summary>
-    public ServerError? AdoptLeaderCopy(long groupId)
+    /// <summary>Lets the leader site's copy replace a diverged table. See <see cref="TablePuller.AllowAdoptingLeaderSiteCopy"/>.</summary>
+    public ServerError? AllowAdoptingLeaderSiteCopy(long groupId)
     {
         if (_catalogue.FollowsGoRegatta)
             return new ServerError(ErrorKind.FailedPrecondition, "`regatta table adopt` is not supported, because the leader site runs Go "
                 + "Regatta");
         if (_leadership.Role == SiteRole.Recovered)
-            return ServerError.Precondition(
+            return ServerError.FailedPrecondition(
                 "`regatta table adopt` works only at a follower site, but this site is becoming the leader site after a recovery; "
                     + "see `regatta status`");
         if (PauseGate.PauseError is { } refusal)
@@ -112,7 +112,7 @@ internal sealed class SiteFollower
             return new ServerError(ErrorKind.Unavailable,
                 "cannot adopt the table, because its replication is not running (its Raft leader may be changing); "
                     + "try again, and see `regatta status` if this persists");
-        return puller.AdoptLeaderCopy() is { } error ? new ServerError(ErrorKind.FailedPrecondition, error) : null;
+        return puller.AllowAdoptingLeaderSiteCopy() is { } error ? new ServerError(ErrorKind.FailedPrecondition, error) : null;
     }
 
     /// <summary>
@@ -173,7 +173,7 @@ internal sealed class SiteFollower
         bool isPulling = !_leadership.IsLeaderSite;
         foreach (ServedTable table in isPulling ? [] : _servedTables.Snapshot.Tables)
             isPulling |= !_leadership.HasEnteredEpoch(table, next);
-        _followedEpoch = new StrongBox<SiteEpoch?>(_routes.Connect());
+        _followedEpoch = new StrongBox<SiteEpoch?>(_routes.RedirectConnections());
         if (_upstreamAddresses != _remoteSites.UpstreamAddresses)
         {
             _upstreamAddresses = _remoteSites.UpstreamAddresses;

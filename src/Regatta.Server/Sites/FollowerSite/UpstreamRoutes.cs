@@ -79,7 +79,7 @@ internal sealed class UpstreamRoutes(
     /// <returns>An empty list if there is no need to ask, or if no configured address belongs to a known site.</returns>
     public IEnumerable<Uri> PickDiscoveryNodes() => FirstLeaderSite is null && leadership.LatestEpoch.Number == 0 && MayUseRelays
         && (RelayRoutes().Length > 0 || gossip.AddressableNodes().Any(node => _configuredAddresses.Contains(new Uri(node.Address))))
-        ? gossip.TrustedAddresses().Except(_configuredAddresses).Shuffle().Take(MaxDiscoveryNodes)
+        ? gossip.PromotableSiteAddresses().Except(_configuredAddresses).Shuffle().Take(MaxDiscoveryNodes)
         : [];
 
     /// <summary>
@@ -90,8 +90,8 @@ internal sealed class UpstreamRoutes(
     {
         // Include the addresses learned through gossip. The local catalogue is not enough: if the leader site has moved, this node needs
         // the new addresses before it can replicate the catalogue that lists them.
-        if (leadership.Current is { SourceSite: { } source } state)
-            return [.. gossip.AddressesOf(source).Union(source == state.LatestEpoch.Site ? state.AnnouncedAddresses : [])];
+        if (leadership.Current is { WriteOriginSiteId: { } source } state)
+            return [.. gossip.AddressesOf(source).Union(source == state.LatestEpoch.Site ? state.AnnouncedLeaderSiteAddresses : [])];
         if (_configuredAddresses.IsEmpty)
             return [];
         return LeaderSiteRank == _configuredAddresses.Length && FirstLeaderSite is { } firstLeaderSite
@@ -125,7 +125,7 @@ internal sealed class UpstreamRoutes(
     public void ClearUpstream()
     {
         lock (_gate)
-            leadership.Apply(new SiteEvent.UpstreamDropped());
+            leadership.Apply(new SiteEvent.UpstreamDeselected());
     }
 
     /// <param name="route">The route to pull from, or null to pull directly from the leader site.</param>
@@ -138,13 +138,13 @@ internal sealed class UpstreamRoutes(
             if (route is { Relay: not null })
                 sites.RedirectUpstream(route.Addresses, firstIndex: 0);
             ApplyRoute(route);
-            Connect(leaderNode);
+            RedirectConnections(leaderNode);
         }
     }
 
     /// <summary>Redirects this node's connections after the epoch or a site's addresses have changed.</summary>
     /// <returns>The epoch that this node can now follow, or null if it has no upstream.</returns>
-    public SiteEpoch? Connect(Uri? leaderNode = null)
+    public SiteEpoch? RedirectConnections(Uri? leaderNode = null)
     {
         lock (_gate)
         {
@@ -155,15 +155,15 @@ internal sealed class UpstreamRoutes(
             if (state.HasUpstreamHandedOver && MayUseRelays
                 && RelayRoutes().FirstOrDefault(route => route.Relay!.Id == latest.PromotedBy) is { } former)
                 ApplyRoute(former);
-            ImmutableArray<Uri> leader = state.SourceSite == state.SiteId ? [] : LeaderAddresses();
-            bool isNew = !leader.SequenceEqual(sites.LeaderAddresses);
+            ImmutableArray<Uri> leader = state.WriteOriginSiteId == state.SiteId ? [] : LeaderAddresses();
+            bool isNew = !leader.SequenceEqual(sites.LeaderSiteAddresses);
             if (isNew && !leader.IsEmpty)
                 sites.RedirectLeaderSite(leader);
             if (isNew)
-                leadership.ReachabilityCheckRequested.Raise();
+                leadership.DirectRouteCheckRequested.Raise();
             // EpochFollowed can make this node stop using its relay, so report it only after RedirectLeaderSite above. Before the
             // redirect, calls to the leader site might still have to go through the relay.
-            leadership.Apply(new SiteEvent.EpochFollowed(latest, KnowsLeaderSite: !leader.IsEmpty, MayUseRelays));
+            leadership.Apply(new SiteEvent.EpochFollowed(latest, KnowsLeaderSiteAddresses: !leader.IsEmpty, MayUseRelays));
             // Without the leader site's addresses, this node can still pull in two cases. Either it uses a relay, or its site is taking
             // over in a planned handover and is already connected to the former leader site.
             if (leader.IsEmpty)

@@ -21,7 +21,7 @@ internal sealed class UpstreamSnapshotFetcher(IGroupHost groups, IRemoteSiteClie
 
     private readonly SemaphoreSlim _fetchSlots = new((int)options.ReplicationMaxRecoveries);
 
-    /// <summary>Fetches only snapshots that free disk space. See <see cref="IGroupHost.StageCompactedAsync"/>.</summary>
+    /// <summary>Fetches only snapshots that free disk space. See <see cref="IGroupHost.StageRemoteSnapshotIfSmallerAsync"/>.</summary>
     public ISnapshotSource SmallerOnlySource => new SmallerOnlySnapshotSource(this);
 
     public Task<InstallCommand> DownloadAndStageAsync(
@@ -57,7 +57,7 @@ internal sealed class UpstreamSnapshotFetcher(IGroupHost groups, IRemoteSiteClie
 
     /// <summary>Fetches a snapshot, and resumes at once after a broken connection, as long as each attempt makes progress.</summary>
     private async Task<InstallCommand> FetchAsync(
-        long groupId, RemoteSiteCall remote, long minRevision, bool mustShrink, CancellationToken cancellationToken)
+        long groupId, RemoteSnapshotRpc remote, long minRevision, bool mustShrink, CancellationToken cancellationToken)
     {
         long receivedBytes = 0;
         while (true)
@@ -65,7 +65,7 @@ internal sealed class UpstreamSnapshotFetcher(IGroupHost groups, IRemoteSiteClie
             try
             {
                 return await (mustShrink
-                    ? groups.StageCompactedAsync(groupId, CallAndCountAsync, minRevision, cancellationToken)
+                    ? groups.StageRemoteSnapshotIfSmallerAsync(groupId, CallAndCountAsync, minRevision, cancellationToken)
                     : groups.StageRemoteSnapshotAsync(groupId, CallAndCountAsync, minRevision, sourceTable: null, cancellationToken));
             }
             catch (IOException e)
@@ -84,14 +84,14 @@ internal sealed class UpstreamSnapshotFetcher(IGroupHost groups, IRemoteSiteClie
         }
     }
 
-    public static RemoteSiteCall CreateFetchCall(IRemoteSiteClient sites, string table, Incarnation incarnation, SiteEpoch followedEpoch)
+    public static RemoteSnapshotRpc CreateFetchCall(IRemoteSiteClient sites, string table, Incarnation incarnation, SiteEpoch followedEpoch)
     {
         FilesRequest template = new()
         {
             Table = ByteString.CopyFromUtf8(table),
-            HistoryId = CommandMessages.Id(incarnation.History),
+            HistoryId = CommandProtoMapper.Id(incarnation.History),
             Incarnation = (ulong)incarnation.Number,
-            FollowedEpoch = CommandMessages.ToProto(followedEpoch),
+            FollowedEpoch = CommandProtoMapper.ToProto(followedEpoch),
             Fetch = ByteString.CopyFrom(Guid.NewGuid().ToByteArray()),
         };
         return async (call, request, cancellationToken) =>

@@ -29,7 +29,7 @@ internal sealed class GossipScheduler(
 
     private static readonly TimeSpan RoundInterval = TimeSpan.FromSeconds(1);
 
-    private bool _isUrgent;
+    private bool _isUrgentRoundRequested;
     private volatile AddressCache _addressCache = new([], []);
 
     // These fields need no lock, because each is changed by only one of the background loops.
@@ -52,7 +52,7 @@ internal sealed class GossipScheduler(
     public async Task GossipAtStartupAsync(CancellationToken cancellationToken)
     {
         GossipPartners partners = GetPartners(static _ => true);
-        await gossip.ExchangeAsync(leadership.IsLeaderSite ? partners.PickForLeaderCheck() : partners.PickUrgent(), cancellationToken);
+        await gossip.ExchangeAsync(leadership.IsLeaderSite ? partners.PickForLeaderSiteCheck() : partners.PickUrgent(), cancellationToken);
     }
 
     /// <summary>
@@ -62,12 +62,12 @@ internal sealed class GossipScheduler(
     /// <inheritdoc cref="EpochGossip.AnnounceAsync"/>
     public async Task<IEnumerable<string>> ReannounceAsync(CancellationToken cancellationToken)
     {
-        GossipPartners possibleLeaders = GetPartners(site => reports.Find(CommandMessages.Id(site)) is not { Report.Leads: false });
-        return catalogue.Epoch.IsForced ? await gossip.AnnounceAsync([.. possibleLeaders.Promotable], cancellationToken) : [];
+        GossipPartners possibleLeaders = GetPartners(site => reports.Find(CommandProtoMapper.Id(site)) is not { Report.Leads: false });
+        return catalogue.Epoch.IsForced ? await gossip.AnnounceAsync([.. possibleLeaders.PromotableNodes], cancellationToken) : [];
     }
 
     /// <summary>Makes the next gossip round contact more nodes. Call this when there are signs that the leader site has changed.</summary>
-    public void RequestUrgentRound() => Volatile.Write(ref _isUrgent, true);
+    public void RequestUrgentRound() => Volatile.Write(ref _isUrgentRoundRequested, true);
 
     /// <summary>
     /// Registers this node, so that other sites can find it. Retries quickly at startup, because the first attempts can come before the
@@ -87,16 +87,18 @@ internal sealed class GossipScheduler(
         if (leadership.LatestEpoch != _epoch)
             (_epoch, _formerLeaderSiteAddresses, _urgentUntilRound) =
                 (leadership.LatestEpoch, _leaderSiteAddresses, _roundNumber + UrgentRoundsAfterNewEpoch);
-        _leaderSiteAddresses = sites.LeaderAddresses;
-        bool isUrgent = Interlocked.Exchange(ref _isUrgent, false) || _roundNumber < _urgentUntilRound || _epoch != catalogue.Epoch;
+        _leaderSiteAddresses = sites.LeaderSiteAddresses;
+        bool isUrgent = Interlocked.Exchange(ref _isUrgentRoundRequested, false) || _roundNumber < _urgentUntilRound
+            || _epoch != catalogue.Epoch;
         Uri[] partners = isUrgent ? GetPartners(static _ => true).PickUrgent() : isDue ? GetPartners(static _ => true).PickRoutine() : [];
-        return gossip.ExchangeAsync(leadership.IsLeaderSite ? partners.Union(SilentNodes()) : partners, stopping);
+        return gossip.ExchangeAsync(leadership.IsLeaderSite ? partners.Union(PickSilentSiteNodes()) : partners, stopping);
     }
 
-    private Uri[] SilentNodes()
+    private Uri[] PickSilentSiteNodes()
     {
         GossipPartners silent = GetPartners(reports.IsSilent);
-        return (silent with { Peers = [], Preferred = silent.Preferred.Intersect(silent.Others) }).PickUrgent();
+        return (silent with { Peers = [], ConfiguredAndFormerLeaders = silent.ConfiguredAndFormerLeaders.Intersect(silent.Others) })
+            .PickUrgent();
     }
 
     private GossipPartners GetPartners(Func<Guid, bool> siteFilter)

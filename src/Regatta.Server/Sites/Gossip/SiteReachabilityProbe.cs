@@ -48,7 +48,7 @@ internal sealed class SiteReachabilityProbe(EpochGossip gossip, RoundTripTracker
             {
                 Meeting? response = await gossip.ExchangeWithAsync(address, limit);
                 bool isWrongSite = response is { HistoryId.IsEmpty: true }
-                    || (response?.Node is { } node && node.Site != CommandMessages.Id(site));
+                    || (response?.Node is { } node && node.Site != CommandProtoMapper.Id(site));
                 problem = isWrongSite ? "another site answers there" : null;
                 return response;
             }

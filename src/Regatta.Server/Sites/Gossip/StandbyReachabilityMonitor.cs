@@ -27,7 +27,7 @@ internal sealed class StandbyReachabilityMonitor(
 
     // Only the loop uses these. Times are those of HealthReportCache.Uptime.
     private ReachabilityFailure[] _failures = [];
-    private TimeSpan? _connectedSince;
+    private TimeSpan? _leaderSiteReachableSince;
     private TimeSpan _nextCheckAt;
 
     /// <summary>The value of <see cref="SiteReport.StandbyChecks"/>. Do not modify it.</summary>
@@ -40,17 +40,18 @@ internal sealed class StandbyReachabilityMonitor(
         // If this site is cut off, its failed calls say nothing about the standbys.
         if (catalogue.Group.LeaderNodeId != options.RaftNodeId || reports.RecentLeaderSite(leadership.SiteId) is not { } leaderSite)
         {
-            (_failures, _connectedSince, Checks) = ([], null, null);
+            (_failures, _leaderSiteReachableSince, Checks) = ([], null, null);
             return;
         }
 
-        _connectedSince ??= reports.Uptime;
+        _leaderSiteReachableSince ??= reports.Uptime;
         ReachabilityFailure?[] results = await Task.WhenAll(ChooseStandbys(leaderSite).Select(site => CheckAsync(site, stopping)));
         _failures = [.. results.OfType<ReachabilityFailure>()];
         IEnumerable<StandbyChecks.Types.Failure> persistent = _failures
             .Where(failure => reports.Uptime - failure.Since >= ReportGracePeriod)
-            .Select(static failure => new StandbyChecks.Types.Failure { Site = CommandMessages.Id(failure.Site), Reason = failure.Reason });
-        Checks = reports.Uptime - _connectedSince >= ReportGracePeriod ? new StandbyChecks { Failures = { persistent } } : null;
+            .Select(
+                static failure => new StandbyChecks.Types.Failure { Site = CommandProtoMapper.Id(failure.Site), Reason = failure.Reason });
+        Checks = reports.Uptime - _leaderSiteReachableSince >= ReportGracePeriod ? new StandbyChecks { Failures = { persistent } } : null;
     }
 
     private Guid[] ChooseStandbys(Guid leaderSite)

@@ -27,7 +27,8 @@ internal sealed class JoinCertificateIssuer(
     /// Returns the root certificate that a joining node should trust, for <see cref="JoinToken.Authority"/>. Empty without TLS.
     /// </summary>
     /// <exception cref="ServerException">This node cannot issue certificates, so it would be unable to redeem the token.</exception>
-    public ByteString GetPinnedRoot() => UsesTls ? WithAuthority(_ => ByteString.CopyFrom(siteCerts.Current.Root())) : ByteString.Empty;
+    public ByteString GetRootCertificateToPin() =>
+        UsesTls ? WithAuthority(_ => ByteString.CopyFrom(siteCerts.Current.Root())) : ByteString.Empty;
 
     /// <exception cref="ServerException">The bytes are not an ECDSA public key on the curve P-256.</exception>
     public static PublicKey ParsePublicKey(ByteString encoded)
@@ -63,7 +64,7 @@ internal sealed class JoinCertificateIssuer(
     private T WithAuthority<T>(Func<CertificateAuthority, T> action)
     {
         if (options.AuthorityKey.Length == 0)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 "this node has no join CA, so it cannot issue certificates to invited sites: "
                     + "create the CA with `regatta certs create --join-ca`, "
                     + "and set tls.join-ca and tls.join-ca-key on the nodes of the leader site").ToException();
@@ -74,7 +75,7 @@ internal sealed class JoinCertificateIssuer(
         }
         catch (CertificateException e)
         {
-            throw ServerError.Precondition($"this node cannot issue certificates: {e.Message}").ToException();
+            throw ServerError.FailedPrecondition($"this node cannot issue certificates: {e.Message}").ToException();
         }
     }
 }

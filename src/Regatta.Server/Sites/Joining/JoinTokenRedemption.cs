@@ -57,9 +57,9 @@ internal sealed class JoinTokenRedemption(
             Denied($"this node's key was revoked: get a new token with `regatta site invite {invitation.Who} --add`"),
         not null when invitation.KeyHash == keyHash => null,
         // Not a final refusal: a node whose certificate has expired keeps asking until it is admitted.
-        not null when invitation.AsAdmitted().KeyHash == keyHash =>
+        not null when invitation.AsAdmittedAfterRestore().KeyHash == keyHash =>
             ServerError.Unavailable(SiteInvitations.NotAdmittedMessage(invitation.Who)),
-        _ when !leadership.IsLeaderSite => ServerError.Precondition(
+        _ when !leadership.IsLeaderSite => ServerError.FailedPrecondition(
             $"the join token was issued by a site that is no longer the leader site: {NewTokenHint}"),
         null => Denied($"the join token is unknown: it was revoked, replaced, or lost in a recovery; {NewTokenHint}"),
         { KeyHash.Length: > 0 } => Denied("the join token has already been used by another node. If that node is not yours, run `regatta "

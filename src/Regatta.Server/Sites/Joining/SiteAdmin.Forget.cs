@@ -41,7 +41,7 @@ internal sealed partial class SiteAdmin
             if (!isKnown && !isForced)
                 throw ServerError.NotFound("there is no site of that name; `regatta site list` shows the sites").ToException();
             if (ValidateForget(name, matches, others, isForced) is { } reason)
-                throw ServerError.Precondition($"cannot forget the site (nothing was changed), because {reason}").ToException();
+                throw ServerError.FailedPrecondition($"cannot forget the site (nothing was changed), because {reason}").ToException();
 
             Placement? limit = policy.PlacementsBySitePattern.GetValueOrDefault(name);
             Placement forgotten =
@@ -54,7 +54,7 @@ internal sealed partial class SiteAdmin
                 };
             if (!revokedRules.IsEmpty)
                 rules.ThrowIfLockedOut(after.Rules, call);
-            ThrowIfLimited(call, after);
+            ThrowIfCallerWouldBeRestricted(call, after);
             change.Plan.Add(
                 $"site {name} will leave all lists of sites, and get no tables until `regatta limit set site-tables {name} unlimited`");
             if (lease.Witnesses?.AllNames().Contains(name) == true)
@@ -77,7 +77,7 @@ internal sealed partial class SiteAdmin
             ];
         });
 
-    private static string IdOf(SiteReport site) => CommandMessages.Id(site.Id).ToString("N");
+    private static string IdOf(SiteReport site) => CommandProtoMapper.Id(site.Id).ToString("N");
 
     private string? ValidateForget(string name, SiteReport[] matches, Caller[] others, bool isForced)
     {
@@ -86,7 +86,7 @@ internal sealed partial class SiteAdmin
         if (name == ServerOptions.DefaultClusterName)
             return $"'{name}' is the default name of all unnamed sites: "
                 + $"use the id of the site instead ({FormatNames([.. matches.Select(IdOf)])})";
-        if (matches.Any(site => CommandMessages.Id(site.Id) == leadership.SiteId))
+        if (matches.Any(site => CommandProtoMapper.Id(site.Id) == leadership.SiteId))
             return $"'{name}' is the leader site: promote another site first";
         if (placements.LocalIdentity.HasName(name))
             return $"the leader site has '{name}' in its certificate, too, and would lock itself out by forgetting that name";

@@ -85,10 +85,10 @@ internal sealed partial class SiteAdmin(
                 : granted == AccessRights.None ? "no rights" : $"the rights {Access.AccessRule.FormatRights(granted)}");
     }
 
-    private static void ThrowIfLimited(Call call, AccessPolicy after)
+    private static void ThrowIfCallerWouldBeRestricted(Call call, AccessPolicy after)
     {
         if (after.FindPlacement(call) is not null)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 "cannot limit which tables a site may store while using that site's certificate: a limited site may not change limits, "
                     + "so you could not undo the change; repeat the command with an administrator's own certificate").ToException();
     }
@@ -110,13 +110,13 @@ internal sealed partial class SiteAdmin(
         if (after.FindPlacement(placements.LocalIdentity) is { } localLimit && localLimit != before.FindPlacement(placements.LocalIdentity))
         {
             string name = placements.LocalIdentity.Groups.FirstOrDefault(placements.LocalIdentity.Name);
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"the site-tables limit for the sites matching '{localLimit.SitePattern}' would also apply to the leader site, which needs "
                     + $"all tables: to exempt the leader site, first run `regatta limit set site-tables {name} '*'`")
                 .ToException();
         }
 
-        ThrowIfLimited(call, after);
+        ThrowIfCallerWouldBeRestricted(call, after);
         string[] tables =
             [.. catalogue.Read().Tables.Select(static table => table.Name).Where(static name => !StagedTableNames.IsDraftOrRing(name))];
         Func<string, Caller> identityOf = placements.CreateIdentityLookup();

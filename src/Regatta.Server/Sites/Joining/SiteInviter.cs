@@ -43,7 +43,7 @@ internal sealed class SiteInviter(
         if (Validate(request) is { } problem)
             throw ServerError.Invalid(problem).ToException();
         if (!leadership.IsLeaderSite)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 "this node is not at the leader site, and only the leader site can invite sites: "
                     + "use a node of the leader site").ToException();
         call.AuditDetail = request.ToString();
@@ -51,12 +51,12 @@ internal sealed class SiteInviter(
         JoinToken template = new()
         {
             Site = request.Site,
-            HistoryId = CommandMessages.Id(catalogue.HistoryId),
+            HistoryId = CommandProtoMapper.Id(catalogue.HistoryId),
             Issuers = { await nodes.GetReplicationUrlsAsync(deadline.Token) },
-            Authority = authority.GetPinnedRoot(),
+            Authority = authority.GetRootCertificateToPin(),
         };
         if (template.Issuers.Count == 0 || !template.Issuers.All(IsSiteAddress))
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"cannot invite a site, because a node of the leader site does not advertise a valid {UrlScheme}:// replication address: "
                     + $"set replication.advertise-address to {UrlScheme}://HOST:PORT on each node of the leader site").ToException();
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
@@ -85,7 +85,7 @@ internal sealed class SiteInviter(
     /// <summary>Whether an upstream is another way to this site. A relay must not see the secret of an unused token.</summary>
     private bool IsLocalLoadBalancer(string upstream) =>
         new Uri(upstream) is var address && authority.CertificateMatchesHost(address.IdnHost)
-        && !catalogue.SiteNodes().Any(node => new Uri(node.Address) == address);
+        && !catalogue.ReadNodesOfAllSites().Any(node => new Uri(node.Address) == address);
 
     private string? Validate(InviteRequest request)
     {
@@ -113,7 +113,7 @@ internal sealed class SiteInviter(
         if (request.Add)
             return invitations.Length > 0 || IsKnownOnlyByRules(name, policy) ? null : ServerError.NotFound(
                 $"--add works only for invited sites, and '{name}' has not been invited; check the name, or omit --add for a new site");
-        if (invitations.Any(static record => record.AwaitsAdmission))
+        if (invitations.Any(static record => record.IsRestoredAndUnadmitted))
             return new ServerError(
                 ErrorKind.AlreadyExists, $"{SiteInvitations.NotAdmittedMessage(name)}. For a node without its key, use --add");
         if (invitations.Length == 0 && IsKnownOnlyByRules(name, policy))
@@ -151,7 +151,7 @@ internal sealed class SiteInviter(
     private IEnumerable<string?> NamesInUse(AccessPolicy policy) =>
     [
         .. policy.Rules.Select(static rule => rule.Principal.Replace(AccessRule.GroupPrefix, "", StringComparison.Ordinal)),
-        .. policy.Tokens.Values,
+        .. policy.OwnersByTokenId.Values,
         .. catalogue.AllSiteNodes().SelectMany(static node => (string?[])[node.SiteName, node.Who, .. node.Groups ?? []]),
         .. rights.LocalIdentity is { } identity ? identity.Groups.Add(identity.Name) : [],
     ];

@@ -73,7 +73,7 @@ internal sealed partial class SiteJoinClient(RedeemCall redeem, ServerOptions op
         return _files = files;
     }
 
-    public Task StopRetryingAsync() => Interlocked.Exchange(ref _stopStartupRenewal, null)?.Invoke() ?? Task.CompletedTask;
+    public Task StopStartupRenewalAsync() => Interlocked.Exchange(ref _stopStartupRenewal, null)?.Invoke() ?? Task.CompletedTask;
 
     /// <summary>Renews the certificate and CA files, now and periodically. Call this after <see cref="StartAsync"/>.</summary>
     /// <param name="getIssuers">
@@ -106,7 +106,7 @@ internal sealed partial class SiteJoinClient(RedeemCall redeem, ServerOptions op
 
         async Task<TimeSpan> RenewIfDueAsync(CancellationToken cancellationToken)
         {
-            await StopRetryingAsync();
+            await StopStartupRenewalAsync();
             if (_redeemedAt is { } last && time.GetElapsedTime(last) < ClampDelay(CertificateRenewalInterval) && !hasOtherAuthorities())
             {
                 backoff.Reset();
@@ -151,7 +151,8 @@ internal sealed partial class SiteJoinClient(RedeemCall redeem, ServerOptions op
         // A redeemed token outlives its history id if the leader site is rebuilt from a backup.
         if (directory.Identity.State == NodeState.New || token.Secret == stored?.Token.Secret)
             return;
-        if (directory.Identity.HistoryId != CommandMessages.Id(token.HistoryId) || (stored is not null && stored.Token.Site != token.Site))
+        if (directory.Identity.HistoryId != CommandProtoMapper.Id(token.HistoryId)
+            || (stored is not null && stored.Token.Site != token.Site))
             throw new JoinException(
                 $"cannot join as site '{token.Site}': the data directory {directory.Root} belongs to another site or deployment; "
                     + "use an empty directory");

@@ -8,16 +8,16 @@ namespace Regatta.Server.Sites.LeaderSite;
 internal sealed partial class AccessWriter
 {
     /// <summary>Refuses a change that could leave no administrator with a lasting credential, or that would cut this node off.</summary>
-    public void ThrowIfCredentialsAreAtRisk(AccessPolicy before, TxnOp[] changes, Call call)
+    public void ThrowIfLockoutRisk(AccessPolicy before, TxnOp[] changes, Call call)
     {
         AccessPolicy after = changes.Aggregate(before, AccessRecords.Apply);
         // This also stops the second of two administrators who revoke each other's keys at the same time.
         if (after.CheckKeyRevocation(call.Identity) is not null)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 "this change would lock you out, because the key of your own certificate would be revoked; "
                     + "use a certificate with a new key").ToException();
         if (getLocalKeyHashes().Except(before.RevokedKeyHashes).Any(after.RevokedKeyHashes.Contains))
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 "this change would revoke the key of the node that you are connected to; "
                     + "first give a new key to every node that uses it").ToException();
         if (call.BearerToken is not { } bearer || after.IsUnrestricted)
@@ -35,7 +35,7 @@ internal sealed partial class AccessWriter
             || after.PlacementsBySitePattern.Keys.Select(Caller.FromSiteName)
                 .Concat(catalogue.AllSiteNodes().Select(SitePlacements.IdentityOf)).Any(IsLimitedAdministrator);
         if (mayRemoveAdministrator && after.PermanentAdminTokens().All(IsDeleted))
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 "this change could lock all administrators out once your token has expired; "
                     + "use a client certificate or a permanent token").ToException();
 

@@ -14,14 +14,14 @@ internal sealed partial class AccessWriter
         if (lease.Witnesses is not { } set)
             return;
         AccessPolicy after = changes.Aggregate(before, AccessRecords.Apply);
-        ILookup<string, SiteNodeRecord> nodes = catalogue.SiteNodes().ToLookup(static node => node.Name);
-        WitnessPoll? votes = renewal.CurrentPoll is { QuorumTimestamps: not null } poll ? poll : null;
+        ILookup<string, SiteNodeRecord> nodes = catalogue.ReadNodesOfAllSites().ToLookup(static node => node.Name);
+        WitnessVotePoller? votes = renewal.CurrentPoll is { QuorumTimestamps: not null } poll ? poll : null;
         if (CanKeepLease(before) && !CanKeepLease(after))
         {
             (string cause, string remedy) = LeaderMayVote(after)
                 ? ("too few reachable witnesses could vote", "Choose other witnesses with `regatta site witnesses`")
                 : ("it could no longer take part in the witnesses' vote", "Leave the leader site out of the change");
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"this change would make the leader site stop accepting writes, because {cause}; nothing was changed. "
                     + "To vote, a site needs the rights 'follow' and 'promote', must not be limited to certain tables, "
                     + $"and must not have been removed with `regatta site forget`. {remedy}, or run `regatta site witnesses --off` first")
@@ -34,7 +34,7 @@ internal sealed partial class AccessWriter
                 && (votes is null || site.HasMajority(votes.HasGranted)));
 
         bool LeaderMayVote(AccessPolicy policy) =>
-            catalogue.SiteNodes().Where(node => node.Site == leadership.SiteId).All(node => MayVote(policy, node));
+            catalogue.ReadNodesOfAllSites().Where(node => node.Site == leadership.SiteId).All(node => MayVote(policy, node));
 
         static bool MayVote(AccessPolicy policy, SiteNodeRecord node) =>
             !policy.IsSiteForgotten(node.Name) && !policy.IsSiteForgotten(node.Site.ToString("N")) && (node.Who is null

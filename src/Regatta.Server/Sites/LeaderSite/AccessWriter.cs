@@ -34,14 +34,14 @@ internal sealed partial class AccessWriter(
     /// </remarks>
     public async Task<RevokeResponse> ReplayRevocationsAsync(Call call, IReadOnlyCollection<Revocation> revocations)
     {
-        access.AuthorizeSiteChange(call, AccessRights.Follow, $"{revocations.Count} revocations");
-        bool isTrusted = access.Allows(call, RequiredAccess.ForSite(AccessRights.Promote));
+        access.AuthorizeChangeByRemoteSite(call, AccessRights.Follow, $"{revocations.Count} revocations");
+        bool isTrusted = access.Allows(call, RequiredAccess.OfCallingSite(AccessRights.Promote));
         RevokeResponse reply = new();
         reply.Revision = (ulong)await ChangeAsync(
             policy =>
             {
                 reply.HasNoRules = policy.IsUnrestricted;
-                TxnOp[] changes = RevocationReplay.Reapply(revocations, catalogue.Group.Reader, policy);
+                TxnOp[] changes = RevocationReplay.BuildReplayOps(revocations, catalogue.Group.Reader, policy);
                 reply.Ignored = isTrusted ? 0 : (uint)changes.Length;
                 return isTrusted ? changes : [];
             },
@@ -65,13 +65,13 @@ internal sealed partial class AccessWriter(
             || catalogue.Read().Tables.FirstOrDefault(IsHandoverPending) is not { } pending)
             return;
         AccessPolicy after = changes.Aggregate(before, AccessRecords.Apply);
-        if (catalogue.SiteNodes()
+        if (catalogue.ReadNodesOfAllSites()
             .FirstOrDefault(node => node.Site == epoch.PromotedBy && LosesTables(SitePlacements.IdentityOf(node))) is { } former)
         {
             string remedy = served.Snapshot.Faults.ContainsKey(pending.Name)
                 ? "This node cannot open the table to check for those writes: use another node, or delete the table if you do not need it"
                 : "Wait until the promotion has finished, or give up the missing writes with `regatta site promote --force`";
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"cannot yet limit which tables the former leader site '{former.SiteName}' may store: "
                     + "that site would erase its other tables, "
                     + $"and its last writes (for example, to table '{pending.Name}') may not have reached this site; nothing was changed. "
@@ -112,14 +112,15 @@ internal sealed partial class AccessWriter(
             if (ops.Length == 0)
                 return catalogue.Group.Reader.Revision;
             if (!call.IsFromSite)
-                ThrowIfCredentialsAreAtRisk(policy, ops, call);
+                ThrowIfLockoutRisk(policy, ops, call);
             ThrowIfHandoverIsAtRisk(policy, ops);
             ThrowIfLeaseIsAtRisk(policy, ops);
             Compare unchanged = new(KeyRange.Single(AccessRecords.RulesVersionKey), CompareOperator.Equal, CompareTarget.ModRevision,
                 default, version.Found ? version.Header.ModRevision : 0);
             TxnCommand transaction = new(
                 [unchanged], [new TxnOp.Put(AccessRecords.RulesVersionKey, Array.Empty<byte>(), WantPrevious: false), .. ops], []);
-            ProposalOutcome outcome = await gate.ConfirmLeaseAsync(catalogue.Group.ProposeAsync(transaction, deadline.Token), deadline);
+            ProposalOutcome outcome =
+                await gate.AwaitAndConfirmWitnessLeaseAsync(catalogue.Group.ProposeAsync(transaction, deadline.Token), deadline);
             if (outcome.Result is not TxnResult result)
                 throw RaftErrors.FromProposal(outcome, deadline);
             if (result.Succeeded)

@@ -38,25 +38,25 @@ internal sealed class SiteRequestHandler(
     /// <summary>
     /// Checks that the site that forwarded a call is allowed to replicate the table, and that its copy has the same history as ours.
     /// </summary>
-    public async Task AdmitAsync(Call call, ByteString table)
+    public async Task AdmitForwardedCallAsync(Call call, ByteString table)
     {
         // Authorize first, because checking the session token could reveal the table's history to an unauthorized caller.
         access.Authorize(call, RequiredAccess.Replicate(table.ToStringUtf8()));
-        await sessions.BeginAsync(call, table);
+        await sessions.WaitForSessionTableAsync(call, table);
     }
 
     public async Task<MetadataResponse> ListTablesAsync(Call call)
     {
         served.ThrowIfNoCatalogue();
         if (catalogue.FollowsGoRegatta)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 "cannot replicate from the upstream site, because it still follows Go Regatta; promote the upstream site first, "
                     + "or point your site's replication.leader-address at another site").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.ReadBarrierOrThrowAsync(deadline);
         CatalogueState state = catalogue.Read();
-        MetadataResponse reply = new() { HistoryId = CommandMessages.Id(catalogue.HistoryId), FormatVersion = FormatVersion.Current };
-        foreach (string name in state.Tables.Select(static table => table.Name).Where(access.GetTableFilter(call))
+        MetadataResponse reply = new() { HistoryId = CommandProtoMapper.Id(catalogue.HistoryId), FormatVersion = FormatVersion.Current };
+        foreach (string name in state.Tables.Select(static table => table.Name).Where(access.GetReplicableTableFilter(call))
             .Order(StringComparer.Ordinal))
             reply.Tables.Add(new Table { Name = name, Type = Table.Types.Type.Replicated });
         return reply;
@@ -118,14 +118,14 @@ internal sealed class SiteRequestHandler(
     public Task<InventoryResponse> GetInventoryAsync(Call call, InventoryRequest request)
     {
         served.ThrowIfClosed();
-        return request.HistoryId == CommandMessages.Id(catalogue.HistoryId)
-            ? inventory.HandleAsync(request, access.GetTableFilter(call), call.Cancellation)
+        return request.HistoryId == CommandProtoMapper.Id(catalogue.HistoryId)
+            ? inventory.HandleAsync(request, access.GetReplicableTableFilter(call), call.Cancellation)
             : throw OtherDeploymentError();
     }
 
     public Task<VoteResponse> VoteAsync(Call call, VoteRequest request) => MapInvalidDataAsync(() =>
     {
-        access.Authorize(call, RequiredAccess.ForSite(AccessRights.Promote));
+        access.Authorize(call, RequiredAccess.OfCallingSite(AccessRights.Promote));
         served.ThrowIfClosed();
         ThrowIfOtherDeployment(request.HistoryId);
         return voter.HandleAsync(request, call.Cancellation);
@@ -133,7 +133,7 @@ internal sealed class SiteRequestHandler(
 
     public async Task<AppointResponse> HandOverAsync(Call call, AppointRequest request)
     {
-        access.AuthorizeSiteChange(call, AccessRights.Promote, $"the site '{request.Node?.SiteName}' is to lead");
+        access.AuthorizeChangeByRemoteSite(call, AccessRights.Promote, $"the site '{request.Node?.SiteName}' is to lead");
         using CallDeadline deadline = deadlines.Start(call);
         return await MapInvalidDataAsync(async () =>
         {
@@ -148,7 +148,7 @@ internal sealed class SiteRequestHandler(
     public async Task<BreakResponse> BreakHistoryAsync(Call call, BreakRequest request)
     {
         access.Authorize(call, RequiredAccess.Replicate(request.Table.ToStringUtf8()));
-        access.AuthorizeSiteChange(call, AccessRights.Follow, $"a history break in {request.Table.ToStringUtf8()}");
+        access.AuthorizeChangeByRemoteSite(call, AccessRights.Follow, $"a history break in {request.Table.ToStringUtf8()}");
         using CallDeadline deadline = deadlines.Start(call);
         return await MapInvalidDataAsync(async () =>
         {
@@ -160,7 +160,7 @@ internal sealed class SiteRequestHandler(
             if (leadership.Role != SiteRole.HandedOver)
                 gate.ThrowUnlessWritable(table);
             await breaks.EnsureBreakAboveAsync(
-                table, request.Above, access.Allows(call, RequiredAccess.ForSite(AccessRights.Promote)), deadline);
+                table, request.Above, access.Allows(call, RequiredAccess.OfCallingSite(AccessRights.Promote)), deadline);
             return new BreakResponse();
         });
     }
@@ -181,15 +181,15 @@ internal sealed class SiteRequestHandler(
     public Task<TraceResponse> TraceUpstreamsAsync(Call call, TraceRequest request) => cycles.HandleAsync(request, call.Cancellation);
 
     private bool IsRegistered(SiteNode node) =>
-        gossip.RegisteredNodes().Any(record => record.Site == CommandMessages.Id(node.Site) && record.NodeId == (long)node.NodeId);
+        gossip.RegisteredNodes().Any(record => record.Site == CommandProtoMapper.Id(node.Site) && record.NodeId == (long)node.NodeId);
 
     private void ThrowIfOtherDeployment(ByteString history)
     {
-        if (CommandMessages.Id(history) != catalogue.HistoryId)
+        if (CommandProtoMapper.Id(history) != catalogue.HistoryId)
             throw OtherDeploymentError();
     }
 
-    private ServerException OtherDeploymentError() => ServerError.Precondition(
+    private ServerException OtherDeploymentError() => ServerError.FailedPrecondition(
         $"the request reached a site of another deployment (id {catalogue.HistoryId:N}); "
             + "either the calling site's replication.leader-address is wrong, "
             + "or one of the two sites was recreated with empty data directories").ToException();

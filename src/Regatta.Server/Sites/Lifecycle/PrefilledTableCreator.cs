@@ -20,10 +20,10 @@ namespace Regatta.Server.Sites.Lifecycle;
 /// </remarks>
 internal sealed partial class PrefilledTableCreator(
     TableCatalogue catalogue, TableReconciler reconciler, TableCapacityCheck admission, IGroupHost groups, ServerOptions options,
-    TableRetirement retirement, PeerRpcClient rpc, TimeProvider time, ILogger<PrefilledTableCreator> logger)
+    TableDeletionFence retirement, PeerRpcClient rpc, TimeProvider time, ILogger<PrefilledTableCreator> logger)
 {
     private static readonly TimeSpan AbortTimeout = TimeSpan.FromSeconds(30);
-    private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan PingTimeout = TimeSpan.FromSeconds(5);
 
     public static readonly ServerError ConcurrentChangeError = new(
         ErrorKind.Aborted,
@@ -149,7 +149,7 @@ internal sealed partial class PrefilledTableCreator(
     {
         NodeRequest ping = new() { Arrivals = new() };
         if (catalogue.Read().Restores.FirstOrDefault(restore => restore.Name == name && restore.NodeId != options.RaftNodeId) is { } orphan
-            && await rpc.TryCallAsync(orphan.NodeId, ping, RequestTimeout, cancellationToken) is null)
+            && await rpc.TryCallAsync(orphan.NodeId, ping, PingTimeout, cancellationToken) is null)
         {
             cancellationToken.ThrowIfCancellationRequested();
             await AbortAsync(orphan);
@@ -163,7 +163,7 @@ internal sealed partial class PrefilledTableCreator(
         bool isFilled = false;
         try
         {
-            await reconciler.WaitAsync(restore.Revision, cancellationToken);
+            await reconciler.WaitForCatalogueRevisionAsync(restore.Revision, cancellationToken);
             if (!groups.TryGet(restore.Table.GroupId, out ITableGroup? group))
                 throw new IOException("this node cannot open another table; its log says why");
             await table.FillAsync(restore, group);
@@ -189,7 +189,7 @@ internal sealed partial class PrefilledTableCreator(
 
         try
         {
-            await reconciler.WaitAsync(catalogue.Group.Reader.Revision, cancellationToken);
+            await reconciler.WaitForCatalogueRevisionAsync(catalogue.Group.Reader.Revision, cancellationToken);
             return restore.IncarnationNumber;
         }
         catch (Exception e) when (e is OperationCanceledException or TableClosedException)
@@ -242,7 +242,7 @@ internal sealed partial class PrefilledTableCreator(
                     throw ConcurrentChangeError.ToException(WriteOutcome.NotApplied);
                 if (existing is not null && existing.IncarnationNumber != retiredNumber)
                 {
-                    await retirement.RetireAsync(existing, cancellationToken);
+                    await retirement.AnnounceDeletionAsync(existing, cancellationToken);
                     retiredNumber = existing.IncarnationNumber;
                     // Repeat the checks. The catalogue might have changed while we marked the old table as about to be replaced.
                     continue;

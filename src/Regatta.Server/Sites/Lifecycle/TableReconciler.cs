@@ -48,7 +48,7 @@ internal sealed partial class TableReconciler(
     /// Whether the catalogue is unchanged since this node's tables were last reconciled with it. Comparing its revision with
     /// <see cref="ReconciledRevision"/> is not enough, because installing a snapshot can lower that revision.
     /// </summary>
-    public bool IsCurrent => _reconciledVersion.Value == catalogue.Version;
+    public bool IsReconciled => _reconciledVersion.Value == catalogue.Version;
 
     /// <summary>The Raft group ids of deleted tables, as of the last reconciliation pass.</summary>
     public ImmutableHashSet<long> DroppedGroups => Volatile.Read(ref _droppedGroups);
@@ -56,7 +56,8 @@ internal sealed partial class TableReconciler(
     public WakeAllSignal Reconciled => _reconciledRevision.Changed;
 
     /// <exception cref="TableClosedException">The node is stopping, so no such pass will happen.</exception>
-    public Task WaitAsync(long revision, CancellationToken cancellationToken) => _reconciledRevision.WaitAsync(revision, cancellationToken);
+    public Task WaitForCatalogueRevisionAsync(long revision, CancellationToken cancellationToken) =>
+        _reconciledRevision.WaitAsync(revision, cancellationToken);
 
     /// <summary>Waits until this node has opened every table that its site had before the call.</summary>
     /// <exception cref="ServerException">The site has no majority, or the deadline has passed.</exception>
@@ -65,7 +66,7 @@ internal sealed partial class TableReconciler(
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         try
         {
-            await WaitAsync(catalogue.Group.Reader.Revision, deadline.Token);
+            await WaitForCatalogueRevisionAsync(catalogue.Group.Reader.Revision, deadline.Token);
         }
         catch (OperationCanceledException)
         {
@@ -86,7 +87,7 @@ internal sealed partial class TableReconciler(
         // Wait in a loop, because a restore takes more than one catalogue revision: it creates the Raft group first, and names the table
         // later.
         for (long revision = ReconciledRevision; IsPending(); revision = ReconciledRevision)
-            await WaitAsync(Math.Max(CatalogueKeys.CreateRevisionOf(number), revision + 1), cancellationToken);
+            await WaitForCatalogueRevisionAsync(Math.Max(CatalogueKeys.CreateRevisionOf(number), revision + 1), cancellationToken);
 
         bool IsPending() => !(served.Find(name)?.Incarnation.Number >= number)
             && !DroppedGroups.Contains(CatalogueKeys.ToGroupId(number))
@@ -115,7 +116,7 @@ internal sealed partial class TableReconciler(
         }
         finally
         {
-            Close();
+            FailWaiters();
         }
     }
 
@@ -170,8 +171,8 @@ internal sealed partial class TableReconciler(
         return true;
     }
 
-    /// <summary>Fails all pending <c>WaitAsync</c> calls. Call this when reconciliation has stopped for good.</summary>
-    public void Close() => _reconciledRevision.Close();
+    /// <summary>Fails all pending <c>WaitForCatalogueRevisionAsync</c> calls. Call this when reconciliation has stopped for good.</summary>
+    public void FailWaiters() => _reconciledRevision.Close();
 
     /// <returns>A catalogue state in which every listed table has either been opened or failed to open.</returns>
     private async Task<CatalogueState> OpenListedAsync(CancellationToken cancellationToken)
@@ -220,7 +221,7 @@ internal sealed partial class TableReconciler(
                 .Select(static table => table.GroupId)],
             onDisk);
         ConcurrentBag<ServedTable> started = [];
-        await using TableStartCancellation starts = new(catalogue, state, missing, cancellationToken);
+        await using DeletedTableStartCanceller starts = new(catalogue, state, missing, cancellationToken);
         ParallelOptions parallel = new() { MaxDegreeOfParallelism = MaxParallelStarts, CancellationToken = starts.AllStartsToken };
         await Parallel.ForEachAsync(missing, parallel, async (table, token) =>
         {
@@ -302,7 +303,7 @@ internal sealed partial class TableReconciler(
         IEnumerable<KeyValuePair<string, ServerError>> faults = _faults.Select(
             static fault => KeyValuePair.Create(fault.Key, fault.Value.Reason));
         foreach (CatalogueTable table in state.Tables)
-            _runningTables.GetValueOrDefault(table.GroupId)?.IsReadOnly = state.IsReadOnly(table);
+            _runningTables.GetValueOrDefault(table.GroupId)?.IsReadOnlyForImport = state.IsReadOnlyForImport(table);
         // Leave out tables that are still being restored. Their Raft groups are running, but clients must not use them yet.
         HashSet<long> visibleGroups = [.. state.Tables.Select(static table => table.GroupId)];
         ILookup<bool, ServedTable> isExcluded =

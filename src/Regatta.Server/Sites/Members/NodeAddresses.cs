@@ -20,7 +20,7 @@ internal sealed class NodeAddresses(ServerOptions options, ISitePeerRpc link)
     public Uri? ReplicationUrl { get; set; }
 
     /// <summary>Whether the ports have been bound, so that <see cref="ReplicationUrl"/> has its final value.</summary>
-    public bool AreBound { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+    public bool ArePortsBound { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary>The ports for etcd's clients, by table.</summary>
     public ImmutableSortedDictionary<string, ListenAddress> EtcdPorts { get; private set; } =

@@ -14,10 +14,10 @@ internal sealed class SharedAddressForwarder(PeerRpcClient rpc, ServerOptions op
     private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(2);
 
     // A node creates and syncs its voter record when it is first queried. No lease waits for a query.
-    private static readonly TimeSpan QueryTimeout = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan VoterQueryTimeout = TimeSpan.FromSeconds(10);
 
     /// <summary>The <c>node_id</c> of a request for this node: 0 if it has an address of its own.</summary>
-    public static ulong TargetOf(SiteNodeRecord node, IEnumerable<SiteNodeRecord> nodes) =>
+    public static ulong TargetNodeIdOf(SiteNodeRecord node, IEnumerable<SiteNodeRecord> nodes) =>
         nodes.Any(other => other.Site == node.Site && other.Address == node.Address && other.NodeId != node.NodeId)
             ? (ulong)node.NodeId
             : 0;
@@ -27,7 +27,7 @@ internal sealed class SharedAddressForwarder(PeerRpcClient rpc, ServerOptions op
     /// <exception cref="ServerException">The peer does not answer, or fails.</exception>
     public async Task<NodeResponse> ForwardAsync(ulong nodeId, NodeRequest request, CancellationToken cancellationToken)
     {
-        TimeSpan timeout = request.Vote is { Kind: Kind.Query } ? QueryTimeout : PeerTimeout;
+        TimeSpan timeout = request.Vote is { Kind: Kind.Query } ? VoterQueryTimeout : PeerTimeout;
         NodeResponse? response =
             rpc.PeerIds.Contains((long)nodeId) ? await rpc.TryCallAsync((long)nodeId, request, timeout, cancellationToken) : null;
         return response is { Refusal: null }

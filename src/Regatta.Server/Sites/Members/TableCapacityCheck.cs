@@ -18,7 +18,7 @@ internal sealed class TableCapacityCheck(INodeAdminClient site, ServedTables ser
         try
         {
             return await FindShortageAsync(newTableCount, cancellationToken) is { } shortage
-                ? throw ServerError.Precondition($"the table was not created: {shortage}").ToException()
+                ? throw ServerError.FailedPrecondition($"the table was not created: {shortage}").ToException()
                 : await create();
         }
         finally

@@ -95,7 +95,7 @@ internal sealed class TableHashing(ServerOptions options)
         $"cannot hash the table's contents at a past revision ({revision}): this node is already at revision {current}; "
         + "use revision 0 to hash the current contents");
 
-    private static ServerError CompactedError(long revision, long oldest) => ServerError.Precondition(
+    private static ServerError CompactedError(long revision, long oldest) => ServerError.FailedPrecondition(
         $"revision {revision} is too old: this node's changelog starts at revision {oldest}; use revision {oldest} or later, "
         + "or 0 for the newest");
 

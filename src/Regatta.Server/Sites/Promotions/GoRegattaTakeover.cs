@@ -55,7 +55,7 @@ internal sealed class GoRegattaTakeover(
     }
 
     /// <summary>Call this only after a failure. A node that has not applied a promotion yet would forward writes to Go Regatta.</summary>
-    public Task ResumeWritesAsync() => SetWritesPausedAsync(isPaused: false, CancellationToken.None);
+    public Task ResumeForwardingWritesAsync() => SetForwardingPausedAsync(isPaused: false, CancellationToken.None);
 
     private static async Task<T> MapErrorsAsync<T>(Func<Task<T>> action)
     {
@@ -65,7 +65,7 @@ internal sealed class GoRegattaTakeover(
         }
         catch (Exception e) when (e is LeaderSiteException or IOException or InvalidDataException or TableClosedException)
         {
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"{e.Message.TrimEnd('.')}; {NotPromotedMessage}. Try again when `regatta status` shows no replication problem. "
                     + "If the leader site is lost, use --force, which discards its unreplicated writes").ToException();
         }
@@ -75,7 +75,7 @@ internal sealed class GoRegattaTakeover(
     {
         for (int round = 1; ; round++)
         {
-            await SetWritesPausedAsync(isPaused: true, deadline);
+            await SetForwardingPausedAsync(isPaused: true, deadline);
             Dictionary<ServedTable, long> before = await GetRevisionsAsync(abandonedTables, deadline);
             await Task.WhenAll(before.Select(pair => pair.Key.Group.WaitForRevisionAsync(pair.Value, deadline).AsTask())
                 .Append(Task.Delay(WriteFreePeriod, time, deadline)));
@@ -84,7 +84,7 @@ internal sealed class GoRegattaTakeover(
                 return after;
             if (round == MaxDrainRounds)
             {
-                throw ServerError.Precondition(
+                throw ServerError.FailedPrecondition(
                     $"{NotPromotedMessage}: clients still write to table '{changedTable.Name}' at the leader site, "
                         + "and writes there after the promotion would be lost. "
                         + "Point all clients and the other follower sites at this site, and try again")
@@ -98,7 +98,7 @@ internal sealed class GoRegattaTakeover(
         (ServedTable[] tables, PlannedTable[] missing) = await MatchTablesAsync(deadline);
         if (missing.FirstOrDefault(table => !abandonedTables.Contains(table.Name)) is { } first)
         {
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"{NotPromotedMessage}, because the leader site's table '{GoTableListSync.SanitizeName(first.Name)}' has a name that is "
                 + $"not valid here ({first.Missing}). To promote this site without the table, name the table in --give-up-tables")
                 .ToException();
@@ -131,7 +131,7 @@ internal sealed class GoRegattaTakeover(
             [.. isAllowed[false].Select(static name => new PlannedTable { Name = name, Missing = TableName.Validate(name) })]);
     }
 
-    private async Task SetWritesPausedAsync(bool isPaused, CancellationToken deadline)
+    private async Task SetForwardingPausedAsync(bool isPaused, CancellationToken deadline)
     {
         writes.SetPaused(isPaused);
         await rpc.CallPeersAsync(new NodeRequest { HoldWrites = new HoldWritesRequest { Holds = isPaused } }, WriteFreePeriod, deadline);

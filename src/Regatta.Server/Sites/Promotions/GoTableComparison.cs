@@ -41,7 +41,7 @@ internal sealed class GoTableComparison(GoLeaderSiteClient leader, TimeProvider 
                 table, $"at revision {revision} the content differs ({local.KeyCount} keys here, {remote.KeyCount} there)");
     }
 
-    private static ServerException MismatchError(ServedTable table, string detail) => ServerError.Precondition(
+    private static ServerException MismatchError(ServedTable table, string detail) => ServerError.FailedPrecondition(
         $"table '{table.Name}' differs from the leader site's: {detail}; this site was not promoted. "
         + "Restart this site's nodes with empty data directories, so that they fetch all tables again").ToException();
 

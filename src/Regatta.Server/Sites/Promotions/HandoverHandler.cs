@@ -8,7 +8,7 @@ namespace Regatta.Server.Sites.Promotions;
 /// <summary>The leader site's side of a <see cref="HandoverRequester"/>. Thread-safe.</summary>
 internal sealed class HandoverHandler(
     SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, EpochGossip gossip, SitePlacements placements,
-    PromotionChecks checks, SuccessorReachabilityCheck successorCheck, EpochWriter writer, TimeProvider time)
+    PromotionChecks checks, SuccessorReachabilityCheck successorCheck, CatalogueEpochWriter writer, TimeProvider time)
 {
     /// <param name="node">A node of the successor site.</param>
     /// <param name="identity">See <see cref="Call.CallingSite"/>.</param>
@@ -18,7 +18,7 @@ internal sealed class HandoverHandler(
     /// <exception cref="InvalidDataException">The id of the site is malformed.</exception>
     public async Task HandOverAsync(SiteNode node, Caller? identity, CallDeadline deadline)
     {
-        Guid successor = CommandMessages.Id(node.Site);
+        Guid successor = CommandProtoMapper.Id(node.Site);
         // This can take seconds, so it must come before the checks of this site's state.
         await successorCheck.ThrowIfUnreachableAsync(node, deadline.Token);
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
@@ -27,12 +27,12 @@ internal sealed class HandoverHandler(
         if (!leadership.IsLeaderSite)
             throw ServerError.NotLeaderSite.ToException();
         if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"the promotion was refused, because a table is unavailable at the current leader site: {fault.Message}").ToException();
         // Refuse if this site would be allowed to keep only some tables as a follower. It would erase the other tables while the new leader
         // site still needs their last writes.
         if (placements.PlacementAsFollower is { } limit)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 "the promotion was refused: once it became a follower, "
                     + $"the current leader site would erase tables that the new leader site still needs, because {limit}. "
                     + $"First remove the limit with `regatta limit set site-tables '{limit.SitePattern}' unlimited`").ToException();

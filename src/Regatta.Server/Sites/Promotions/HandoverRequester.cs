@@ -31,7 +31,7 @@ internal sealed class HandoverRequester(
         if (!leadership.IsLeaderSite)
         {
             if (catalogue.FollowsGoRegatta)
-                throw ServerError.Precondition(
+                throw ServerError.FailedPrecondition(
                     "the leader site runs Go Regatta, which does not support a planned promotion: use --from-go-regatta").ToException();
             checks.ThrowUnlessEligible(cause: null);
             ThrowIfLagging(before);
@@ -51,7 +51,7 @@ internal sealed class HandoverRequester(
         while (true)
         {
             FollowingResponse status = await following.GetSiteStatusAsync(deadline);
-            if (!status.Tables.Any(IsLagging) || time.GetElapsedTime(startedAt) > SettleTimeout)
+            if (!status.Tables.Any(IsUnreadyForHandover) || time.GetElapsedTime(startedAt) > SettleTimeout)
                 return status;
             await Task.Delay(RetryDelay, time, deadline);
         }
@@ -64,7 +64,7 @@ internal sealed class HandoverRequester(
     /// Such a table might hold writes that the leader site does not have. Discarding them requires a history break, which no site can make
     /// while leadership is being handed over.
     /// </remarks>
-    private bool IsLagging(FollowedTable table) =>
+    private bool IsUnreadyForHandover(FollowedTable table) =>
         table.Following.State is not (Following.Types.State.Following or Following.Types.State.CatchingUp)
             || table.Following.Reason.Length > 0 || catalogue.Epoch != leadership.LatestEpoch
             || (served.Snapshot.Find(table.Name) is { Group.Reader.Revision: > 0 } local && !leadership.IsInLatestEpoch(local));
@@ -72,14 +72,14 @@ internal sealed class HandoverRequester(
     private void ThrowIfLagging(FollowingResponse before)
     {
         if (served.Snapshot.FaultsAndDamage().Values.FirstOrDefault() is { } fault)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"the promotion was refused, because this site cannot serve all tables: {fault.Message}").ToException();
         // Refuse while a table lags, because after the handover all writes to it would wait until this site has caught up.
-        if (before.Tables.FirstOrDefault(IsLagging) is { } lagging)
+        if (before.Tables.FirstOrDefault(IsUnreadyForHandover) is { } lagging)
         {
             string subject = lagging.Name == LeaderSiteTables.CatalogueTableName ? "this site" : $"table '{lagging.Name}'";
             string reason = lagging.Following.Reason.Length > 0 ? $": {lagging.Following.Reason}" : "";
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"the promotion was refused, because {subject} is not up to date with the leader site{reason}. "
                 + "Try again when `regatta status` shows no lag. If the leader site is lost, use --force; "
                 + "writes that only the leader site has are then discarded").ToException();
@@ -88,11 +88,11 @@ internal sealed class HandoverRequester(
 
     private async Task SendRequestAsync(CallDeadline deadline)
     {
-        AppointRequest request = new() { HistoryId = CommandMessages.Id(catalogue.HistoryId), Node = gossip.Self };
+        AppointRequest request = new() { HistoryId = CommandProtoMapper.Id(catalogue.HistoryId), Node = gossip.Self };
         long startedAt = time.GetTimestamp();
         for (int attempt = 1; ; attempt++)
         {
-            int nodeCount = sites.LeaderAddresses.Length;
+            int nodeCount = sites.LeaderSiteAddresses.Length;
             if (nodeCount == 0)
                 throw ServerError.NotLeaderSite.ToException();
             try
@@ -111,7 +111,7 @@ internal sealed class HandoverRequester(
                 string advice = e.Failure == LeaderSiteFailure.Refused
                     ? ""
                     : ". If the leader site is lost, use --force; writes that only the leader site has are then discarded";
-                throw ServerError.Precondition(
+                throw ServerError.FailedPrecondition(
                     $"the leader site did not confirm the promotion: {e.Message}. Run `regatta status` to see which site leads now{advice}")
                     .ToException();
             }

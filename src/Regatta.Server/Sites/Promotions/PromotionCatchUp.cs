@@ -16,9 +16,9 @@ using Regatta.Tables.Hosting;
 namespace Regatta.Server.Sites.Promotions;
 
 /// <param name="Plan">The plan that was carried out.</param>
-/// <param name="LeaderAddresses">The addresses of other nodes that claim to be in the leader site.</param>
-/// <param name="Incarnations">The numbers of the tables that were fetched or given up.</param>
-internal sealed record CatchUpResult(PromotionPlan Plan, Uri[] LeaderAddresses, HashSet<long> Incarnations);
+/// <param name="ClaimedLeaderSiteAddresses">The addresses of other nodes that claim to be in the leader site.</param>
+/// <param name="FetchedOrAbandonedIncarnations">The numbers of the tables that were fetched or given up.</param>
+internal sealed record CatchUpResult(PromotionPlan Plan, Uri[] ClaimedLeaderSiteAddresses, HashSet<long> FetchedOrAbandonedIncarnations);
 
 /// <summary>
 /// Catches this site up before a forced promotion. It asks all other sites for their revisions, and pulls any changes that are missing
@@ -39,7 +39,7 @@ internal sealed partial class PromotionCatchUp(
     private static readonly TimeSpan UnreachableTimeout = TimeSpan.FromSeconds(10);
 
     /// <summary>The rest of this node's site may be healthy.</summary>
-    public static ServerError NoQuorumError { get; } = ServerError.Precondition(
+    public static ServerError NoQuorumError { get; } = ServerError.FailedPrecondition(
         $"{NotPromotedMessage}, because this node could not reach a majority of the site's nodes in time, or its disk has stalled. "
         + "Use another node, and see `regatta status`. If no node reaches a majority, start the missing nodes or promote another site");
 
@@ -49,16 +49,16 @@ internal sealed partial class PromotionCatchUp(
         if (await group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)
         {
             if (failed.Failure is GroupFailure.Stopped or GroupFailure.Overloaded)
-                throw ServerError.Precondition($"{NotPromotedMessage}: {failed.Reason}").ToException();
+                throw ServerError.FailedPrecondition($"{NotPromotedMessage}: {failed.Reason}").ToException();
             throw NoQuorumError.ToException();
         }
     }
 
     /// <exception cref="ServerException">This site is limited to a subset of the tables, so it cannot become the leader site.</exception>
-    public void ThrowIfLimited()
+    public void ThrowIfRestrictedByPlacement()
     {
         if (served.Snapshot.Placement is { } limit)
-            throw ServerError.Precondition(limit.IsSiteForgotten
+            throw ServerError.FailedPrecondition(limit.IsSiteForgotten
                 ? $"{NotPromotedMessage}, because it was removed with `regatta site forget`. Promote another site"
                 : $"{NotPromotedMessage}: a leader site needs all tables, but this site has a site-tables limit ({limit}). "
                     + "Promote another site")
@@ -67,11 +67,11 @@ internal sealed partial class PromotionCatchUp(
 
     /// <summary>Waits until this node has applied everything that its site has committed, in the catalogue and in all tables.</summary>
     /// <exception cref="ServerException">The site has no majority.</exception>
-    public async Task BarrierAsync(CallDeadline deadline)
+    public async Task ReadBarrierOnAllTablesAsync(CallDeadline deadline)
     {
         await ThrowIfNoQuorumAsync(catalogue.Group, deadline);
-        await reconciler.Reconciled.WaitUntilAsync(() => reconciler.IsCurrent, time, deadline.Token);
-        ThrowIfLimited();
+        await reconciler.Reconciled.WaitUntilAsync(() => reconciler.IsReconciled, time, deadline.Token);
+        ThrowIfRestrictedByPlacement();
         await Task.WhenAll(served.Snapshot.Tables.Select(table => ThrowIfNoQuorumAsync(table.Group, deadline)));
         // Wait until this node can serve every table. Otherwise the promotion would treat a temporarily unavailable table as missing.
         await leaders.Changed.WaitUntilAsync(
@@ -82,7 +82,7 @@ internal sealed partial class PromotionCatchUp(
     public async Task<PromotionPlan> PlanAsync(PlanPromotionRequest request, CancellationToken deadline)
     {
         InventoryResult[] remotes = await inventory.QuerySitesAsync(alreadyQueried: [], request.SkipSites, deadline);
-        TableCopyRanking copies = inventory.Compare(await inventory.GetWithLeaderRevisionsAsync(deadline), remotes, request.TrustSites);
+        TableCopyRanking copies = inventory.Compare(await inventory.GetWithLeaderSiteRevisionsAsync(deadline), remotes, request.TrustSites);
         return copies.CreatePlan(served.Snapshot.FaultsAndDamage());
     }
 
@@ -102,9 +102,9 @@ internal sealed partial class PromotionCatchUp(
         }
         while (newest.Node is not null);
 
-        await BarrierAsync(deadline);
+        await ReadBarrierOnAllTablesAsync(deadline);
         IReadOnlyDictionary<string, ServerError> faults = served.Snapshot.FaultsAndDamage();
-        InventoryResponse local = await inventory.GetWithLeaderRevisionsAsync(deadline.Token);
+        InventoryResponse local = await inventory.GetWithLeaderSiteRevisionsAsync(deadline.Token);
         TableCopyRanking copies = inventory.Compare(local, remotes, request.TrustSites);
         PromotionPlan plan = copies.CreatePlan(faults);
         ThrowIfLossNotAccepted(plan, request);
@@ -131,13 +131,13 @@ internal sealed partial class PromotionCatchUp(
     public IEnumerable<TableCommand> RemovalsOfMissingTables(CatchUpResult result)
     {
         CatalogueState state = catalogue.Read();
-        if (state.Tables.FirstOrDefault(table => !result.Incarnations.Contains(table.IncarnationNumber)) is { } added)
+        if (state.Tables.FirstOrDefault(table => !result.FetchedOrAbandonedIncarnations.Contains(table.IncarnationNumber)) is { } added)
             throw TableChangedError(added.Name);
         return
             from planned in result.Plan.Tables
             join table in state.Tables on planned.Name equals table.Name
             where planned.Missing.Length > 0
-            select catalogue.CreateForgetCommand(table, (long)planned.FormerLeaderRevision);
+            select catalogue.CreateRemoveKeepingDataCommand(table, (long)planned.FormerLeaderRevision);
     }
 
     private static ServerException TableChangedError(string name) =>
@@ -149,7 +149,7 @@ internal sealed partial class PromotionCatchUp(
         PlannedTable[] lostTables = [.. plan.Tables.Where(static table => table.Missing.Length > 0)];
         if (lostTables.FirstOrDefault(table => !request.GiveUpTables.Contains(table.Name)) is { } first)
         {
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"{NotPromotedMessage}, because it would lose table '{first.Name}': {first.Missing}. Promote another site, "
                 + "or accept the loss of every affected table with --give-up-tables "
                 + $"{string.Join(',', lostTables.Select(static table => table.Name))}").ToException();
@@ -164,7 +164,7 @@ internal sealed partial class PromotionCatchUp(
             if (current.TryGetValue(planned.Name, out PlannedTable? table)
                 && (table.BestRevision < planned.BestRevision || table.Missing.Length > 0))
             {
-                throw ServerError.Precondition(
+                throw ServerError.FailedPrecondition(
                     $"the plan for this promotion expected revision {planned.BestRevision} of table '{planned.Name}', "
                     + $"but no reachable site has it now; {NotPromotedMessage}. Repeat the command to see what is still available")
                     .ToException();
@@ -210,7 +210,7 @@ internal sealed partial class PromotionCatchUp(
                     lastContactAt = time.GetTimestamp();
                 if (keepLocalCatalogue && status.State == PullState.Snapshot)
                 {
-                    throw ServerError.Precondition(
+                    throw ServerError.FailedPrecondition(
                         $"{NotPromotedMessage}: site {node.Site} is in a later epoch, "
                         + "and catching up from it would overwrite this site's table list and access rules. To promote this site anyway, "
                         + $"add --skip-sites {node.Site}; writes that only {node.Site} has will be lost. Or promote {node.Site} instead; "
@@ -221,7 +221,7 @@ internal sealed partial class PromotionCatchUp(
                 {
                     // The histories have diverged, so a retry cannot help. The suggested --skip-sites also lists the other sites, because
                     // they usually have the same conflicting writes.
-                    throw ServerError.Precondition(
+                    throw ServerError.FailedPrecondition(
                         $"{NotPromotedMessage}: it and site {node.Site} have conflicting writes in table '{name}', "
                         + "probably because one of them "
                         + $"was restored from an older backup or disk copy. Only one version can be kept. To keep that of {node.Site}, "
@@ -234,7 +234,7 @@ internal sealed partial class PromotionCatchUp(
                     || puller.SnapshotAttempts > MaxSnapshotAttempts || time.GetElapsedTime(lastContactAt) > UnreachableTimeout
                     || deadline.Token.IsCancellationRequested)
                 {
-                    throw ServerError.Precondition(
+                    throw ServerError.FailedPrecondition(
                         $"{NotPromotedMessage}: site {node.Site} has revision {best.Position.Revision} of table '{name}', "
                         + $"but this site could catch up only to revision {group.Reader.Revision} "
                         + $"({(status.Reason.Length > 0 ? status.Reason : "replication stopped or timed out")}). "

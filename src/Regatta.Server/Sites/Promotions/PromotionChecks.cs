@@ -10,22 +10,22 @@ namespace Regatta.Server.Sites.Promotions;
 /// <summary>Checks whether this site needs a promotion, whether it may have one, and whether one is complete. Thread-safe.</summary>
 internal sealed class PromotionChecks(
     SiteLeadership leadership, WriteGate gate, TableCatalogue catalogue, ServedTables served, TableReconciler reconciler,
-    PromotionCatchUp catchUp, EpochGossip gossip, WitnessLeaseRenewer renewal, EpochConflicts conflicts, HealthReportCache reports,
+    PromotionCatchUp catchUp, EpochGossip gossip, WitnessLeaseRenewer renewal, EpochConflictTracker conflicts, HealthReportCache reports,
     TimeProvider time)
 {
-    public static readonly ServerError NoAddressError = ServerError.Precondition(
+    public static readonly ServerError NoAddressError = ServerError.FailedPrecondition(
         "this site cannot be promoted, because other sites have no address for it: set replication.address on this site's nodes "
         + "(if that address is 0.0.0.0, also set replication.advertise-address)");
 
     private static readonly ServerError SupersededError = new(ErrorKind.Aborted,
         "another site was promoted during this promotion, so this site is not the leader site; see `regatta status`");
 
-    private static readonly ServerError NoLeaseError = ServerError.Precondition(
+    private static readonly ServerError NoLeaseError = ServerError.FailedPrecondition(
         "this site was promoted, but refuses writes until a majority of its witnesses confirms it as the leader site; see "
         + "`regatta status`");
 
     // How long other sites might still report a conflict that a new epoch has resolved.
-    private static readonly TimeSpan ReportLag = TimeSpan.FromMilliseconds(HealthDiagnosis.SilenceTimeoutMs);
+    private static readonly TimeSpan StaleConflictReportWindow = TimeSpan.FromMilliseconds(HealthDiagnosis.SilenceTimeoutMs);
 
     private long _reportsValidFromTicks = long.MinValue;
 
@@ -37,7 +37,7 @@ internal sealed class PromotionChecks(
     /// <exception cref="ServerException">This site cannot be promoted.</exception>
     public async Task<RecoveryCause?> FindCauseAsync(bool isFromGo, ulong bump, CallDeadline deadline)
     {
-        await catchUp.BarrierAsync(deadline);
+        await catchUp.ReadBarrierOnAllTablesAsync(deadline);
         RecoveryCause? cause = isFromGo
             ? leadership.IsLeaderSite ? null : RecoveryCause.GoTakeover
             : RecoveryState.CauseOfRequest(
@@ -51,23 +51,23 @@ internal sealed class PromotionChecks(
     /// <param name="cause">Null for a planned handover.</param>
     public void ThrowUnlessEligible(RecoveryCause? cause)
     {
-        catchUp.ThrowIfLimited();
+        catchUp.ThrowIfRestrictedByPlacement();
         SiteState site = leadership.Current;
-        bool needsAddress = cause != RecoveryCause.Repromotion && !(site.ClaimsLeadership && catalogue.SiteNodes().IsEmpty);
+        bool needsAddress = cause != RecoveryCause.Repromotion && !(site.ClaimsLeadership && catalogue.ReadNodesOfAllSites().IsEmpty);
         if (needsAddress && !gossip.HasAddress)
             throw NoAddressError.ToException();
         // Granting the right 'promote' is a write, so a leader site that holds writes could never get it.
         if (gate.StartupBlock is null)
             gossip.ThrowUnlessMayLead();
         if (cause == RecoveryCause.GoTakeover && !catalogue.FollowsGoRegatta)
-            throw ServerError.Precondition("the leader site does not run Go Regatta: leave out --from-go-regatta").ToException();
+            throw ServerError.FailedPrecondition("the leader site does not run Go Regatta: leave out --from-go-regatta").ToException();
     }
 
     /// <param name="next">Collects the signals to wait for before checking again.</param>
     public bool AcceptsAllWrites(ChangeWaiter next)
     {
         next.Register(leadership.Changed, reconciler.Reconciled);
-        return gate.SiteBlock is null && reconciler.IsCurrent
+        return gate.SiteWideBlockReason is null && reconciler.IsReconciled
             && served.Snapshot.Tables.All(table => gate.CanWrite(table) || gate.CanWrite(table.SubscribeToInitialSync(next)));
     }
 
@@ -77,7 +77,7 @@ internal sealed class PromotionChecks(
     public async Task<PromotedTable[]> WaitForCompletionAsync(bool isForced, IEnumerable<PromotedTable> before, CancellationToken deadline)
     {
         if (isForced)
-            Volatile.Write(ref _reportsValidFromTicks, (reports.Uptime + ReportLag).Ticks);
+            Volatile.Write(ref _reportsValidFromTicks, (reports.Uptime + StaleConflictReportWindow).Ticks);
         long withoutLeaseSince = time.GetTimestamp();
         await ChangeWaiter.WaitUntilAsync(
             next =>
@@ -86,11 +86,11 @@ internal sealed class PromotionChecks(
                     return true;
                 if (isForced && !leadership.IsLeaderSite)
                     throw SupersededError.ToException();
-                if (gate.SiteBlock is not (WriteBlockReason.NoLease or WriteBlockReason.MissedWitnesses))
+                if (gate.SiteWideBlockReason is not (WriteBlockReason.NoLease or WriteBlockReason.MissedWitnessSetup))
                     withoutLeaseSince = time.GetTimestamp();
                 return time.GetElapsedTime(withoutLeaseSince) < PromotionCampaign.VoteTimeout ? false : throw NoLeaseError.ToException();
             },
             time, deadline);
-        return [.. PromotedTables.List(catalogue.Epoch, served.Snapshot.Tables, before, deadline)];
+        return [.. PromotedTableRows.List(catalogue.Epoch, served.Snapshot.Tables, before, deadline)];
     }
 }

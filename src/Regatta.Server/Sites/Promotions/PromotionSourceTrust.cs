@@ -17,9 +17,10 @@ internal sealed class PromotionSourceTrust(ITableView catalogue, bool hasTls, IR
     private readonly AccessPolicy _policy = hasTls ? AccessRecords.Read(catalogue) : AccessPolicy.Unrestricted;
 
     private readonly ILookup<Uri, SiteNodeRecord> _certifiedNodes =
-        TableCatalogue.SiteNodes(catalogue).Where(static node => node.Who is not null).ToLookup(static node => new Uri(node.Address));
+        TableCatalogue.AddressableSiteNodes(catalogue).Where(static node => node.Who is not null)
+            .ToLookup(static node => new Uri(node.Address));
 
-    private readonly HashSet<(string Name, long Number)> _tables =
+    private readonly HashSet<(string Name, long Number)> _catalogueTables =
         [.. CatalogueState.Read(catalogue).Tables.Select(static table => (table.Name, table.IncarnationNumber))];
 
     /// <summary>
@@ -34,7 +35,7 @@ internal sealed class PromotionSourceTrust(ITableView catalogue, bool hasTls, IR
         return FindNode(address) switch
         {
             null => address.Authority,
-            var node when MayLead(node) => null,
+            var node when HasPromoteRight(node) => null,
             { ClaimedBy: not null } => address.Authority,
             var node when SitePlacements.IdentityOf(node).HasName(node.SiteName) => node.SiteName,
             var node => node.Who is { Length: > 0 } name ? name : address.Authority,
@@ -67,9 +68,9 @@ internal sealed class PromotionSourceTrust(ITableView catalogue, bool hasTls, IR
     /// another site's address, because it cannot answer calls to that address.
     /// </summary>
     private SiteNodeRecord? FindNode(Uri address) =>
-        _certifiedNodes[address].MaxBy(node => (MayLead(node), node.ClaimedBy is null, PlacementOf(node) is null));
+        _certifiedNodes[address].MaxBy(node => (HasPromoteRight(node), node.ClaimedBy is null, PlacementOf(node) is null));
 
-    private bool MayLead(SiteNodeRecord node) => _policy.Grants(node.ProvenIdentity, AccessRights.Promote);
+    private bool HasPromoteRight(SiteNodeRecord node) => _policy.Grants(node.ProvenIdentity, AccessRights.Promote);
 
     private Placement? PlacementOf(SiteNodeRecord node) => _policy.FindPlacement(SitePlacements.IdentityOf(node));
 
@@ -81,6 +82,9 @@ internal sealed class PromotionSourceTrust(ITableView catalogue, bool hasTls, IR
     {
         Node = response.Node,
         Catalogue = new() { Name = LeaderSiteTables.CatalogueTableName },
-        Tables = { response.Tables.Where(table => limit.Covers(table.Name) && _tables.Contains((table.Name, (long)table.Incarnation))) },
+        Tables =
+        {
+            response.Tables.Where(table => limit.Covers(table.Name) && _catalogueTables.Contains((table.Name, (long)table.Incarnation))),
+        },
     };
 }

@@ -12,7 +12,7 @@ namespace Regatta.Server.Sites.Promotions;
 /// <summary>Performs the phases that <see cref="RecoveryState"/> asks for, one recovery at a time. Thread-safe.</summary>
 internal sealed partial class RecoveryDriver(
     WriteGate gate, PromotionChecks checks, PromotionCatchUp catchUp, PromotionCampaign campaign, GoRegattaTakeover fromGo,
-    EpochWriter writer, HistoryBreakProposer breaks, EpochGossip gossip, ILogger<RecoveryDriver> logger)
+    CatalogueEpochWriter writer, HistoryBreakProposer breaks, EpochGossip gossip, ILogger<RecoveryDriver> logger)
 {
     private SemaphoreSlim Mutex { get; } = new(1);
 
@@ -46,7 +46,7 @@ internal sealed partial class RecoveryDriver(
             gate.Apply(new RecoveryEvent.PhaseFailed(e.Message));
             await attempt.EndReservationAsync();
             if (hasPausedWrites)
-                await fromGo.ResumeWritesAsync();
+                await fromGo.ResumeForwardingWritesAsync();
             throw;
         }
         finally
@@ -63,7 +63,7 @@ internal sealed partial class RecoveryDriver(
         switch (state.Phase)
         {
             case RecoveryPhase.Validate:
-                await catchUp.BarrierAsync(deadline);
+                await catchUp.ReadBarrierOnAllTablesAsync(deadline);
                 checks.ThrowUnlessEligible(state.Cause);
                 breaks.ValidateBump(request.BumpRevision);
                 break;
@@ -75,7 +75,7 @@ internal sealed partial class RecoveryDriver(
                 breaks.ValidateBump(request.BumpRevision);
                 break;
             case RecoveryPhase.ReserveLease:
-                (attempt.Witnesses, SiteEpoch promised) = await campaign.QueryAsync(deadline.Token);
+                (attempt.Witnesses, SiteEpoch promised) = await campaign.QueryWitnessesAsync(deadline.Token);
                 writer.ThrowIfMustYield(state, promised);
                 attempt.Reservation = await campaign.ReserveAsync(attempt.Witnesses, deadline.Token);
                 break;
@@ -86,7 +86,8 @@ internal sealed partial class RecoveryDriver(
                 break;
             case RecoveryPhase.CommitEpoch:
                 SiteEpoch epoch = attempt.Epoch ?? writer.ChooseEpoch(state, reservation: null);
-                await writer.CommitForcedAsync(epoch, (long)request.BumpRevision, () => ChangesWith(epoch, state, attempt), deadline);
+                await writer.CommitForcedAsync(
+                    epoch, (long)request.BumpRevision, () => ChangesToCommitWithEpoch(epoch, state, attempt), deadline);
                 break;
             case RecoveryPhase.CommitFloors:
                 breaks.ThrowIfClockIsWrong(bump: 0);
@@ -99,11 +100,11 @@ internal sealed partial class RecoveryDriver(
     }
 
     /// <summary>Returns the changes to commit with the epoch. Throws if replication has outdated what the earlier phases found.</summary>
-    private IEnumerable<TableCommand> ChangesWith(SiteEpoch epoch, RecoveryState state, Attempt attempt)
+    private IEnumerable<TableCommand> ChangesToCommitWithEpoch(SiteEpoch epoch, RecoveryState state, Attempt attempt)
     {
         writer.ThrowIfMustYield(state, rival: default);
         if ((attempt.Request is { Force: true, WithoutWitnesses: true } ? new WitnessSet() : attempt.Witnesses) is { } witnesses)
-            yield return PromotionCampaign.RecordOf(witnesses, epoch);
+            yield return PromotionCampaign.CreateWitnessesPut(witnesses, epoch);
         else if (campaign.HasWitnesses)
             throw PromotionCampaign.WitnessesChangedError.ToException();
         foreach (TableCommand removal in attempt.CatchUp is { } result ? catchUp.RemovalsOfMissingTables(result) : [])
@@ -123,7 +124,7 @@ internal sealed partial class RecoveryDriver(
                 new PromotedTable { Name = table.Name, Revision = table.BestRevision, FormerLeaderRevision = table.FormerLeaderRevision });
         }
 
-        response.UnconfirmedAddresses.AddRange(await gossip.AnnounceAsync(attempt.CatchUp?.LeaderAddresses ?? [], token));
+        response.UnconfirmedAddresses.AddRange(await gossip.AnnounceAsync(attempt.CatchUp?.ClaimedLeaderSiteAddresses ?? [], token));
     }
 
     [LoggerMessage(LogLevel.Debug, "Recovery ({Cause}) enters phase {Phase}")]

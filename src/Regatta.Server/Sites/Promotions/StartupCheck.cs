@@ -10,7 +10,7 @@ namespace Regatta.Server.Sites.Promotions;
 /// <summary>Reports <see cref="StartupFacts"/> to the recovery state machine until that lets this node accept writes.</summary>
 /// <remarks>See docs/design/decisions/0062.</remarks>
 internal sealed partial class StartupCheck(
-    SiteLeadership leadership, WriteGate gate, RecoveryDriver driver, SiteSurvey survey, TableCatalogue catalogue,
+    SiteLeadership leadership, WriteGate gate, RecoveryDriver driver, StartupSiteSurvey survey, TableCatalogue catalogue,
     HealthReportCache reports, ServedTables served, NodeDirectory directory, CallDeadlinePool deadlines, TimeProvider time,
     ILogger<StartupCheck> logger)
 {
@@ -23,25 +23,27 @@ internal sealed partial class StartupCheck(
         gate.HasPassedStartup && _facts is { HasTimedOut: true, PeerAcceptsWrites: false } facts ? facts.SilentSites : [];
 
     /// <summary>Warns of each site that has neither answered at the start nor reported since. Thread-safe.</summary>
-    public IEnumerable<string> Warnings() => UnheardSites
+    public IEnumerable<string> UnheardSiteWarnings() => UnheardSites
         .Where(name => survey.PromotableNodes.Any(node => node.Name == name && reports.IsSilent(node.Site)))
         .Select(static name => $"this site has started without an answer from site {name}, which may have been promoted");
 
     /// <summary>Reports old disks while they hold this node's writes. Thread-safe.</summary>
     public IEnumerable<HealthFinding> OldDiskFindings() => gate is { IsLeaderSite: true, StartupBlock: not null }
-        ? PeerFacts.FindingsOf(
+        ? PeerStartupFacts.FindingsOf(
             directory.MayLackWrites, _facts is { } facts && facts.Site.AppliedEpoch == catalogue.Epoch ? facts.SitesAhead : [])
         : [];
 
     /// <summary>Finishes the check at once if it needs no other site. Call it when the catalogue and the tables are up to date.</summary>
-    public async Task BeginAsync(CancellationToken stopping)
+    public async Task FinishIfNoSurveyNeededAsync(CancellationToken stopping)
     {
         SiteState site = leadership.Current;
         if (!site.ClaimsLeadership || (site.IsLeaderSite && !survey.PromotableNodes.Any()))
             await TryReportAsync(stopping);
     }
 
-    /// <summary>Runs until cancelled. Call it after <see cref="BeginAsync"/>, once the replication port is bound.</summary>
+    /// <summary>
+    /// Runs until cancelled. Call it after <see cref="FinishIfNoSurveyNeededAsync"/>, once the replication port is bound.
+    /// </summary>
     public async Task RunAsync(CancellationToken stopping)
     {
         await WorkLoop.RunAsync(CheckAsync, [survey.Changed, leadership.Changed], time, logger, stopping);
@@ -56,7 +58,7 @@ internal sealed partial class StartupCheck(
                 await survey.StopAsync();
             bool hasSucceeded = await TryReportAsync(stopping);
             survey.StoreObjections();
-            return hasSucceeded ? SiteSurvey.PollInterval : RetryDelay;
+            return hasSucceeded ? StartupSiteSurvey.PollInterval : RetryDelay;
         }
 
         await survey.StopAsync();
@@ -91,9 +93,9 @@ internal sealed partial class StartupCheck(
         {
             IsCopy = directory.MayLackWrites,
             HasLiveLeaderSite = catalogue.FollowsGoRegatta || (reports.RecentLeaderSite(site.SiteId) ?? site.SiteId) != site.SiteId,
-            IsHandingOver = site.LatestEpoch.PromotedBy == site.SiteId
+            IsEnteringOwnEpoch = site.LatestEpoch.PromotedBy == site.SiteId
                 && (site.AppliedEpoch != site.LatestEpoch
-                    || served.Snapshot.Tables.Any(table => site.MustEnterEpoch(gate.ProgressOf(table)))),
+                    || served.Snapshot.Tables.Any(table => site.MustEnterEpoch(gate.EpochStateOf(table)))),
         };
         return site.ClaimsLeadership ? survey.AddResponses(facts, stopping) : facts;
     }

@@ -16,7 +16,7 @@ internal sealed class SuccessorReachabilityCheck(SiteReachabilityProbe probe, Ep
     /// <param name="node">The successor's node that asks for the handover. Its address might not be registered yet.</param>
     public async Task ThrowIfUnreachableAsync(SiteNode node, CancellationToken deadline)
     {
-        Guid site = CommandMessages.Id(node.Site);
+        Guid site = CommandProtoMapper.Id(node.Site);
         Uri[] addresses = SiteAddress.TryParse(node.Address, out Uri? address) ? [address, .. gossip.AddressesOf(site)] : [];
         if (await probe.FindProblemAsync(site, addresses, deadline) is { } problem)
             throw RefusedError($"the leader site cannot reach this standby at {problem}. {FirewallHint}");
@@ -35,5 +35,5 @@ internal sealed class SuccessorReachabilityCheck(SiteReachabilityProbe probe, Ep
     }
 
     private static ServerException RefusedError(string reason) =>
-        ServerError.Precondition($"the promotion was refused, because {reason}").ToException();
+        ServerError.FailedPrecondition($"the promotion was refused, because {reason}").ToException();
 }

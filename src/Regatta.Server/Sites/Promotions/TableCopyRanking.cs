@@ -13,7 +13,7 @@ internal sealed record TableCopyInfo(InventoryResult? Node, InventoryTable State
     /// The sort key for finding the newest copy. The epoch comes first, because higher revisions from an earlier leader site might have
     /// been discarded.
     /// </summary>
-    public (SiteEpoch Epoch, long Revision) Position { get; } = (CommandMessages.FromProto(State.Epoch), (long)State.Revision);
+    public (SiteEpoch Epoch, long Revision) Position { get; } = (CommandProtoMapper.FromProto(State.Epoch), (long)State.Revision);
 }
 
 /// <summary>Compares the copies of each table at this node and at other sites, for a forced promotion. Immutable.</summary>

@@ -66,7 +66,7 @@ internal sealed class TableRevisionInventory(
     /// Lists this node's tables and their revisions. Each entry also says how far the table had advanced at the leader site, using the
     /// highest revision that any node of this site has heard of.
     /// </summary>
-    public async Task<InventoryResponse> GetWithLeaderRevisionsAsync(CancellationToken cancellationToken)
+    public async Task<InventoryResponse> GetWithLeaderSiteRevisionsAsync(CancellationToken cancellationToken)
     {
         Dictionary<string, ulong> leaderRevisions = (await replication.GetSiteStatusAsync(cancellationToken)).Tables
             .ToDictionary(static table => table.Name, static table => table.Following.LeaderRevision);
@@ -89,7 +89,7 @@ internal sealed class TableRevisionInventory(
         PromotionSourceTrust trust = ReadTrust();
         // Do not ask this site's own addresses, but count an address as ours only if a trusted node registered it. Otherwise an attacker
         // could hide another site by registering that site's address under our site id.
-        ILookup<bool, SiteNodeRecord> byIsLocal = catalogue.SiteNodes().ToLookup(node => node.Site == leadership.SiteId);
+        ILookup<bool, SiteNodeRecord> byIsLocal = catalogue.ReadNodesOfAllSites().ToLookup(node => node.Site == leadership.SiteId);
         IEnumerable<Uri> localAddresses = byIsLocal[true].Where(rights.MayLead).Select(static node => new Uri(node.Address));
         IEnumerable<(Uri Address, string Site)> nodes = byIsLocal[false].OrderByDescending(rights.MayLead)
             .Select(static node => (Address: new Uri(node.Address), Site: node.Name))
@@ -99,7 +99,7 @@ internal sealed class TableRevisionInventory(
         return await Task.WhenAll(
             from node in nodes
             let records = byAddress[node.Address]
-            from target in records.Select(record => SharedAddressForwarder.TargetOf(record, records)).Distinct().DefaultIfEmpty()
+            from target in records.Select(record => SharedAddressForwarder.TargetNodeIdOf(record, records)).Distinct().DefaultIfEmpty()
             select QueryNodeAsync(node.Address, target, node.Site, trust, skipped, cancellationToken));
     }
 
@@ -133,14 +133,14 @@ internal sealed class TableRevisionInventory(
         try
         {
             InventoryResponse response = await sites.GetInventoryAsync(
-                address, new InventoryRequest { HistoryId = CommandMessages.Id(catalogue.HistoryId), NodeId = target }, limit.Token);
+                address, new InventoryRequest { HistoryId = CommandProtoMapper.Id(catalogue.HistoryId), NodeId = target }, limit.Token);
             if (response.Node is null || response.Catalogue is null)
                 throw new InvalidDataException("the answer is incomplete");
             // Parse the epochs now, so that a malformed one invalidates only this answer instead of failing the whole promotion.
             foreach (InventoryTable table in response.Tables.Prepend(response.Catalogue))
-                _ = CommandMessages.FromProto(table.Epoch);
+                _ = CommandProtoMapper.FromProto(table.Epoch);
             site = trust.GetNameIfUntrusted(address)
-                ?? SiteNodeRecord.GetDisplayName(CommandMessages.Id(response.Node.Site), response.Node.SiteName);
+                ?? SiteNodeRecord.GetDisplayName(CommandProtoMapper.Id(response.Node.Site), response.Node.SiteName);
             return skipped.Contains(site)
                 ? new InventoryResult(address, site, null, Skipped)
                 : new InventoryResult(address, site, response);
@@ -150,7 +150,7 @@ internal sealed class TableRevisionInventory(
             // A refusal aborts the promotion only if it comes from a trusted site. An untrusted site must not be able to block a promotion.
             return trust.GetNameIfUntrusted(address) is not null
                 ? new InventoryResult(address, site, null, $"it refuses this site ({e.Message})")
-                : throw ServerError.Precondition(
+                : throw ServerError.FailedPrecondition(
                     $"cannot promote this site: site {site} is running, but refused to list its tables ({e.Message}); "
                     + $"nothing was changed. Site {site} would not follow the new leader site, so two sites could accept writes. "
                     + $"Promote another site, or accept that risk with `regatta site promote --force --skip-sites {site}`").ToException();
@@ -183,7 +183,7 @@ internal sealed class TableRevisionInventory(
         {
             Name = name,
             Incarnation = (ulong)number,
-            Epoch = CommandMessages.ToProto(epoch),
+            Epoch = CommandProtoMapper.ToProto(epoch),
             Revision = (ulong)group.Reader.Revision,
             HasArrived = hasArrived,
             LeaderRevision = (ulong)(follower.GetStatus(group.GroupId)?.LeaderSiteRevision ?? 0),

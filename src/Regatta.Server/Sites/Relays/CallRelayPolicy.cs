@@ -27,8 +27,8 @@ internal sealed class CallRelayPolicy(
         if (leadership.IsLeaderSite || catalogue.FollowsGoRegatta)
             return false;
         served.ThrowIfClosed();
-        access.Authorize(call, RequiredAccess.ForSite(isClientCall ? AccessRights.Forward : AccessRights.Follow));
-        progress.ThrowIfIsolated();
+        access.Authorize(call, RequiredAccess.OfCallingSite(isClientCall ? AccessRights.Forward : AccessRights.Follow));
+        progress.ThrowIfCutOffFromOtherSites();
         return hopCount < MaxHops
             ? true
             : throw ServerError.Unavailable(

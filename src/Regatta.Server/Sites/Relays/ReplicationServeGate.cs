@@ -36,7 +36,7 @@ internal sealed class ReplicationServeGate(
         new(LeaderSiteTables.CatalogueTableName, catalogue.Incarnation, catalogue.Group, options.RaftNodeId);
 
     public Task RunAsync(CancellationToken cancellationToken) =>
-        WorkLoop.RunAsync(PollFencedTablesAsync, FencePollInterval, time, logger, cancellationToken);
+        WorkLoop.RunAsync(PollPeersForDivergenceAsync, FencePollInterval, time, logger, cancellationToken);
 
     /// <summary>Returns why another site must not pull the table from this node now, or null if it may.</summary>
     /// <param name="followedEpoch">The latest epoch that the other site knows.</param>
@@ -65,7 +65,7 @@ internal sealed class ReplicationServeGate(
 
     public ServerError ToError(RelayRefusal refusal, string table) => refusal switch
     {
-        RelayRefusal.NotArrived => ServerError.Unavailable(
+        RelayRefusal.InitialSyncPending => ServerError.Unavailable(
             $"the relay '{options.ClusterName}' does not have a complete copy of table '{table}'; "
             + "if this persists, run `regatta status` at the relay"),
         RelayRefusal.Fenced => ServerError.Unavailable(
@@ -81,7 +81,7 @@ internal sealed class ReplicationServeGate(
         (_divergedRevisionByGroup.TryGetValue(table.Group.GroupId, out long revision) && revision == table.Group.Reader.Revision)
         || follower.GetStatus(table.Group.GroupId)?.State is PullState.Fenced or PullState.LeaderBehind;
 
-    private async Task PollFencedTablesAsync(CancellationToken cancellationToken)
+    private async Task PollPeersForDivergenceAsync(CancellationToken cancellationToken)
     {
         // A table that has diverged from the leader site stops replicating, and so becomes stale. While all tables are fresh, we need not
         // ask the other nodes whether any has diverged.

@@ -36,7 +36,7 @@ internal sealed class UpstreamOfferExchange(
     /// <summary>
     /// Returns how stale this node's own tables and catalogue are, so that they can be compared with the copies at possible upstreams.
     /// </summary>
-    public UpstreamOffer LocalOffer() => new(AllTables.ToDictionary(static table => table.Group.GroupId, Staleness));
+    public UpstreamOffer GetLocalStalenessOffer() => new(AllTables.ToDictionary(static table => table.Group.GroupId, Staleness));
 
     public bool IsInterrupted() => AllTables.Any(table => StateOf(table) is PullState.LeaderUnreachable or PullState.Refused);
 
@@ -51,21 +51,21 @@ internal sealed class UpstreamOfferExchange(
         {
             Node = gossip.Self,
             IsFounder = options.ReplicationLeaderAddress.IsEmpty,
-            Founder = routes.FirstLeaderSite is { } firstLeader ? CommandMessages.Id(firstLeader) : ByteString.Empty,
-            Epoch = CommandMessages.ToProto(leadership.LatestEpoch),
+            Founder = routes.FirstLeaderSite is { } firstLeader ? CommandProtoMapper.Id(firstLeader) : ByteString.Empty,
+            Epoch = CommandProtoMapper.ToProto(leadership.LatestEpoch),
         };
         if (request.FollowedEpoch is null)
             return reply;
         freshness.RecordDemand();
-        SiteEpoch followedEpoch = CommandMessages.FromProto(request.FollowedEpoch);
-        Func<string, bool> isAllowed = access.GetTableFilter(call);
+        SiteEpoch followedEpoch = CommandProtoMapper.FromProto(request.FollowedEpoch);
+        Func<string, bool> isAllowed = access.GetReplicableTableFilter(call);
         bool isCatalogueFresh = Staleness(gate.Catalogue) <= StalenessMargin;
-        foreach (ServedTable table in AllTables.Where(table => (table == gate.Catalogue || isAllowed(table.Name)) && IsHealthy(table)))
+        foreach (ServedTable table in AllTables.Where(table => (table == gate.Catalogue || isAllowed(table.Name)) && IsOfferable(table)))
         {
             RelayRefusal? refusal = gate.GetRefusal(table, followedEpoch);
             if (refusal is null)
                 reply.StalenessMs[table.Group.GroupId] = (ulong)ReadFreshnessGate.CeilingMs(Staleness(table));
-            else if (isCatalogueFresh && refusal is RelayRefusal.NotArrived or RelayRefusal.BeforeEpoch)
+            else if (isCatalogueFresh && refusal is RelayRefusal.InitialSyncPending or RelayRefusal.BeforeEpoch)
                 reply.Fetching.Add(table.Group.GroupId);
             // This relay refuses the table until it has caught up with a promotion. Report the catalogue's staleness as unknown, so that a
             // value from before the promotion does not make the relay look like the best upstream.
@@ -78,7 +78,7 @@ internal sealed class UpstreamOfferExchange(
 
     /// <summary>Asks the node at an address which site it belongs to, and records the answer.</summary>
     /// <returns>True if the node answers and belongs to the same deployment as this site (their history ids match).</returns>
-    public async Task<bool> IdentifyAsync(Uri node, TimeSpan timeout, CancellationToken cancellationToken) =>
+    public async Task<bool> TryIdentifySiteAsync(Uri node, TimeSpan timeout, CancellationToken cancellationToken) =>
         await RequestOfferAsync(node, new OfferRequest(), timeout, cancellationToken) is not null;
 
     /// <summary>
@@ -90,7 +90,7 @@ internal sealed class UpstreamOfferExchange(
         UpstreamOffer?[] responses = await Task.WhenAll(route.Addresses.Select(node =>
             RequestOfferAsync(node, new OfferRequest
             {
-                FollowedEpoch = CommandMessages.ToProto(leadership.LatestEpoch),
+                FollowedEpoch = CommandProtoMapper.ToProto(leadership.LatestEpoch),
             }, RequestTimeout, cancellationToken)));
         int first = (int)(options.RaftNodeId % Math.Max(1, responses.Length));
         UpstreamOffer[] offers = [.. responses[first..].Concat(responses[..first]).OfType<UpstreamOffer>()];
@@ -122,8 +122,8 @@ internal sealed class UpstreamOfferExchange(
             OfferRequest request =
                 new()
                 {
-                    HistoryId = CommandMessages.Id(catalogue.HistoryId),
-                    FollowedEpoch = CommandMessages.ToProto(leadership.LatestEpoch),
+                    HistoryId = CommandProtoMapper.Id(catalogue.HistoryId),
+                    FollowedEpoch = CommandProtoMapper.ToProto(leadership.LatestEpoch),
                 };
             long sentAt = time.GetTimestamp();
             UpstreamOffer offer = ToOffer(await sites.GetOfferAsync(node, request, token), node, sentAt);
@@ -141,14 +141,14 @@ internal sealed class UpstreamOfferExchange(
         static table => table.Key,
         static table => TimeSpan.FromMilliseconds(Math.Min(table.Value, UpstreamOffer.UnknownStaleness.TotalMilliseconds))))
     {
-        FetchingTables = reply.Fetching.ToHashSet(),
-        Node = node,
+        TablesStillSyncing = reply.Fetching.ToHashSet(),
+        NodeUrl = node,
         Latency = time.GetElapsedTime(sentAt),
     };
 
     private Task<UpstreamOffer?> RequestOfferAsync(Uri node, OfferRequest request, TimeSpan minTimeout, CancellationToken cancellationToken)
     {
-        request.HistoryId = CommandMessages.Id(catalogue.HistoryId);
+        request.HistoryId = CommandProtoMapper.Id(catalogue.HistoryId);
         return trips.CallAsync(node, trips.GetTimeout(node, minTimeout), CallAsync, cancellationToken);
 
         async Task<UpstreamOffer?> CallAsync(CancellationToken token)
@@ -160,11 +160,11 @@ internal sealed class UpstreamOfferExchange(
             UpstreamOffer offer = ToOffer(reply, node, sentAt);
             // The epoch in the reply is not signed, so we cannot trust it. If it differs from ours, exchange signed epoch announcements
             // with the node.
-            if (CommandMessages.FromProto(reply.Epoch) != leadership.LatestEpoch)
+            if (CommandProtoMapper.FromProto(reply.Epoch) != leadership.LatestEpoch)
                 await gossip.ExchangeAsync([node], cancellationToken);
             routes.RecordSite(
-                node, reply.IsFounder ? null : new NamedSite(CommandMessages.Id(other.Site), UntrustedText.SanitizeLine(other.SiteName)),
-                reply.Founder.IsEmpty ? null : CommandMessages.Id(reply.Founder));
+                node, reply.IsFounder ? null : new NamedSite(CommandProtoMapper.Id(other.Site), UntrustedText.SanitizeLine(other.SiteName)),
+                reply.Founder.IsEmpty ? null : CommandProtoMapper.Id(reply.Founder));
             return offer;
         }
     }
@@ -173,7 +173,7 @@ internal sealed class UpstreamOfferExchange(
     /// Whether a table is healthy enough to offer to other sites. At a relay, the table must have a Raft leader. Without one it applies no
     /// changes, even though it still receives freshness updates from the upstream.
     /// </summary>
-    private bool IsHealthy(ServedTable table) =>
+    private bool IsOfferable(ServedTable table) =>
         table.Group is { UnavailableReason: null, Fault: null } && (table.Group.LeaderNodeId != 0 || leadership.IsLeaderSite)
         && progress.GetStallError(table.Group) is null;
 

@@ -23,7 +23,7 @@ internal sealed partial class UpstreamSelector(
 
     // When its tables are staler than this, the node starts asking other possible upstreams how fresh they are. The value is below the
     // threshold for switching upstreams, so that their answers arrive in time.
-    private readonly TimeSpan _maxStaleness = offers.StalenessMargin * 0.75;
+    private readonly TimeSpan _queryOffersStaleness = offers.StalenessMargin * 0.75;
 
     private TimeSpan Now => time.GetElapsedTime(_startedAt);
 
@@ -35,9 +35,9 @@ internal sealed partial class UpstreamSelector(
         await IdentifyAsync(routes.UnidentifiedAddresses, cancellationToken);
         await WorkLoop.RunAllAsync(
             [
-                token => WorkLoop.RunAsync(IdentifyAsync, OfferQueryInterval, time, logger, token),
+                token => WorkLoop.RunAsync(IdentifyCandidatesAsync, OfferQueryInterval, time, logger, token),
                 token => WorkLoop.RunAsync(CheckAsync, [leadership.UpstreamChanged], time, logger, token),
-                token => WorkLoop.RunAsync(CheckReachabilityAsync, [leadership.ReachabilityCheckRequested], time, logger, token),
+                token => WorkLoop.RunAsync(CheckReachabilityAsync, [leadership.DirectRouteCheckRequested], time, logger, token),
             ],
             cancellationToken);
     }
@@ -46,13 +46,13 @@ internal sealed partial class UpstreamSelector(
     public Task RunNodeSelectionAsync(CancellationToken cancellationToken) =>
         WorkLoop.RunAsync(offers.ReselectUpstreamNodeAsync, ReachabilityInterval, time, logger, cancellationToken);
 
-    private static TimeSpan MaxStaleness(UpstreamOffer offer, UpstreamOffer local) => local.StalenessByGroup.Keys.Max(offer.StalenessOf);
+    private static TimeSpan WorstStaleness(UpstreamOffer offer, UpstreamOffer local) => local.StalenessByGroup.Keys.Max(offer.StalenessOf);
 
-    private Task IdentifyAsync(CancellationToken cancellationToken) =>
+    private Task IdentifyCandidatesAsync(CancellationToken cancellationToken) =>
         IdentifyAsync(routes.UnidentifiedAddresses.Concat(routes.PickDiscoveryNodes()), cancellationToken);
 
     private Task IdentifyAsync(IEnumerable<Uri> nodes, CancellationToken cancellationToken) => routes.MayUseRelays
-        ? Task.WhenAll(nodes.Select(node => offers.IdentifyAsync(node, OfferQueryInterval, cancellationToken)))
+        ? Task.WhenAll(nodes.Select(node => offers.TryIdentifySiteAsync(node, OfferQueryInterval, cancellationToken)))
         : Task.CompletedTask;
 
     private async Task<TimeSpan> CheckAsync(CancellationToken cancellationToken)
@@ -71,11 +71,11 @@ internal sealed partial class UpstreamSelector(
         int current = routes.NeedsUpstream ? -1
             : leadership.Upstream.Relay is null ? relays.Length
             : Array.FindIndex(relays, route => route.Addresses[0] == sites.UpstreamNode);
-        UpstreamOffer local = offers.LocalOffer();
+        UpstreamOffer local = offers.GetLocalStalenessOffer();
         // The upstream counts as healthy only if there is a table besides the catalogue (Count > 1). The catalogue's staleness is not
         // tracked, so the catalogue alone cannot show whether the upstream works. Nor can fresh tables, because peers may supply them.
         bool isHealthy = current >= 0 && local.StalenessByGroup.Count > 1
-            && MaxStaleness(local, local) <= _maxStaleness + probes.ExtraIdleStaleness && !offers.IsInterrupted()
+            && WorstStaleness(local, local) <= _queryOffersStaleness + probes.ExtraIdleStaleness && !offers.IsInterrupted()
             && upstream.Outage is null;
         if (isHealthy && allRoutes.All(route => route.PreferenceRank >= allRoutes[current].PreferenceRank))
             return ResetSelection(CheckInterval);
@@ -87,7 +87,7 @@ internal sealed partial class UpstreamSelector(
         await ChooseAsync(allRoutes, current, local, isHealthy, cancellationToken);
         // Check more often while a switch is pending or the tables have just become stale, so that the node switches promptly.
         bool isUrgent = _switchPolicy.IsSwitchPending
-            || (!isHealthy && local.StalenessByGroup.Count > 1 && MaxStaleness(local, local) < 2 * offers.StalenessMargin);
+            || (!isHealthy && local.StalenessByGroup.Count > 1 && WorstStaleness(local, local) < 2 * offers.StalenessMargin);
         // Add jitter, so that two sites that tried to choose each other as upstream do not retry at the same time.
         return (isUrgent ? OfferQueryInterval / 2 : OfferQueryInterval) * (1 - (Random.Shared.NextDouble() / 2));
     }
@@ -102,8 +102,8 @@ internal sealed partial class UpstreamSelector(
             return Timeout.InfiniteTimeSpan;
         bool[] results =
             await Task.WhenAll(
-                routes.LeaderAddresses().Select(node => offers.IdentifyAsync(node, ReachabilityInterval, cancellationToken)));
-        leadership.Apply(new SiteEvent.ReachabilityChanged(IsDirect: results.Contains(true)));
+                routes.LeaderAddresses().Select(node => offers.TryIdentifySiteAsync(node, ReachabilityInterval, cancellationToken)));
+        leadership.Apply(new SiteEvent.ReachabilityChanged(CanReachLeaderSite: results.Contains(true)));
         return leadership.Upstream.ForwardsViaRelay ? ReachabilityInterval : Timeout.InfiniteTimeSpan;
     }
 
@@ -120,7 +120,7 @@ internal sealed partial class UpstreamSelector(
         TimeSpan queriedAt = Now;
         UpstreamOffer currentOffer = isHealthy ? local
             : current < 0 ? UpstreamOffer.None : await offers.GetBestOfferAsync(allRoutes[current], cancellationToken);
-        bool isFreshEnough = isHealthy || MaxStaleness(currentOffer, local) <= _maxStaleness;
+        bool isFreshEnough = isHealthy || WorstStaleness(currentOffer, local) <= _queryOffersStaleness;
         UpstreamCandidate[] candidates = await Task.WhenAll(allRoutes.Select(async (route, index) => new UpstreamCandidate(
             route.PreferenceRank,
             index == current ? currentOffer
@@ -136,15 +136,15 @@ internal sealed partial class UpstreamSelector(
         {
             // Keep a working upstream until the relay is connected. That takes four round trips, in which no change would arrive.
             if (isFreshEnough && allRoutes[next].Relay is not null)
-                await sites.PrepareUpstreamAsync(allRoutes[next].Addresses[0], cancellationToken);
-            if (await TrySwitchAsync(allRoutes[next], candidates[next].Offer.Node!, cancellationToken))
+                await sites.PreconnectUpstreamAsync(allRoutes[next].Addresses[0], cancellationToken);
+            if (await TrySwitchAsync(allRoutes[next], candidates[next].Offer.NodeUrl!, cancellationToken))
                 return;
             candidates[next] = candidates[next] with { Offer = UpstreamOffer.None };
         }
 
         if (current < 0)
             routes.SetUpstream(route: null);
-        else if (!_switchPolicy.IsSwitchPending && MaxStaleness(local, local) > 2 * offers.StalenessMargin
+        else if (!_switchPolicy.IsSwitchPending && WorstStaleness(local, local) > 2 * offers.StalenessMargin
             && allRoutes[current] is { Relay: not null } relay && !isFreshEnough)
             await LeaveCycleAsync(relay.Addresses[0], cancellationToken);
     }

@@ -32,7 +32,7 @@ internal sealed class ClonedNodeDetector
 
     /// <summary>Records who made a report. Returns the report, or a copy with a finding, which then travels to the leader site.</summary>
     /// <param name="createdAt">A lower bound on the time at which the report was made.</param>
-    public SiteReport Check(SiteReport report, TimeSpan createdAt, TimeSpan now)
+    public SiteReport RecordAndFlagClones(SiteReport report, TimeSpan createdAt, TimeSpan now)
     {
         lock (_gate)
         {

@@ -26,7 +26,7 @@ internal sealed class DownstreamReportHandler(
     // Shorter than the caller's own timeout, so that a relay that is cut off from its upstream still returns the reports that it has.
     private static readonly TimeSpan UpstreamTimeout = TimeSpan.FromSeconds(1);
 
-    private readonly ByteString _localSiteId = CommandMessages.Id(leadership.SiteId);
+    private readonly ByteString _localSiteId = CommandProtoMapper.Id(leadership.SiteId);
 
     /// <summary>
     /// Stores a batch of reports without calling any other node. The cost depends on the size of the batch, not on the number of sites.
@@ -40,24 +40,24 @@ internal sealed class DownstreamReportHandler(
         Func<Guid, string, bool> mayReportFor = placements.ReportableSites(call);
         Retain(delta.Reports, report => report.CalculateSize() <= MaxReportBytes && MayReplace(report.Id) && MayReportFor(report));
         Retain(delta.Renewals, renewal => MayReplace(renewal.Site));
-        Retain(delta.Reports, report => consents.Allows(call, report));
+        Retain(delta.Reports, report => consents.MaySubmitReport(call, report));
         // A renewal says that a site's stored report is still current. Accept it only if that report permits the caller to relay for the
         // site. Otherwise, ask the caller for the full report, because a newer one might give that permission.
         HashSet<ByteString> withoutConsent = [.. delta.Renewals.Select(static renewal => renewal.Site)
-            .Where(site => latest.Find(site) is { } stored && !consents.Allows(call, stored.Report))];
+            .Where(site => latest.Find(site) is { } stored && !consents.MaySubmitReport(call, stored.Report))];
         Retain(delta.Renewals, renewal => !withoutConsent.Contains(renewal.Site));
         Redact(call, delta.Reports);
-        UntrustedReportSender? source = SourceOf(call);
+        UnprivilegedReportSender? source = SourceOf(call);
         // The leader site sends its report only downstream.
         foreach (SiteReport report in delta.Reports)
             report.Leads &= source is null;
         ReportReceipt receipt = new()
         {
             Site = _localSiteId,
-            Epoch = CommandMessages.ToProto(leadership.LatestEpoch),
+            Epoch = CommandProtoMapper.ToProto(leadership.LatestEpoch),
             UnknownSites = { latest.AddPushed(batch, HealthReportSender.SendTimeout, source), withoutConsent },
             Path = ReportDeltas.Encode(latest.UpstreamPathFrom(_localSiteId), batch.PathEditions, latest.Uptime),
-            Answered = latest.ReadClock(),
+            Answered = latest.GetUptimeReading(),
             TimeMs = time.GetUtcNow().ToUnixTimeMilliseconds(),
         };
         Redact(call, receipt.Path.Reports);
@@ -65,18 +65,18 @@ internal sealed class DownstreamReportHandler(
 
         bool MayReplace(ByteString site) => site != _localSiteId && (latest.Find(site) is not { } stored || MayReportFor(stored.Report));
 
-        bool MayReportFor(SiteReport report) => mayReportFor(CommandMessages.Id(report.Id), report.Name);
+        bool MayReportFor(SiteReport report) => mayReportFor(CommandProtoMapper.Id(report.Id), report.Name);
     }
 
     public async Task<ReportList> ListAsync(Call call, ReportQuery query)
     {
         positions.Track(query.WantedTables);
-        await reports.FetchAsync(UpstreamTimeout, call.Cancellation);
+        await reports.RefreshReportsAsync(UpstreamTimeout, call.Cancellation);
         // The reply is a copy of all reports that the caller lacks, however small the query is. It shares their texts, so a
         // quarter is reserved. That always fits into the port's default budget.
         HashSet<ulong> knownEditions = [.. query.Editions.Where(static edition => edition != 0)];
         await call.ReplyMemory.ReserveAsync(
-            latest.Stored.Sum(stored => knownEditions.Contains(stored.Report.Edition) ? UnchangedReportBytes : stored.MemoryBytes / 4),
+            latest.AllReports.Sum(stored => knownEditions.Contains(stored.Report.Edition) ? UnchangedReportBytes : stored.MemoryBytes / 4),
             call.Cancellation);
         ReportList list = new() { Delta = peers.Handle(query), IsPartial = upstream.IsSiteListPartial };
         Redact(call, list.Delta.Reports);
@@ -90,13 +90,13 @@ internal sealed class DownstreamReportHandler(
         items.AddRange(kept);
     }
 
-    private UntrustedReportSender? SourceOf(Call call) => call.CallingSite is { } site && !placements.IsTrusted(site)
-        ? new UntrustedReportSender(string.Join('\0', [site.Name, .. site.Groups]), placements.IsRelay(site))
+    private UnprivilegedReportSender? SourceOf(Call call) => call.CallingSite is { } site && !placements.IsPromotable(site)
+        ? new UnprivilegedReportSender(string.Join('\0', [site.Name, .. site.Groups]), placements.IsRelay(site))
         : null;
 
     private void Redact(Call call, RepeatedField<SiteReport> sites)
     {
-        Func<string, bool> isAllowed = access.GetTableFilter(call);
+        Func<string, bool> isAllowed = access.GetReplicableTableFilter(call);
         foreach (SiteReport site in sites)
         {
             Retain(site.Positions, position => isAllowed(position.Table));

@@ -19,7 +19,7 @@ internal sealed record TimestampedReport(SiteReport Report, TimeSpan CreatedAt, 
     public long MemoryBytes { get; } = (ReportSanitizer.EstimateHeapBytes(Report) + 1023) & ~1023L;
 
     /// <summary>The sender whose limit the report counts against, or null if the sender is trusted.</summary>
-    public UntrustedReportSender? Source { get; init; }
+    public UnprivilegedReportSender? Source { get; init; }
 
     public bool IsRecentAt(TimeSpan now) => (now - CreatedAt).TotalMilliseconds <= HealthDiagnosis.SilenceTimeoutMs;
 }
@@ -31,11 +31,11 @@ internal sealed record TimestampedReport(SiteReport Report, TimeSpan CreatedAt, 
 /// <param name="maxBytes">The limit on the memory of all reports.</param>
 internal sealed class HealthReportCache(TimeProvider time, long maxBytes)
 {
-    private const ulong MaxAgeMs = 1UL << 40;
+    private const ulong MaxValidAgeMs = 1UL << 40;
 
     private readonly ReportStore _store = new(maxBytes);
     private readonly ClonedNodeDetector _duplicateDetector = new();
-    private readonly ByteString _clockId = CommandMessages.Id(Guid.NewGuid());
+    private readonly ByteString _clockId = CommandProtoMapper.Id(Guid.NewGuid());
     private readonly long _startedAt = time.GetTimestamp();
 
     /// <summary>Uses at most an eighth of the heap's limit, and at most 256 MiB.</summary>
@@ -47,16 +47,16 @@ internal sealed class HealthReportCache(TimeProvider time, long maxBytes)
     /// <summary>Monotonic time since this node started.</summary>
     public TimeSpan Uptime => time.GetElapsedTime(_startedAt);
 
-    public IEnumerable<TimestampedReport> Stored => _store.BySite.Select(static pair => pair.Value);
+    public IEnumerable<TimestampedReport> AllReports => _store.BySite.Select(static pair => pair.Value);
 
     /// <summary>The reports that are at most ten seconds old. A site whose report is older counts as silent.</summary>
-    public IEnumerable<TimestampedReport> Recent => Stored.Where(IsRecent);
+    public IEnumerable<TimestampedReport> Recent => AllReports.Where(IsRecent);
 
     /// <summary>
     /// Returns <see cref="Uptime"/> as a message for a downstream site. That site then timestamps its reports by this node's clock, so that
     /// this node can tell how old they are.
     /// </summary>
-    public ClockReading ReadClock() => new() { Clock = _clockId, Ms = (long)Uptime.TotalMilliseconds };
+    public ClockReading GetUptimeReading() => new() { Clock = _clockId, Ms = (long)Uptime.TotalMilliseconds };
 
     /// <summary>Returns copies of all reports, with their ages brought up to date.</summary>
     public Dictionary<Guid, SiteReport> CopyAll() =>
@@ -80,8 +80,8 @@ internal sealed class HealthReportCache(TimeProvider time, long maxBytes)
 
     /// <summary>The leader site at the end of a site's chain of upstreams, or null if its report is missing or not recent.</summary>
     public Guid? RecentLeaderSite(Guid site) =>
-        UpstreamPathFrom(CommandMessages.Id(site)) is [.., { Report.Leads: true } leader] && IsRecent(leader)
-            ? CommandMessages.Id(leader.Report.Id)
+        UpstreamPathFrom(CommandProtoMapper.Id(site)) is [.., { Report.Leads: true } leader] && IsRecent(leader)
+            ? CommandProtoMapper.Id(leader.Report.Id)
             : null;
 
     public void AddLocal(SiteReport report, TimeSpan createdAt) => Add(report, createdAt, shouldForward: true, source: null, isLocal: true);
@@ -102,7 +102,7 @@ internal sealed class HealthReportCache(TimeProvider time, long maxBytes)
     /// The ids of the sites whose reports must be resent in full, because this node lacks the version that their delta refers to.
     /// </returns>
     /// <exception cref="InvalidDataException">A site's id is malformed.</exception>
-    public List<ByteString> AddPushed(ReportBatch batch, TimeSpan timeout, UntrustedReportSender? source) => Add(
+    public List<ByteString> AddPushed(ReportBatch batch, TimeSpan timeout, UnprivilegedReportSender? source) => Add(
         batch.Delta,
         batch.NotBefore is { } reading && reading.Clock == _clockId
             ? TimeSpan.FromMilliseconds(Math.Clamp(reading.Ms, 0, (long)Uptime.TotalMilliseconds))
@@ -137,9 +137,10 @@ internal sealed class HealthReportCache(TimeProvider time, long maxBytes)
     public bool IsCloned(ByteString site) =>
         Find(site) is { } stored && IsRecent(stored) && ClonedNodeDetector.FindingsIn(stored.Report).Any();
 
-    public TimestampedReport? Find(ByteString site) => site.Length == 16 ? _store.BySite.GetValueOrDefault(CommandMessages.Id(site)) : null;
+    public TimestampedReport? Find(ByteString site) =>
+        site.Length == 16 ? _store.BySite.GetValueOrDefault(CommandProtoMapper.Id(site)) : null;
 
-    private List<ByteString> Add(ReportDelta? delta, TimeSpan asOf, bool shouldForward, UntrustedReportSender? source)
+    private List<ByteString> Add(ReportDelta? delta, TimeSpan asOf, bool shouldForward, UnprivilegedReportSender? source)
     {
         List<ByteString> unknownSites = [];
         foreach (SiteReport report in delta?.Reports.Select(ReportSanitizer.Sanitize).OfType<SiteReport>() ?? [])
@@ -158,15 +159,16 @@ internal sealed class HealthReportCache(TimeProvider time, long maxBytes)
 
     /// <summary>Converts a report's age to a creation time on this node's clock, and stores the report.</summary>
     /// <param name="asOf">A lower bound on the time at which the report's age was measured.</param>
-    private void Add(SiteReport report, TimeSpan asOf, bool shouldForward, UntrustedReportSender? source, bool isLocal = false)
+    private void Add(SiteReport report, TimeSpan asOf, bool shouldForward, UnprivilegedReportSender? source, bool isLocal = false)
     {
-        Guid site = CommandMessages.Id(report.Id);
+        Guid site = CommandProtoMapper.Id(report.Id);
         // Skip a report without an age: it is only a placeholder for a site. Also skip one whose age is large enough to overflow below,
         // because the exception would fail the whole batch of reports.
-        if (!report.HasAgeMs || report.AgeMs > MaxAgeMs)
+        if (!report.HasAgeMs || report.AgeMs > MaxValidAgeMs)
             return;
         TimeSpan createdAt = asOf - TimeSpan.FromMilliseconds(report.AgeMs);
-        TimestampedReport dated = new(_duplicateDetector.Check(report, createdAt, Uptime), createdAt, shouldForward) { Source = source };
+        TimestampedReport dated =
+            new(_duplicateDetector.RecordAndFlagClones(report, createdAt, Uptime), createdAt, shouldForward) { Source = source };
         _store.Add(site, dated, isLocal, Uptime);
     }
 }

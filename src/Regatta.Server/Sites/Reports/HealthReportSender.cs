@@ -16,7 +16,7 @@ internal sealed class HealthReportSender(
     /// <summary>The call reuses the replication connection, so it needs only one round trip.</summary>
     public static readonly TimeSpan SendTimeout = TimeSpan.FromSeconds(3);
 
-    private const int BatchBytes = 128 << 10;
+    private const int MaxBatchBytes = 128 << 10;
     private const int MaxBatches = 32;
 
     // How often an unchanged report is resent in full. The receiver filters a report by table permissions before storing it, so it needs a
@@ -79,9 +79,10 @@ internal sealed class HealthReportSender(
     /// Returns the undelivered reports. The sites that have waited longest come first, so that none is starved on a slow link.
     /// </summary>
     private Queue<TimestampedReport> GetPending() =>
-        new(latest.Stored.Where(entry => entry.ShouldForward && entry.CreatedAt > LastDeliveredAt(entry)).OrderBy(LastDeliveredAt));
+        new(latest.AllReports.Where(entry => entry.ShouldForward && entry.CreatedAt > LastDeliveredReportCreatedAt(entry))
+            .OrderBy(LastDeliveredReportCreatedAt));
 
-    private TimeSpan LastDeliveredAt(TimestampedReport site) =>
+    private TimeSpan LastDeliveredReportCreatedAt(TimestampedReport site) =>
         _deliveredBySite.GetValueOrDefault(site.Report.Id)?.CreatedAt ?? TimeSpan.MinValue;
 
     private async Task<ReportReceipt> SendBatchAsync(Queue<TimestampedReport> pending, CancellationToken cancellationToken)
@@ -92,7 +93,7 @@ internal sealed class HealthReportSender(
         if (_upstreamClock is ({ } reading, var receivedAt))
             batch.NotBefore = new ClockReading(reading) { Ms = reading.Ms + (long)(now - receivedAt).TotalMilliseconds };
         List<TimestampedReport> sent = [];
-        for (int bytes = 0; bytes < BatchBytes && pending.TryDequeue(out TimestampedReport? entry); sent.Add(entry))
+        for (int bytes = 0; bytes < MaxBatchBytes && pending.TryDequeue(out TimestampedReport? entry); sent.Add(entry))
             bytes += batch.Delta.Add(entry, _deliveredBySite.GetValueOrDefault(entry.Report.Id)?.Edition == entry.Report.Edition, now);
 
         ReportReceipt receipt = await send(batch, limit.Token);

@@ -27,11 +27,11 @@ internal sealed class NodeReadiness(
     /// Whether low disk space counts as a problem. A node that is low on space still serves reads and deletes.
     /// </param>
     public IReadOnlyList<string> GetNotReadyReasons(bool includeDisk = true) => node.HasHealthierPeer && !IsStopping
-        ? [.. GetLocalReasons(includeDisk), .. node.GetImpairments().Take(1).Select(static impairment => impairment.Message)]
-        : GetLocalReasons(includeDisk);
+        ? [.. GetLocalNotReadyReasons(includeDisk), .. node.GetImpairments().Take(1).Select(static impairment => impairment.Message)]
+        : GetLocalNotReadyReasons(includeDisk);
 
     /// <summary>Returns those <see cref="GetNotReadyReasons"/> that do not depend on how well the node's peers do.</summary>
-    public IReadOnlyList<string> GetLocalReasons(bool includeDisk = true)
+    public IReadOnlyList<string> GetLocalNotReadyReasons(bool includeDisk = true)
     {
         if (served.CloseError is { } closed)
             return [closed.Message];
@@ -47,14 +47,14 @@ internal sealed class NodeReadiness(
         [
             .. disk, .. arrivals.GetNotReadyReasons(), .. DescribeWriteBlock(tables) is { } reason ? [reason] : Array.Empty<string>(),
             .. tables.Faults.Values.Select(static fault => fault.Message), .. tables.Tables.Select(DescribeFault).OfType<string>(),
-            .. DescribeLeaderless(tables, groups.Site), .. follower.HasUpstream ? [] : CycleWarnings(),
+            .. DescribeLeaderless(tables, groups.PeerRpc), .. follower.HasUpstream ? [] : CycleWarnings(),
         ];
     }
 
     /// <summary>Free disk space of the site's nodes, as far as this node knows it.</summary>
-    public IReadOnlyList<NodeDiskStatus> Disks => groups.Disks;
+    public IReadOnlyList<NodeDiskStatus> Disks => groups.NodeDisks;
 
-    public int UnreachableNodeCount => groups.Site.UnreachableNodeDescriptions.Length;
+    public int UnreachableNodeCount => groups.PeerRpc.UnreachableNodeDescriptions.Length;
 
     /// <summary>Returns warnings for the operator about problems that need not make the node unready.</summary>
     public IEnumerable<string> GetWarnings() =>
@@ -96,10 +96,10 @@ internal sealed class NodeReadiness(
         if (gate.StartupBlock is { } startup)
             return startup.Describe();
         if (!site.IsLeaderSite)
-            return reconciler.IsCurrent ? null : "opening new tables";
+            return reconciler.IsReconciled ? null : "opening new tables";
         return (
             from table in tables.Tables
-            let reason = RecoveryState.TableBlock(site, gate.ProgressOf(table))
+            let reason = RecoveryState.GetTableWriteBlock(site, gate.EpochStateOf(table))
             where reason is not null
             orderby reason is WriteBlockReason.AwaitingEpoch(IsNewTable: true)
             select reason is WriteBlockReason.AwaitingBreak ? $"table '{table.Name}' is {reason.Describe()}" : reason.Describe())

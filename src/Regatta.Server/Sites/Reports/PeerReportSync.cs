@@ -44,9 +44,9 @@ internal sealed class PeerReportSync(
 
     private IEnumerable<TimestampedReport> InScope(Scope scope) => scope switch
     {
-        Scope.Path => latest.UpstreamPathFrom(CommandMessages.Id(leadership.SiteId)),
+        Scope.Path => latest.UpstreamPathFrom(CommandProtoMapper.Id(leadership.SiteId)),
         Scope.Recent => latest.Recent,
-        _ => latest.Stored,
+        _ => latest.AllReports,
     };
 
     /// <summary>

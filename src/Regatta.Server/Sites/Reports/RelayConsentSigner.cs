@@ -22,17 +22,17 @@ internal sealed class RelayConsentSigner(
     private volatile SignedConsent? _cachedConsent;
 
     /// <summary>Returns null if the site uses no relay or has no certificate.</summary>
-    public RelayConsent? Sign()
+    public RelayConsent? SignAllowedRelays()
     {
         if (leadership.Upstream.Relay is not { } relay || certificates.Current is not { Certificate: not null } current)
             return null;
         string[] relays =
-            [relay.Name, .. latest.UpstreamPathFrom(CommandMessages.Id(relay.Id)).Skip(1).Select(static hop => hop.Report.Name)];
+            [relay.Name, .. latest.UpstreamPathFrom(CommandProtoMapper.Id(relay.Id)).Skip(1).Select(static hop => hop.Report.Name)];
         // Reuse the last signature if possible. A new one would change the report, which would then have to be sent in full.
         if (_cachedConsent is { } last && last.SignedWith == current && last.Consent.Relays.SequenceEqual(relays))
             return last.Consent;
         (string signer, byte[] signature) =
-            current.Sign(ConsentPayload(CommandMessages.Id(leadership.SiteId), options.ClusterName, relays));
+            current.Sign(ConsentPayload(CommandProtoMapper.Id(leadership.SiteId), options.ClusterName, relays));
         RelayConsent consent = new() { Relays = { relays }, Signer = signer, Signature = ByteString.CopyFrom(signature) };
         _cachedConsent = new SignedConsent(current, consent);
         return consent;
@@ -43,7 +43,7 @@ internal sealed class RelayConsentSigner(
     /// that site's signed consent.
     /// </summary>
     /// <exception cref="InvalidDataException">The site's id is malformed.</exception>
-    public bool Allows(Call call, SiteReport report)
+    public bool MaySubmitReport(Call call, SiteReport report)
     {
         SiteReport? stored = latest.Find(report.Id)?.Report;
         if (call.CallingSite is not { } caller || IsAuthor(caller))
@@ -63,7 +63,8 @@ internal sealed class RelayConsentSigner(
             return false;
         }
 
-        bool IsAuthor(Caller site) => placements.MayActFor(site, CommandMessages.Id(report.Id), [report.Name, stored?.Name ?? report.Name]);
+        bool IsAuthor(Caller site) =>
+            placements.MayActFor(site, CommandProtoMapper.Id(report.Id), [report.Name, stored?.Name ?? report.Name]);
     }
 
     /// <summary>The fixed first line ensures that these bytes cannot be confused with anything else that the key signs.</summary>

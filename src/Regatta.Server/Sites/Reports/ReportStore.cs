@@ -5,7 +5,7 @@ namespace Regatta.Server.Sites.Reports;
 
 /// <summary>A node without the right <c>promote</c> that sends reports. Its reports may fill only a part of the store.</summary>
 /// <param name="Identity">The names in its certificate.</param>
-internal sealed record UntrustedReportSender(string Identity, bool IsRelay);
+internal sealed record UnprivilegedReportSender(string Identity, bool IsRelay);
 
 /// <summary>
 /// Holds one report per site in bounded memory. Only sites that have stopped reporting are evicted, so reports for fake sites cannot
@@ -21,7 +21,7 @@ internal sealed class ReportStore(long maxBytes)
     private const int MaxSmallReportBytes = 16 << 10;
 
     // The reports of one name, one edge site or one relay may use 1/N of the store.
-    private const int NameShareDivisor = 8;
+    private const int PerSourceShareDivisor = 8;
     private const int EdgeSiteShareDivisor = 5;
     private const int RelayShareDivisor = 2;
 
@@ -31,7 +31,7 @@ internal sealed class ReportStore(long maxBytes)
 
     private readonly ConcurrentDictionary<Guid, TimestampedReport> _bySite = new();
     private readonly Dictionary<string, (int Sites, long Bytes)> _usageByName = [];
-    private readonly Dictionary<UntrustedReportSender, (int Sites, long Bytes)> _usageBySource = [];
+    private readonly Dictionary<UnprivilegedReportSender, (int Sites, long Bytes)> _usageBySource = [];
     private readonly Lock _gate = new();
     private long _usedBytes;
     private TimeSpan _nextEvictionAt;
@@ -71,7 +71,8 @@ internal sealed class ReportStore(long maxBytes)
     {
         string name = incoming.Report.Name;
         if (name != ServerOptions.DefaultClusterName
-            && Exceeds(_usageByName.GetValueOrDefault(name), name == existing?.Report.Name, MaxSitesPerName, maxBytes / NameShareDivisor))
+            && Exceeds(
+                _usageByName.GetValueOrDefault(name), name == existing?.Report.Name, MaxSitesPerName, maxBytes / PerSourceShareDivisor))
             return stored => stored.Report.Name == name;
         int divisor = incoming.Source is { IsRelay: true } ? RelayShareDivisor : EdgeSiteShareDivisor;
         if (incoming.Source is { } source

@@ -15,15 +15,15 @@ internal sealed class SiteHealthQueries(
 {
     private const int MaxListedProblems = 10;
 
-    private static readonly TimeSpan ClientTimeout = TimeSpan.FromSeconds(1.5);
+    private static readonly TimeSpan ClientQueryFetchTimeout = TimeSpan.FromSeconds(1.5);
 
     /// <summary>Returns the site reports that this node has: its own site first, then the leader site, then the rest by name.</summary>
     public SitesResponse ListWithPositions()
     {
         Dictionary<Guid, SiteReport> sites = latest.CopyAll();
-        sites.TryAdd(leadership.SiteId, new SiteReport { Id = CommandMessages.Id(leadership.SiteId), Name = options.ClusterName });
+        sites.TryAdd(leadership.SiteId, new SiteReport { Id = CommandProtoMapper.Id(leadership.SiteId), Name = options.ClusterName });
         foreach (SiteNodeRecord silent in gossip.RegisteredNodes().Where(node => !sites.ContainsKey(node.Site)))
-            sites.Add(silent.Site, new SiteReport { Id = CommandMessages.Id(silent.Site), Name = silent.SiteName });
+            sites.Add(silent.Site, new SiteReport { Id = CommandProtoMapper.Id(silent.Site), Name = silent.SiteName });
 
         // Use the latest epoch to tell which site leads. The reports can be wrong: after a failed leader site has been replaced, its last
         // report still says that it leads.
@@ -75,9 +75,9 @@ internal sealed class SiteHealthQueries(
     /// <summary>
     /// Fetches health reports from the upstream site and from this site's other nodes. Skips any node that does not answer in time.
     /// </summary>
-    public Task FetchAsync(CancellationToken cancellationToken) => FetchAsync(ClientTimeout, cancellationToken);
+    public Task FetchAsync(CancellationToken cancellationToken) => RefreshReportsAsync(ClientQueryFetchTimeout, cancellationToken);
 
-    public Task FetchAsync(TimeSpan timeout, CancellationToken cancellationToken) =>
+    public Task RefreshReportsAsync(TimeSpan timeout, CancellationToken cancellationToken) =>
         Task.WhenAll(
             peers.RefreshAsync(positions.RecentlyRequested(), cancellationToken), upstream.RefreshAsync(timeout, cancellationToken));
 

@@ -25,19 +25,19 @@ internal static class SitePatterns
         if (patterns.Any(static entry => entry.Length > MaxPatternLength))
             throw ServerError.Invalid($"a site's name has more than {MaxPatternLength} characters; use a prefix and *").ToException();
         if (FirstUnmatched(patterns, sites) is { } pattern)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"no known site matches '{pattern}'; use a name from `regatta site list`, or a prefix followed by *").ToException();
     }
 
     /// <summary>Builds the reply for a client that is waiting for a revision to reach the selected sites.</summary>
     /// <param name="isPartial">Whether the list of sites might be incomplete.</param>
     /// <exception cref="ServerException">A pattern matches no site that is allowed to have the table.</exception>
-    public static RevisionSitesResponse Select(RevisionAtSite[] sites, IList<string> patterns, string table, bool isPartial)
+    public static RevisionSitesResponse BuildResponse(RevisionAtSite[] sites, IList<string> patterns, string table, bool isPartial)
     {
         ThrowUnlessEachMatches(patterns, [.. sites.Select(static site => site.Name)]);
         string[] eligible = [.. sites.Where(static site => site.Presence != Presence.Excluded).Select(static site => site.Name)];
         if (FirstUnmatched(patterns, eligible) is { } unmatched)
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"no site that matches '{unmatched}' is allowed to replicate table '{table}'; name other sites, "
                 + "or allow the table with `regatta limit set site-tables`")
                 .ToException();

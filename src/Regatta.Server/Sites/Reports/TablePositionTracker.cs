@@ -63,7 +63,7 @@ internal sealed class TablePositionTracker(ServedTables served, HealthReportCach
     public IEnumerable<TablePosition> GetPositions() =>
         TrackedByAnySite().Distinct().Take(MaxTrackedTables).Order(StringComparer.Ordinal).Select(PositionOf).OfType<TablePosition>();
 
-    private IEnumerable<string> TrackedByAnySite() => TrackedTables().Concat(latest.Stored
+    private IEnumerable<string> TrackedByAnySite() => TrackedTables().Concat(latest.AllReports
         .Where(stored => stored.Report.WantedTables.Count > 0 && latest.IsRecent(stored))
         .OrderByDescending(static stored => stored.Report.Leads).SelectMany(static stored => stored.Report.WantedTables));
 

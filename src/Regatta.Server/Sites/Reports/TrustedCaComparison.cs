@@ -16,7 +16,7 @@ internal sealed class TrustedCaComparison(CertificateStore certificates, HealthR
 
     /// <summary>Whether the leader site reports other CAs than this node has. Reports are not signed, so this is only a hint.</summary>
     public bool DifferFromLeaderSite() =>
-        latest.UpstreamPathFrom(CommandMessages.Id(leadership.SiteId))
+        latest.UpstreamPathFrom(CommandProtoMapper.Id(leadership.SiteId))
             is [_, .., { Report: { Leads: true, Authorities: [_, ..] remote } } leader]
         && latest.IsRecent(leader) && !remote.ToHashSet().SetEquals(GetLocal());
 

@@ -6,7 +6,7 @@ namespace Regatta.Server.Sites.Reports;
 /// <summary>Tells from the sites' reports which of them cannot reach a standby. Silent sites do not count. Immutable.</summary>
 internal sealed class UnreachableStandbys(IEnumerable<SiteReport> sites)
 {
-    private readonly ILookup<ByteString, (string Name, string Reason)> _failures = sites
+    private readonly ILookup<ByteString, (string Name, string Reason)> _failuresByStandby = sites
         .Where(static site => !HealthDiagnosis.IsSilent(site))
         .SelectMany(static site => site.StandbyChecks?.Failures ?? [], static (site, failure) => (site.Name, Failure: failure))
         .ToLookup(static entry => entry.Failure.Site, static entry => (entry.Name, entry.Failure.Reason));
@@ -15,7 +15,7 @@ internal sealed class UnreachableStandbys(IEnumerable<SiteReport> sites)
     public string? ProblemOf(SiteReport standby)
     {
         if (standby.Leads || standby.StandbyChecks is null || HealthDiagnosis.IsSilent(standby)
-            || _failures[standby.Id].ToArray() is not [var first, ..] failures)
+            || _failuresByStandby[standby.Id].ToArray() is not [var first, ..] failures)
             return null;
         string names = NameList.FormatNames([.. failures.Select(static failure => failure.Name)]);
         return $"{names} cannot reach this standby at {first.Reason}";

@@ -22,13 +22,13 @@ internal sealed class UpstreamReportFetcher(
     private readonly Lock _gate = new();
     private Task _fetchTask = Task.CompletedTask;
     private TimeSpan _nextFetchAt;
-    private long _completeUntilTicks;
+    private long _siteListCompleteUntilTicks;
 
     /// <summary>
     /// Whether the list of sites might be incomplete, because no full list has arrived from the leader site recently. In that case, healthy
     /// sites can also appear to have stopped reporting.
     /// </summary>
-    public bool IsSiteListPartial => !IsTopmostSite && latest.Uptime.Ticks >= Volatile.Read(ref _completeUntilTicks);
+    public bool IsSiteListPartial => !IsTopmostSite && latest.Uptime.Ticks >= Volatile.Read(ref _siteListCompleteUntilTicks);
 
     private bool IsTopmostSite => leadership.IsLeaderSite || catalogue.FollowsGoRegatta;
 
@@ -55,13 +55,13 @@ internal sealed class UpstreamReportFetcher(
     {
         using TimeLimit limit = new(FetchTimeout, time, CancellationToken.None);
         TimeSpan sentAt = latest.Uptime;
-        ReportQuery query = new() { Editions = { latest.Stored.Editions() }, WantedTables = { positions.RecentlyRequested() } };
+        ReportQuery query = new() { Editions = { latest.AllReports.Editions() }, WantedTables = { positions.RecentlyRequested() } };
         try
         {
             ReportList list = await remote.ListReportsAsync(query, limit.Token);
             latest.AddFetched(list.Delta, sentAt);
             if (!list.IsPartial)
-                Volatile.Write(ref _completeUntilTicks, (latest.Uptime + CompleteListTtl).Ticks);
+                Volatile.Write(ref _siteListCompleteUntilTicks, (latest.Uptime + CompleteListTtl).Ticks);
         }
         catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException)
         {

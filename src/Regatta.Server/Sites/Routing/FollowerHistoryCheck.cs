@@ -55,5 +55,6 @@ internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler 
     }
 
     private static ServerException DivergedError(string reason) =>
-        ServerError.Precondition($"nothing was written, because {reason}. For details, run `regatta status` at this site").ToException();
+        ServerError.FailedPrecondition($"nothing was written, because {reason}. For details, run `regatta status` at this site")
+            .ToException();
 }

@@ -22,7 +22,7 @@ internal sealed class GoWriteForwarder(
     /// <summary>
     /// The longest time for which forwarding stays paused. It then resumes, in case the node that requested the pause has crashed.
     /// </summary>
-    private static readonly TimeSpan MaxPause = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan MaxForwardingPause = TimeSpan.FromSeconds(30);
 
     private long _pausedAt;
 
@@ -43,7 +43,7 @@ internal sealed class GoWriteForwarder(
                 $"the table name is not valid at this site ({problem}); if the leader site, which runs Go Regatta, has such a table, "
                 + "write to the leader site directly")
                 .ToException();
-        if (Volatile.Read(ref _pausedAt) is not 0 and var pausedAt && time.GetElapsedTime(pausedAt) < MaxPause)
+        if (Volatile.Read(ref _pausedAt) is not 0 and var pausedAt && time.GetElapsedTime(pausedAt) < MaxForwardingPause)
             throw ServerError.NotLeaderSite.ToException();
 
         WriteResult result = await leaderSite.WriteAsync(call.ThrowIfComparesUnsupported(command as TxnCommand), command, deadline);
@@ -78,7 +78,7 @@ internal sealed class GoWriteForwarder(
         // If the table is new, wait for it. This site creates it the next time that it lists the leader site's tables.
         for (long revision = reconciler.ReconciledRevision; (table = tables.Find(name)) is null || table.GoShardId < header.GroupId;)
         {
-            await reconciler.WaitAsync(revision + 1, deadline);
+            await reconciler.WaitForCatalogueRevisionAsync(revision + 1, deadline);
             revision = reconciler.ReconciledRevision;
         }
 

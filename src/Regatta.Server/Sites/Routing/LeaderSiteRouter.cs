@@ -36,11 +36,11 @@ internal sealed class LeaderSiteRouter(
             {
                 if (MustForward(call))
                 {
-                    await progress.ThrowIfUnforwardableAsync(deadline);
+                    await progress.ThrowIfForwardLinkDeadAsync(deadline);
                     return await forward(deadline);
                 }
 
-                progress.ThrowIfIsolated();
+                progress.ThrowIfCutOffFromOtherSites();
                 ThrowIfStalled(table);
                 // Writes are suspended while another site might have been promoted. Check that first, so that we do not report "not found"
                 // for a table that exists at the new leader site.
@@ -103,7 +103,7 @@ internal sealed class LeaderSiteRouter(
         PrepareForwardedCall(call, table, comparesHistory) with
         {
             IgnoresSession = true,
-            TablesToken = access.HasRules ? null : call.BearerToken,
+            TablesToken = access.IsAccessControlEnabled ? null : call.BearerToken,
         };
 
     /// <summary>

@@ -28,19 +28,19 @@ internal sealed class SessionConsistency(
     /// Starts a call in a session. If the session has seen a newly created or recreated table, waits until that table exists on this node.
     /// </summary>
     /// <returns>The table's revision in the session token, or 0 if the token has none or the call has no session.</returns>
-    public ValueTask<long> BeginAsync(Call call, ByteString name) =>
+    public ValueTask<long> WaitForSessionTableAsync(Call call, ByteString name) =>
         call.Session is { } session ? ValidateSessionAsync(call, session, name) : default;
 
     /// <summary>
     /// Refuses a call from another site if the call's session token has the id of a different deployment. The named table does not have to
     /// exist on this node.
     /// </summary>
-    public void ThrowIfOtherHistory(Call call, ByteString name)
+    public void ThrowIfOtherDeployment(Call call, ByteString name)
     {
         if (!call.IsFromSite || call.Session is not { } session || session.OtherHistory(_historyId, name.Span) is not { } other)
             return;
         call.Session = session.Instead(name.Span, new SeenTable(_historyId, SeenTable.NoIncarnation, 0));
-        throw ServerError.Precondition(
+        throw ServerError.FailedPrecondition(
             $"a follower site of deployment {other:N} forwarded this request to the leader site of a different deployment "
             + $"({_historyId:N}); "
             + "the follower site's replication.leader-address may be wrong, or the leader site may have been recreated").ToException();
@@ -59,7 +59,8 @@ internal sealed class SessionConsistency(
         || (session.Find(_historyId, name.Span) is { } seen
             ? seen.Number == replaced.Incarnation.Number && session.FindLowest(_historyId, name.Span) is null
                 && alias.GetReadSource(replaced).Group.Reader is var reader
-                && seen.Revision <= reader.Revision && !reader.MayHaveDiscarded(seen.Revision) && reader.Staging.OwnsRevision(seen.Revision)
+                && seen.Revision <= reader.Revision && !reader.MayHaveDiscarded(seen.Revision)
+                && reader.RevisionScheme.OwnsRevision(seen.Revision)
             : session.HasRoomFor(_historyId, name.Span) && session.OtherHistory(_historyId, name.Span) is null);
 
     public void Record(Call call, ByteString name, in ReplyHeader header)
@@ -101,8 +102,8 @@ internal sealed class SessionConsistency(
     public void ThrowIfDiscarded(Call call, ByteString name, in FreshnessRequirement read)
     {
         ThrowIfDiscarded(call, name, read.SessionRevision);
-        ThrowIfDiscarded(call, name, read.RequestedRevision);
-        if (read.MinRevision > Math.Max(read.SessionRevision, read.RequestedRevision))
+        ThrowIfDiscarded(call, name, read.RequestedMinRevision);
+        if (read.MinRevision > Math.Max(read.SessionRevision, read.RequestedMinRevision))
             ThrowIfDiscarded(call, name, read.MinRevision);
     }
 
@@ -118,14 +119,14 @@ internal sealed class SessionConsistency(
     private async ValueTask<long> ValidateSessionAsync(Call call, SessionToken session, ByteString name)
     {
         if (!session.HasRoomFor(_historyId, name.Span))
-            call.Session = session = tables.Snapshot.Tables.Aggregate(session, TrimLowestRevision);
+            call.Session = session = tables.Snapshot.Tables.Aggregate(session, DropLowestRevisionIfSafe);
         if (!session.HasRoomFor(_historyId, name.Span))
         {
             // If the client sent several session tokens, the merged token can be too long for any node to accept. In that case, return no
             // token, so that the client keeps the ones it has.
             if (session.ToString().Length > SessionToken.MaxLength)
                 call.Session = null;
-            throw ServerError.Precondition(
+            throw ServerError.FailedPrecondition(
                 $"the session has seen {session.Count} tables, and its token cannot track any more; start a new session, "
                     + "or use one session per task")
                     .ToException();
@@ -138,7 +139,7 @@ internal sealed class SessionConsistency(
                 await WaitForRecoveryAsync(call, name, seen);
             // Do not throw here if the table was deleted or cannot be served. The read or write that follows reports that error.
             if (await FindAsync(call, name, seen.Number) is not { } table)
-                return catalogue.IsAfterDeletion(name.ToStringUtf8(), seen.Revision) ? seen.Revision : 0;
+                return catalogue.IsRecreatedSinceDeletion(name.ToStringUtf8(), seen.Revision) ? seen.Revision : 0;
             ThrowIfReplaced(call, name, table);
             ThrowIfDiscarded(call, name, table, seen.Revision);
             if (session.FindLowest(_historyId, name.Span) is { } lowest)
@@ -178,7 +179,7 @@ internal sealed class SessionConsistency(
     /// a history break between the two could have discarded the lowest. If this node knows that there was no such break, it drops the
     /// lowest revision from the token.
     /// </summary>
-    private SessionToken TrimLowestRevision(SessionToken session, ServedTable table)
+    private SessionToken DropLowestRevisionIfSafe(SessionToken session, ServedTable table)
     {
         byte[] name = Encoding.UTF8.GetBytes(table.Name);
         return session.FindLowest(_historyId, name) is { } lowest && session.Find(_historyId, name) is { } seen
@@ -222,7 +223,7 @@ internal sealed class SessionConsistency(
         if (table?.Incarnation.Number >= number || tables.CloseError is not null)
             return table;
         // Do not wait for a table that was created under a former leader site. If the catalogue lacks it now, it will never appear.
-        if (CatalogueKeys.EpochOf(number) < catalogue.Epoch.Number && reconciler.IsCurrent)
+        if (CatalogueKeys.EpochOf(number) < catalogue.Epoch.Number && reconciler.IsReconciled)
             return tables.Find(name);
         using CallDeadline deadline = deadlines.Start(call);
         try
@@ -260,7 +261,7 @@ internal sealed class SessionConsistency(
         // case.
         throw GetTokenRevision(call, name) == revision
             ? ResetAndRefuse(call, name, table, reason)
-            : ServerError.Precondition($"{reason}; repeat the read without min_revision").ToException();
+            : ServerError.FailedPrecondition($"{reason}; repeat the read without min_revision").ToException();
     }
 
     private ServerException ResetAndRefuse(Call call, ByteString name, ServedTable table, string reason)
@@ -268,7 +269,7 @@ internal sealed class SessionConsistency(
         ServedTable source = call.IsFromSite ? table : alias.GetReadSource(table);
         SeenTable restart = new(_historyId, table.Incarnation.Number, source.Group.Reader.Break.Revision);
         call.Session = call.Session!.Instead(name.Span, restart);
-        return ServerError.Precondition(
+        return ServerError.FailedPrecondition(
             $"{reason}; start a new session. To reset the session for this table only, "
                 + $"continue with the session token from this reply's gRPC trailer {SessionToken.MetadataName}")
             .ToException();

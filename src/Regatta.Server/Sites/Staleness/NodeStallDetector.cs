@@ -24,7 +24,7 @@ internal sealed class NodeStallDetector(
 
     // Added to the lag of an impaired node, so that clients prefer any node that is only a few seconds staler.
     private static readonly TimeSpan ImpairedLagPenalty = TimeSpan.FromSeconds(10);
-    private static readonly TimeSpan MaxLag = TimeSpan.FromDays(1);
+    private static readonly TimeSpan LagWhenStalenessUnknown = TimeSpan.FromDays(1);
 
     private readonly TimeSpan _gracePeriod = TimeSpan.FromSeconds(Math.Max(3, 3 * electionTimeout.TotalSeconds));
     private readonly TimeSpan _maxStaleness = TimeSpan.FromSeconds(Math.Max(5, 10 * options.ReplicationProbeInterval.TotalSeconds));
@@ -44,7 +44,7 @@ internal sealed class NodeStallDetector(
         DiskStallReason is not null,
         served.Snapshot.Tables.Count(table => table.Group.LeaderNodeId == 0 || IsStaleNow(table))
             + (catalogue.Group.LeaderNodeId == 0 ? 1 : 0),
-        leadership.IsLeaderSite ? gate.IsHoldingWrites : upstream.Outage is not null);
+        leadership.IsLeaderSite ? gate.IsLeaderSiteWriteBlocked : upstream.Outage is not null);
 
     /// <summary>The rank by the problems that have outlasted the grace period. Never worse than <see cref="CurrentImpairment"/>.</summary>
     public ImpairmentRank SustainedImpairment => new(
@@ -53,21 +53,23 @@ internal sealed class NodeStallDetector(
         CutOffReason is not null);
 
     /// <summary>Whether the thread that runs Raft and syncs its log hangs.</summary>
-    public bool HasStalledLog => groups.CurrentLogPassDuration >= StallTimeout;
+    public bool HasStalledLog => groups.CurrentRaftLoopPassDuration >= StallTimeout;
 
     private string? DiskStallReason => HasStalledLog ? StalledRaftLogMessage : groups.IsLogSlow ? SlowRaftLogMessage : _applyStallReason;
 
     private IEnumerable<ServedTable> SuspectTables => _problemFirstSeenAt.IsEmpty ? [] : served.Snapshot.Tables;
 
     private string? CutOffReason => leadership.IsLeaderSite
-        ? IsPastGracePeriod(StallCause.CutOff, 0) && gate.IsHoldingWrites ? "writes are held until other sites answer this node" : null
+        ? IsPastGracePeriod(StallCause.CutOff, 0) && gate.IsLeaderSiteWriteBlocked
+            ? "writes are held until other sites answer this node"
+            : null
         : upstream.Outage is { } outage && outage.Duration >= _gracePeriod ? outage.LastError.Message : null;
 
     /// <summary>Starts the grace periods of new problems. Call it about once a second, from one task.</summary>
     public void Observe()
     {
         ImmutableDictionary<(StallCause, long), long> next = _problemFirstSeenAt.Clear();
-        Track(StallCause.CutOff, 0, gate.IsHoldingWrites);
+        Track(StallCause.CutOff, 0, gate.IsLeaderSiteWriteBlocked);
         Track(StallCause.NoLeader, catalogue.Group.GroupId, catalogue.Group.LeaderNodeId == 0);
         string? stalled = groups.GetCurrentApplyDuration(catalogue.Group.GroupId) >= StallTimeout ? "the catalogue" : null;
         foreach (ServedTable table in served.Snapshot.Tables)
@@ -106,9 +108,9 @@ internal sealed class NodeStallDetector(
     /// Returns the figure by which clients compare nodes: the table's staleness, plus a penalty if this node is impaired. Null if the
     /// staleness is not known yet.
     /// </summary>
-    public TimeSpan? LagOf(ServedTable table)
+    public TimeSpan? GetLagScore(ServedTable table)
     {
-        TimeSpan? staleness = freshness.Staleness(table) ?? (IsStale(table) ? MaxLag : null);
+        TimeSpan? staleness = freshness.Staleness(table) ?? (IsStale(table) ? LagWhenStalenessUnknown : null);
         return HasHealthierPeer || GetStallError(table.Group) is not null ? staleness.GetValueOrDefault() + ImpairedLagPenalty : staleness;
     }
 
@@ -136,7 +138,7 @@ internal sealed class NodeStallDetector(
     }
 
     /// <summary>Refuses a call that needs other sites, if this node is cut off from them while a peer does better.</summary>
-    public void ThrowIfIsolated()
+    public void ThrowIfCutOffFromOtherSites()
     {
         if (HasHealthierPeer && CutOffReason is { } reason)
             throw CreateError(ErrorKind.NodeCutOff, reason).ToException();
@@ -146,9 +148,9 @@ internal sealed class NodeStallDetector(
     /// Refuses to forward a call over a link that is known to be dead. The call would use up its deadline, and the outcome of a write would
     /// be unknown. Takes at most a second.
     /// </summary>
-    public async ValueTask ThrowIfUnforwardableAsync(CallDeadline deadline)
+    public async ValueTask ThrowIfForwardLinkDeadAsync(CallDeadline deadline)
     {
-        ThrowIfIsolated();
+        ThrowIfCutOffFromOtherSites();
         bool goesUpstream = leadership.Upstream is { Relay: null } or { ForwardsViaRelay: true };
         if (goesUpstream && CutOffReason is { } reason && !await upstream.IsReachableAsync(deadline.Token))
             throw ServerError.Unavailable($"{reason}; {RaftErrors.NotAppliedMessage}; {RaftErrors.LocalReadsHint}").ToException();

@@ -7,7 +7,7 @@ namespace Regatta.Server.Sites.Staleness;
 /// <summary>Fetches the watermarks of this site's other nodes, and applies them to this node's tables. Thread-safe.</summary>
 internal sealed class PeerWatermarkProbe(PeerRpcClient rpc, WatermarkMessages messages, TimeProvider time)
 {
-    private static readonly NodeRequest Request = new() { Probe = new ProbeRequest() };
+    private static readonly NodeRequest ProbeMessage = new() { Probe = new ProbeRequest() };
 
     public Task ProbeAllAsync(Func<long, bool> nodeFilter, TimeSpan timeout, CancellationToken cancellationToken) =>
         Task.WhenAll(rpc.PeerIds.Where(nodeFilter).Select(node => ProbeAsync(node, timeout, cancellationToken)));
@@ -17,7 +17,7 @@ internal sealed class PeerWatermarkProbe(PeerRpcClient rpc, WatermarkMessages me
         try
         {
             long sentAt = time.GetTimestamp();
-            if (await rpc.TryCallAsync(node, Request, timeout, cancellationToken) is { Probe: { } response })
+            if (await rpc.TryCallAsync(node, ProbeMessage, timeout, cancellationToken) is { Probe: { } response })
                 messages.Apply(response, sentAt);
         }
         catch (Exception e) when (e is IOException or OperationCanceledException)

@@ -40,7 +40,7 @@ internal sealed class ReadFreshnessGate(
             Volatile.Write(ref _areWatermarksInDemand, true);
     }
 
-    public bool TakeDemand() => Interlocked.Exchange(ref _areWatermarksInDemand, false);
+    public bool TakeWatermarkDemand() => Interlocked.Exchange(ref _areWatermarksInDemand, false);
 
     /// <summary>
     /// Whether a read can be answered immediately: it is a local read with no staleness limit, and the table has reached the requested
@@ -58,7 +58,7 @@ internal sealed class ReadFreshnessGate(
     /// Returns an upper bound on the table's staleness on this node, or null if it is unknown. This is the value shown in reads, metrics,
     /// readiness checks and the site's status.
     /// </summary>
-    public TimeSpan? Staleness(ServedTable table) => Age(TimestampOf(table));
+    public TimeSpan? Staleness(ServedTable table) => Age(GetFreshAsOf(table));
 
     /// <summary>
     /// Returns an upper bound on the staleness of a completed read. Null if it is unknown, or if the table has meanwhile been replaced by
@@ -68,7 +68,7 @@ internal sealed class ReadFreshnessGate(
     public TimeSpan? StalenessSince(long timestamp, ServedTable table)
     {
         RecordDemand();
-        return TimestampOf(table) < timestamp ? null : Age(timestamp);
+        return GetFreshAsOf(table) < timestamp ? null : Age(timestamp);
     }
 
     /// <summary>
@@ -126,14 +126,14 @@ internal sealed class ReadFreshnessGate(
             await WaitForRevisionAsync(recency.MinRevision, table.Group, deadline);
         if (recency.MaxStalenessMs > 0)
             await WaitForFreshnessAsync(recency.MaxStalenessMs, table, deadline);
-        return TimestampOf(table);
+        return GetFreshAsOf(table);
     }
 
     /// <summary>
     /// Returns the timestamp of the table's watermark. It is unknown if the table might not have caught up with a forced promotion,
     /// because a watermark from the old leader site says nothing about writes at the new one.
     /// </summary>
-    private long TimestampOf(ServedTable table)
+    private long GetFreshAsOf(ServedTable table)
     {
         (SiteEpoch latest, SiteEpoch tableEpoch) = (latestEpoch(), table.Group.Reader.Epoch);
         bool isHandover = latest.Number == tableEpoch.Number + 1 && !latest.IsForced
@@ -177,7 +177,7 @@ internal sealed class ReadFreshnessGate(
             cause = "newer changes did not arrive within the deadline";
         }
 
-        if (TimestampOf(table) >= arrivedAt || IsFreshEnough(maxStalenessMs, table))
+        if (GetFreshAsOf(table) >= arrivedAt || IsFreshEnough(maxStalenessMs, table))
             return;
         string message = Staleness(table) is { } staleness
             ? $"the table is up to {Math.Ceiling(staleness.TotalMilliseconds)} ms stale on this node, "
@@ -202,9 +202,9 @@ internal sealed class ReadFreshnessGate(
             for (long step = 0; step < revision;)
             {
                 step = Math.Max(step, group.Reader.Revision);
-                if (!group.Reader.Staging.OwnsRevision(revision))
+                if (!group.Reader.RevisionScheme.OwnsRevision(revision))
                     throw ServerError.OtherRing(revision).ToException();
-                step = Math.Min(revision, group.Reader.Staging.NextRevision(step));
+                step = Math.Min(revision, group.Reader.RevisionScheme.NextRevision(step));
                 await group.WaitForRevisionAsync(step, deadline.Token);
             }
         }

@@ -91,7 +91,7 @@ internal sealed class UpstreamWatermarkProbe(
         {
             ProbeResponse reply = await sites.ProbeWatermarksAsync(request, timeout, cancellationToken);
             Record(IsLate() ? TooSlowError : null);
-            if (reply.Epoch is { } epoch && CommandMessages.FromProto(epoch) < leadership.LatestEpoch)
+            if (reply.Epoch is { } epoch && CommandProtoMapper.FromProto(epoch) < leadership.LatestEpoch)
                 return "the site that this one replicates from still follows a former leader site";
             messages.Apply(reply, sentAt);
             return null;

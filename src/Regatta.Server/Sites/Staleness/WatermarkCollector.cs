@@ -18,14 +18,14 @@ internal sealed class WatermarkCollector(ServedTables tables, WriteGate writeGat
 
     private readonly Lock _gate = new();
     private Task _refreshTask = Task.CompletedTask;
-    private long? _refreshStartedAt;
+    private long? _lastRefreshStartedAt;
     private Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>>? _localCollectionTask;
     private long _localCollectionStartedAt;
 
     public bool IsOlderThan(TimeSpan age)
     {
         lock (_gate)
-            return _refreshStartedAt is not { } startedAt || time.GetElapsedTime(startedAt) > age;
+            return _lastRefreshStartedAt is not { } startedAt || time.GetElapsedTime(startedAt) > age;
     }
 
     /// <summary>
@@ -35,15 +35,16 @@ internal sealed class WatermarkCollector(ServedTables tables, WriteGate writeGat
     {
         lock (_gate)
         {
-            if (_refreshStartedAt is { } startedAt && time.GetElapsedTime(startedAt) < CoalescingWindow)
+            if (_lastRefreshStartedAt is { } startedAt && time.GetElapsedTime(startedAt) < CoalescingWindow)
                 return _refreshTask;
-            _refreshStartedAt = time.GetTimestamp();
-            return _refreshTask = Task.WhenAll(GetLocalAsync(), peers.ProbeAllAsync(MightBeLeader, RequestTimeout, CancellationToken.None));
+            _lastRefreshStartedAt = time.GetTimestamp();
+            return _refreshTask =
+                Task.WhenAll(RefreshLedTablesAsync(), peers.ProbeAllAsync(MightBeLeader, RequestTimeout, CancellationToken.None));
         }
     }
 
     /// <summary>Updates and returns the freshness watermarks of the tables for which this node is the Raft leader.</summary>
-    public Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>> GetLocalAsync()
+    public Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>> RefreshLedTablesAsync()
     {
         lock (_gate)
         {

@@ -15,7 +15,7 @@ internal sealed class WatermarkMessages(ServedTables tables, Guid history, TimeP
     // Watermarks older than a year are ignored. They are useless, and a very large age could overflow.
     private const ulong MaxAgeUs = 365UL * 24 * 3600 * MicrosecondsPerSecond;
 
-    private readonly ByteString _historyId = CommandMessages.Id(history);
+    private readonly ByteString _historyId = CommandProtoMapper.Id(history);
 
     /// <summary>Returns the watermarks of all tables on this node.</summary>
     /// <param name="receivedAt">
@@ -62,7 +62,7 @@ internal sealed class WatermarkMessages(ServedTables tables, Guid history, TimeP
                 continue;
             // Round the age up, so that the watermark never appears more recent than it is.
             long age = row.AgeUs == 0 ? 0 : (long)(row.AgeUs * ((double)time.TimestampFrequency / MicrosecondsPerSecond)) + 1;
-            table.Freshness.AddRemoteWatermark(
+            table.Freshness.AddLeaderSiteWatermark(
                 new FreshnessWatermark((long)row.Revision, new ChainHash(WireBytes.DecodeHash(row.ChainHash)), sentAt - age));
         }
     }

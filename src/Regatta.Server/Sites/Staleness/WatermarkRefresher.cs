@@ -35,16 +35,18 @@ internal sealed class WatermarkRefresher(
     /// Returns the watermarks to share with the other nodes of this site. A node of a follower site shares all of them. A node of the
     /// leader site shares only those of the tables for which it is the Raft leader.
     /// </summary>
-    public async Task<ProbeResponse> GetWatermarksAsync()
+    public async Task<ProbeResponse> GetWatermarksForPeersAsync()
     {
         long receivedAt = time.GetTimestamp();
-        return leadership.IsLeaderSite ? messages.Encode(await collector.GetLocalAsync(), receivedAt) : messages.EncodeLatest(receivedAt);
+        return leadership.IsLeaderSite
+            ? messages.Encode(await collector.RefreshLedTablesAsync(), receivedAt)
+            : messages.EncodeLatest(receivedAt);
     }
 
     private bool IsProbeDue()
     {
         long revisions = tables.Snapshot.Tables.Aggregate(0L, static (sum, table) => unchecked(sum + table.Group.Reader.Revision));
-        return freshness.IsStalenessMeasurable && _pacer.IsDue(freshness.TakeDemand(), revisions);
+        return freshness.IsStalenessMeasurable && _pacer.IsDue(freshness.TakeWatermarkDemand(), revisions);
     }
 
     /// <summary>

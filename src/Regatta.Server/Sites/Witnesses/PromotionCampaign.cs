@@ -9,10 +9,10 @@ namespace Regatta.Server.Sites.Witnesses;
 
 /// <summary>While its poll runs and has a quorum, the witnesses let no other site write.</summary>
 /// <param name="GrantedAt">The timestamp of the first quorum.</param>
-internal sealed record LeaseReservation(WitnessPoll Poll, long GrantedAt)
+internal sealed record LeaseReservation(WitnessVotePoller Poll, long GrantedAt)
 {
     /// <summary>Includes the next number, which the leader site might have used for a handover that no witness has heard of.</summary>
-    public long MaxUsedEpoch => Math.Max(Poll.PromisedEpoch.Number, CommandMessages.FromProto(Poll.Request.Set.Epoch).Number) + 1;
+    public long MaxUsedEpoch => Math.Max(Poll.PromisedEpoch.Number, CommandProtoMapper.FromProto(Poll.Request.Set.Epoch).Number) + 1;
 }
 
 /// <summary>Obtains the witnesses' votes for a recovery. Failures are <see cref="ServerException"/>s. Thread-safe.</summary>
@@ -26,33 +26,33 @@ internal sealed partial class PromotionCampaign(WitnessLease lease, WitnessPollF
 
     public IEnumerable<string> WitnessNames => lease.Witnesses?.AllNames() ?? [];
 
-    public bool HasWitnesses => lease.Witnesses is not null || lease.HasMissedWitnesses;
+    public bool HasWitnesses => lease.Witnesses is not null || lease.HasMissedWitnessConfig;
 
     public static ServerError WitnessesChangedError { get; } =
         new(ErrorKind.Aborted, $"the witnesses have changed during the promotion; {NotPromotedMessage}. Repeat the command");
 
     /// <summary>Returns the catalogue write that makes these the witnesses of a new epoch.</summary>
-    public static PutCommand RecordOf(WitnessSet set, SiteEpoch epoch) =>
-        new(CatalogueKeys.WitnessesKey, WitnessLease.Encode(new(set) { Epoch = CommandMessages.ToProto(epoch) }), WantPrevious: false);
+    public static PutCommand CreateWitnessesPut(WitnessSet set, SiteEpoch epoch) =>
+        new(CatalogueKeys.WitnessesKey, WitnessLease.Encode(new(set) { Epoch = CommandProtoMapper.ToProto(epoch) }), WantPrevious: false);
 
     /// <summary>
     /// Checks that a majority of the witnesses is reachable, without changing their state. Succeeds if no witnesses are configured.
     /// </summary>
     /// <exception cref="ServerException">Too few witnesses answered.</exception>
     public Task CheckQuorumAsync(CancellationToken cancellationToken) =>
-        lease.Witnesses is null ? Task.CompletedTask : QueryAsync(cancellationToken);
+        lease.Witnesses is null ? Task.CompletedTask : QueryWitnessesAsync(cancellationToken);
 
     /// <summary>Returns the newest witness set, and the highest epoch that a majority of it has promised. Changes nothing.</summary>
-    public async Task<(WitnessSet Set, SiteEpoch Promised)> QueryAsync(CancellationToken cancellationToken)
+    public async Task<(WitnessSet Set, SiteEpoch Promised)> QueryWitnessesAsync(CancellationToken cancellationToken)
     {
-        if (lease.HasMissedWitnesses)
-            throw ServerError.Precondition($"{NotPromotedMessage}, because {WitnessLease.MissedWitnessesMessage}").ToException();
+        if (lease.HasMissedWitnessConfig)
+            throw ServerError.FailedPrecondition($"{NotPromotedMessage}, because {WitnessLease.MissedWitnessSetupMessage}").ToException();
         WitnessSet set = lease.Witnesses ?? throw WitnessesChangedError.ToException();
         while (true)
         {
-            await using WitnessPoll poll = polls.Start(Kind.Query, set);
+            await using WitnessVotePoller poll = polls.Start(Kind.Query, set);
             await poll.WaitUntilAsync(
-                () => poll.QuorumTimestamps is not null || poll.NewerWitnessSet is not null || poll.HasPolledEveryNode,
+                () => poll.QuorumTimestamps is not null || poll.NewerWitnessSet is not null || poll.HasEveryNodeRepliedOrFailed,
                 RoundTripTracker.MaxTimeout, cancellationToken);
             if (poll.NewerWitnessSet is not { } newer)
                 return poll.QuorumTimestamps is not null ? (set, poll.PromisedEpoch) : throw NoQuorumError(poll).ToException();
@@ -63,7 +63,7 @@ internal sealed partial class PromotionCampaign(WitnessLease lease, WitnessPollF
     /// <summary>The caller must dispose the reservation's poll.</summary>
     public async Task<LeaseReservation> ReserveAsync(WitnessSet set, CancellationToken cancellationToken)
     {
-        WitnessPoll poll = polls.Start(Kind.Reserve, set);
+        WitnessVotePoller poll = polls.Start(Kind.Reserve, set);
         try
         {
             LeaseReservation reservation = new(poll, await WaitForQuorumAsync(poll, cancellationToken));
@@ -81,7 +81,7 @@ internal sealed partial class PromotionCampaign(WitnessLease lease, WitnessPollF
     public async Task RequestVotesAsync(LeaseReservation reservation, SiteEpoch epoch, CancellationToken cancellationToken)
     {
         ThrowIfInterrupted(reservation);
-        await using WitnessPoll promise = polls.Start(Kind.Promise, reservation.Poll.Request.Set, epoch);
+        await using WitnessVotePoller promise = polls.Start(Kind.Promise, reservation.Poll.Request.Set, epoch);
         await WaitForQuorumAsync(promise, cancellationToken);
         ThrowIfInterrupted(reservation);
     }
@@ -94,7 +94,7 @@ internal sealed partial class PromotionCampaign(WitnessLease lease, WitnessPollF
 
     /// <summary>Waits until a majority of the witnesses has voted yes in the given poll.</summary>
     /// <returns>The timestamp since which this site has had a majority without interruption.</returns>
-    private static async Task<long> WaitForQuorumAsync(WitnessPoll poll, CancellationToken cancellationToken)
+    private static async Task<long> WaitForQuorumAsync(WitnessVotePoller poll, CancellationToken cancellationToken)
     {
         await poll.WaitUntilAsync(
             () => poll.QuorumTimestamps is not null || poll.NewerWitnessSet is not null, VoteTimeout, cancellationToken);
@@ -104,7 +104,7 @@ internal sealed partial class PromotionCampaign(WitnessLease lease, WitnessPollF
             + "Repeat the command, unless `regatta status` shows that another site was promoted");
     }
 
-    private static ServerError NoQuorumError(WitnessPoll poll) => ServerError.Precondition(
+    private static ServerError NoQuorumError(WitnessVotePoller poll) => ServerError.FailedPrecondition(
         $"cannot reach a majority of the witnesses ({string.Join("; ", poll.Problems())}); {NotPromotedMessage}. "
         + "Restore the connection to the witnesses, or promote a site that reaches them. If they are lost for good, "
         + "run `regatta site promote --force --without-witnesses`; two sites might then accept writes at the same time");

@@ -48,7 +48,7 @@ internal sealed record VoterState(SiteEpoch PromisedEpoch, WitnessSet Witnesses)
     /// <exception cref="InvalidDataException">An id in the request is malformed.</exception>
     public (VoterState State, string? Refusal) Step(VoteRequest request, SiteEpoch latestEpoch, TimeSpan now)
     {
-        (Guid site, SiteEpoch epoch) = (CommandMessages.Id(request.Site), CommandMessages.FromProto(request.Epoch));
+        (Guid site, SiteEpoch epoch) = (CommandProtoMapper.Id(request.Site), CommandProtoMapper.FromProto(request.Epoch));
         if (request.Epoch is not null && (epoch < PromisedEpoch || epoch < latestEpoch))
             return (this, "it has seen a newer promotion attempt");
         if (request.Set.IsOlderThan(Witnesses))
@@ -74,7 +74,7 @@ internal sealed record VoterState(SiteEpoch PromisedEpoch, WitnessSet Witnesses)
     {
         // A site that is being promoted reserves this voter to keep rival sites out. Release the reservation once the new epoch has
         // started: from then on, rivals are refused anyway because their witness set is outdated.
-        bool hasEpochBegun = CommandMessages.FromProto(set.Epoch) == epoch && !set.Equals(Witnesses);
+        bool hasEpochBegun = CommandProtoMapper.FromProto(set.Epoch) == epoch && !set.Equals(Witnesses);
         VoterState next =
             this with { PromisedEpoch = epoch, Witnesses = set, CandidateReservation = hasEpochBegun ? default : CandidateReservation };
         if (!IsFreeFor(site, now))

@@ -15,7 +15,7 @@ namespace Regatta.Server.Sites.Witnesses;
 /// </summary>
 internal sealed class WitnessAdmin(
     Authorizer access, WitnessLease lease, WitnessLeaseRenewer renewal, WitnessReconfiguration changes, WitnessPollFactory polls,
-    SiteLeadership leadership, WriteGate gate, EpochConflicts conflicts, TableCatalogue catalogue, CallDeadlinePool deadlines,
+    SiteLeadership leadership, WriteGate gate, EpochConflictTracker conflicts, TableCatalogue catalogue, CallDeadlinePool deadlines,
     TimeProvider time)
 {
     // How long to wait for a new site's nodes to register. A site can appear in `site list` up to a second plus a round trip before the
@@ -23,7 +23,7 @@ internal sealed class WitnessAdmin(
     private static readonly TimeSpan RegistrationTimeout = TimeSpan.FromSeconds(3);
 
     /// <summary>Lists the witnesses, or changes them and waits until the change is complete. Safe to retry.</summary>
-    public async Task<WitnessesResponse> RunAsync(Call call, WitnessesRequest request)
+    public async Task<WitnessesResponse> ListOrChangeAsync(Call call, WitnessesRequest request)
     {
         using CallDeadline deadline = deadlines.Start(call);
         string[] names = [.. request.Sites.Distinct().Order(StringComparer.Ordinal)];
@@ -52,7 +52,8 @@ internal sealed class WitnessAdmin(
         }
     }
 
-    private static ServerException RefusedError(string reason) => ServerError.Precondition($"nothing was changed: {reason}").ToException();
+    private static ServerException RefusedError(string reason) =>
+        ServerError.FailedPrecondition($"nothing was changed: {reason}").ToException();
 
     private static string[] DescribePlan(string[] names) => names.Length == 0
         ? ["there will be no witnesses: after a forced promotion, a leader site that is cut off will accept writes that are then lost"]
@@ -68,8 +69,8 @@ internal sealed class WitnessAdmin(
     {
         if (lease.Witnesses is not { } set)
             return [];
-        await using WitnessPoll poll = polls.Start(Kind.Query, set, leadership.LatestEpoch);
-        await poll.WaitUntilAsync(() => poll.HasPolledEveryNode, RoundTripTracker.MaxTimeout, cancellationToken);
+        await using WitnessVotePoller poll = polls.Start(Kind.Query, set, leadership.LatestEpoch);
+        await poll.WaitUntilAsync(() => poll.HasEveryNodeRepliedOrFailed, RoundTripTracker.MaxTimeout, cancellationToken);
         return [.. set.AllNames().Select(site => new WitnessStatus { Name = site, Problem = poll.ProblemOf(site) })];
     }
 
@@ -158,7 +159,7 @@ internal sealed class WitnessAdmin(
     /// </summary>
     private async Task<Witness[]> ResolveVotersAsync(WitnessSet current, string[] names, CancellationToken cancellationToken)
     {
-        SiteNodeRecord[] nodes = polls.NodesOf(names);
+        SiteNodeRecord[] nodes = polls.PromotableNodesOf(names);
         if (names.Except(nodes.Select(static node => node.Name)).FirstOrDefault() is { } ineligible)
         {
             throw RefusedError(catalogue.AllSiteNodes().Any(node => node.Name == ineligible)
@@ -171,8 +172,8 @@ internal sealed class WitnessAdmin(
             throw RefusedError("the leader site must be one of the witnesses");
 
         VoteRequest query = polls.CreateRequest(Kind.Query, changes.WithNextVersion(current, current), catalogue.Epoch);
-        await using WitnessPoll poll = polls.Start(query, current.Sites.Count == 0 ? polls.PromotableNodes() : nodes);
-        await poll.WaitUntilAsync(() => poll.HasPolledEveryNode, RoundTripTracker.MaxTimeout, cancellationToken);
+        await using WitnessVotePoller poll = polls.Start(query, current.Sites.Count == 0 ? polls.PromotableNodes() : nodes);
+        await poll.WaitUntilAsync(() => poll.HasEveryNodeRepliedOrFailed, RoundTripTracker.MaxTimeout, cancellationToken);
         if (poll.Nodes.Select(static node => node.Name).Except(names).FirstOrDefault(site => poll.ResponsesOf(site) is []) is { } silent)
         {
             throw RefusedError(
@@ -184,12 +185,12 @@ internal sealed class WitnessAdmin(
         {
             string conflict =
                 $"site {refusing.Node.SiteName} would not vote for this leader site as a witness, because {refusing.Refusal}: "
-                + $"unless another site leads now, {EpochConflicts.Advice}";
+                + $"unless another site leads now, {EpochConflictTracker.Advice}";
             conflicts.Record(conflict, poll.PromisedEpoch.Number);
             throw RefusedError(conflict);
         }
 
-        return [.. names.Select(name => poll.VotersOf(name) ?? throw RefusedError(
+        return [.. names.Select(name => poll.GetWitnessWithVoterIds(name) ?? throw RefusedError(
             $"not all nodes of site {name} answer, so it cannot become a witness: check `regatta status`, "
             + "and that the leader site has the rights 'follow' and 'promote'"
             + (poll.FailureOf(name) is { } failure ? $"; {failure}" : "")))];

@@ -15,16 +15,16 @@ internal sealed partial class WitnessLeaseRenewer(
     WitnessLease lease, SiteLeadership leadership, TableCatalogue catalogue, WitnessPollFactory polls, TimeProvider time,
     ILogger<WitnessLeaseRenewer> logger)
 {
-    private volatile WitnessPoll? _poll;
+    private volatile WitnessVotePoller? _poll;
     private bool _hadLease;
 
     // The previous poll of the same epoch, until the current one has a result. Dropping its votes in flight would cost a round trip, which
     // on a slow link ends the lease. Counting them is as safe as learning of the new witnesses a moment later.
-    private WitnessPoll? _previousPoll;
+    private WitnessVotePoller? _previousPoll;
 
     /// <summary>Null if no poll is running for the current epoch and witness set.</summary>
-    public WitnessPoll? CurrentPoll => _poll is { } poll && leadership.Current is { IsLeaderSite: true, AppliedEpoch: var epoch }
-        && CommandMessages.FromProto(poll.Request.Epoch) == epoch && poll.Request.Set.Equals(lease.Witnesses) ? poll : null;
+    public WitnessVotePoller? CurrentPoll => _poll is { } poll && leadership.Current is { IsLeaderSite: true, AppliedEpoch: var epoch }
+        && CommandProtoMapper.FromProto(poll.Request.Epoch) == epoch && poll.Request.Set.Equals(lease.Witnesses) ? poll : null;
 
     /// <summary>
     /// Whether a witness will never renew this site's current permission to write, because it knows of a later epoch or a newer set of
@@ -44,14 +44,14 @@ internal sealed partial class WitnessLeaseRenewer(
     public IEnumerable<string> GetWarnings(bool mayBeLocalFault)
     {
         bool lacksLease = leadership.IsLeaderSite && !lease.IsValidFor(catalogue.Epoch);
-        if (lacksLease && mayBeLocalFault && !lease.HasMissedWitnesses)
+        if (lacksLease && mayBeLocalFault && !lease.HasMissedWitnessConfig)
         {
             yield return "this node refuses writes, because it reaches no majority of the witnesses";
         }
         else if (lacksLease)
         {
-            yield return "the leader site refuses writes, because " + (lease.HasMissedWitnesses
-                ? WitnessLease.MissedWitnessesMessage
+            yield return "the leader site refuses writes, because " + (lease.HasMissedWitnessConfig
+                ? WitnessLease.MissedWitnessSetupMessage
                 : "no majority of its witnesses confirms it as the leader site. If they are lost for good, and no other site leads, run "
                     + "`regatta site promote --force --without-witnesses`");
         }
@@ -60,7 +60,7 @@ internal sealed partial class WitnessLeaseRenewer(
             yield return "a witness has seen a newer promotion attempt or list of witnesses, and no longer votes for this site: unless "
                 + "another site leads, run `regatta site promote --force` here";
         // Report no problems for a poll that has only just started, because some witnesses have not had time to answer.
-        if (CurrentPoll is { } poll && (poll.HasPolledEveryNode || poll.QuorumTimestamps is not { } quorum
+        if (CurrentPoll is { } poll && (poll.HasEveryNodeRepliedOrFailed || poll.QuorumTimestamps is not { } quorum
             || time.GetElapsedTime(quorum.Since) > WitnessLease.Duration))
         {
             foreach (string problem in poll.Problems())
@@ -81,7 +81,7 @@ internal sealed partial class WitnessLeaseRenewer(
 
         VoteRequest request = polls.CreateRequest(Kind.Promise, set, state.AppliedEpoch);
         // When witnesses are first enabled, poll all promotable sites, because the set takes effect only when all of them know it.
-        SiteNodeRecord[] nodes = lease.IsEnforced ? polls.NodesOf(set.AllNames()) : polls.PromotableNodes();
+        SiteNodeRecord[] nodes = lease.IsEnforced ? polls.PromotableNodesOf(set.AllNames()) : polls.PromotableNodes();
         if (_poll is not { } poll || !poll.Request.Equals(request) || !poll.Nodes.Select(Target).SequenceEqual(nodes.Select(Target)))
             await ReplacePollAsync(poll = polls.Start(request, nodes));
         next.Register(poll.Changed);
@@ -89,14 +89,14 @@ internal sealed partial class WitnessLeaseRenewer(
             next.Register(previous.Changed);
         if (state.IsLeaderSite)
             Renew(state.AppliedEpoch, poll);
-        if (poll.QuorumTimestamps is not null || poll.HasPolledEveryNode)
+        if (poll.QuorumTimestamps is not null || poll.HasEveryNodeRepliedOrFailed)
             await StopPreviousPollAsync();
         return ChangeWaiter.FallbackPollInterval;
 
         static (string, long, string) Target(SiteNodeRecord node) => (node.Name, node.NodeId, node.Address);
     }
 
-    private void Renew(SiteEpoch epoch, WitnessPoll poll)
+    private void Renew(SiteEpoch epoch, WitnessVotePoller poll)
     {
         bool hadLease = lease.IsValidFor(epoch);
         if (_hadLease && !lease.IsValid)
@@ -110,7 +110,7 @@ internal sealed partial class WitnessLeaseRenewer(
         leadership.Changed.Raise();
     }
 
-    private async ValueTask ReplacePollAsync(WitnessPoll? poll)
+    private async ValueTask ReplacePollAsync(WitnessVotePoller? poll)
     {
         await StopPreviousPollAsync();
         (_previousPoll, _poll) = (_poll, poll);
@@ -120,7 +120,7 @@ internal sealed partial class WitnessLeaseRenewer(
 
     private ValueTask StopPreviousPollAsync()
     {
-        (WitnessPoll? previous, _previousPoll) = (_previousPoll, null);
+        (WitnessVotePoller? previous, _previousPoll) = (_previousPoll, null);
         return previous?.DisposeAsync() ?? ValueTask.CompletedTask;
     }
 

@@ -35,7 +35,7 @@ internal sealed class WitnessNodeVoter(
     public VoteResponse Vote(VoteRequest request)
     {
         if (request is { Set: null } or { Kind: VoteRequest.Types.Kind.Promise, Epoch: null }
-            || (CommandMessages.FromProto(request.Epoch) is { Number: > 0 } epoch && !SiteState.IsAnnounceable(epoch)))
+            || (CommandProtoMapper.FromProto(request.Epoch) is { Number: > 0 } epoch && !SiteState.IsAnnounceable(epoch)))
             throw new InvalidDataException("the request lacks the set of witnesses, or a valid epoch");
         VoteResponse response = new()
         {
@@ -47,7 +47,7 @@ internal sealed class WitnessNodeVoter(
         {
             _state ??= _persistedRecord is null
                 ? new VoterState(PromisedEpoch: default, new WitnessSet())
-                : new VoterState(CommandMessages.FromProto(_persistedRecord.Promised), _persistedRecord.Set).Restart();
+                : new VoterState(CommandProtoMapper.FromProto(_persistedRecord.Promised), _persistedRecord.Set).Restart();
             (VoterState next, string? refusal) = _state.Step(request, leadership.LatestEpoch, time.GetElapsedTime(_startedAt));
             response.Voter = Store(next);
             response.Refusal = refusal ?? "";
@@ -78,7 +78,7 @@ internal sealed class WitnessNodeVoter(
         VoterRecord record = new()
         {
             Id = _persistedRecord?.Id ?? NewId(),
-            Promised = CommandMessages.ToProto(state.PromisedEpoch),
+            Promised = CommandProtoMapper.ToProto(state.PromisedEpoch),
             Set = state.Witnesses,
         };
         try

@@ -17,7 +17,7 @@ internal sealed class WitnessPollFactory(
     public SiteNodeRecord[] PromotableNodes() => [.. gossip.AddressableNodes().Where(rights.MayLead)];
 
     /// <summary>The nodes of the named sites, limited to those with the right to be promoted.</summary>
-    public SiteNodeRecord[] NodesOf(IEnumerable<string> names)
+    public SiteNodeRecord[] PromotableNodesOf(IEnumerable<string> names)
     {
         HashSet<string> nameSet = [.. names];
         return [.. gossip.AddressableNodes().Where(node => nameSet.Contains(node.Name) && rights.MayLead(node))];
@@ -25,17 +25,17 @@ internal sealed class WitnessPollFactory(
 
     public VoteRequest CreateRequest(Kind kind, WitnessSet set, SiteEpoch? epoch = null) => new()
     {
-        HistoryId = CommandMessages.Id(catalogue.HistoryId),
+        HistoryId = CommandProtoMapper.Id(catalogue.HistoryId),
         Kind = kind,
         Site = gossip.Self.Site,
-        Epoch = epoch is { } value ? CommandMessages.ToProto(value) : null,
+        Epoch = epoch is { } value ? CommandProtoMapper.ToProto(value) : null,
         Set = set,
     };
 
-    public WitnessPoll Start(Kind kind, WitnessSet set, SiteEpoch? epoch = null) =>
-        Start(CreateRequest(kind, set, epoch), NodesOf(set.AllNames()));
+    public WitnessVotePoller Start(Kind kind, WitnessSet set, SiteEpoch? epoch = null) =>
+        Start(CreateRequest(kind, set, epoch), PromotableNodesOf(set.AllNames()));
 
-    public WitnessPoll Start(VoteRequest request, SiteNodeRecord[] nodes) => new(
+    public WitnessVotePoller Start(VoteRequest request, SiteNodeRecord[] nodes) => new(
         request, nodes,
         (address, nodeRequest, token) => address == gossip.Self.Address
             ? localVoter.HandleAsync(nodeRequest, token)

@@ -46,7 +46,7 @@ internal sealed partial class WitnessReconfiguration(
     /// </summary>
     public WitnessSet WithNextVersion(WitnessSet current, WitnessSet next) => new(next)
     {
-        Epoch = CommandMessages.ToProto(catalogue.Epoch),
+        Epoch = CommandProtoMapper.ToProto(catalogue.Epoch),
         Version = Math.Max(current.Version + 1, (ulong)time.GetUtcNow().ToUnixTimeMilliseconds()),
     };
 
@@ -61,7 +61,7 @@ internal sealed partial class WitnessReconfiguration(
             || !poll.Request.Set.Equals(current.Set))
             return ChangeWaiter.FallbackPollInterval;
 
-        Witness[] observed = [.. current.Set.Sites.Select(site => poll.VotersOf(site.Name) ?? site)];
+        Witness[] observed = [.. current.Set.Sites.Select(site => poll.GetWitnessWithVoterIds(site.Name) ?? site)];
         if (current.Set.IsChanging && GetPendingReason(poll) is null)
             await ProposeAsync(current, new WitnessSet { Sites = { current.Set.Sites } }, stopping);
         else if (!current.Set.IsChanging && !observed.SequenceEqual(current.Set.Sites))
@@ -70,7 +70,7 @@ internal sealed partial class WitnessReconfiguration(
     }
 
     /// <summary>Null if the joint set can now be replaced by the new set.</summary>
-    private string? GetPendingReason(WitnessPoll? poll)
+    private string? GetPendingReason(WitnessVotePoller? poll)
     {
         if (poll?.QuorumTimestamps is not { } quorum)
             return "a majority of the former and of the new witnesses";
@@ -84,7 +84,7 @@ internal sealed partial class WitnessReconfiguration(
         // catalogue. At this site, every node must know the set, because writes use no such barrier.
         bool HasWitnessSet(VoteResponse[] site) => site is [var first, ..]
             && site.Count(node => node.CatalogueVersion == poll.Request.Set.Version)
-                >= (CommandMessages.Id(first.Node.Site) == leadership.SiteId ? first.SiteNodes.Count : 1);
+                >= (CommandProtoMapper.Id(first.Node.Site) == leadership.SiteId ? first.SiteNodes.Count : 1);
     }
 
     private async ValueTask<ProposalOutcome> ProposeAsync(

@@ -69,7 +69,7 @@ let private lowMemoryTest name (body: RunningNode -> Task<unit>) =
         Nodes.using [ "tables.names", "t"; "etcd.listen", "0=t"; "limits.max-call-bytes", string (16 <<< 20) ] (fun node ->
             task {
                 do! body node
-                let port = node.Node.Services.GetRequiredService<Regatta.Node.Composition.GrpcPorts>().Clients
+                let port = node.Node.Services.GetRequiredService<Regatta.Node.Composition.GrpcPorts>().ClientPortConnections
                 do! until (fun () -> port.ReservedBytes = 0L)
                 Expect.isEmpty (node.Loggers.AtLeast LogLevel.Error) "errors in the log"
             }))

@@ -18,7 +18,7 @@ let private restored (path: string) =
                 ()
             }
 
-        use directory = NodeDirectory.OpenInSite(path, NodeRole.Leader, 1L)
+        use directory = NodeDirectory.OpenOrCreate(path, NodeRole.Leader, 1L)
         directory.SetMayLackWrites true
     }
 

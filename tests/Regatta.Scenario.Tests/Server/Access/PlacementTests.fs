@@ -42,7 +42,7 @@ let private matching =
         let promote identity = AccessRule(identity, "*", bytes "", AccessRights.Promote)
         let rules = ImmutableArray.Create(promote "group:eu-standby", promote "group:eu-old")
         let bySites = placements.ToImmutableDictionary(fun (placement: Placement) -> placement.SitePattern)
-        let policy = AccessPolicy(1L, rules, AccessPolicy.Unrestricted.Tokens, PlacementsBySitePattern = bySites)
+        let policy = AccessPolicy(1L, rules, AccessPolicy.Unrestricted.OwnersByTokenId, PlacementsBySitePattern = bySites)
         let tables = [ "global"; "global@canary"; "globals"; "eu-a"; "lab" ]
 
         for site: string, expected in

@@ -96,7 +96,7 @@ let private streaks =
         let tolerated = pass, ReleaseVerdictRules.NotObserved
 
         let count (check: int) (ring: string) (verdict: ReleaseVerdict) =
-            let counted = streaks.Record(decision, check, Evidence(Ring = ring, Verdict = verdict), now)
+            let counted = streaks.RecordResult(decision, check, Evidence(Ring = ring, Verdict = verdict), now)
             counted.Evidence.Verdict, counted.ObservedAt
 
         Expect.equal

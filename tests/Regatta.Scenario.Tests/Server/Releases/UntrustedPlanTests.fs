@@ -76,14 +76,14 @@ let private hosts =
       [ "169.254.1.1" ], "any", "169.254.1.1", true ]
     |> List.map (fun (entries: string list, host: string, address: string, isAllowed) ->
         testCase $"""the list {entries} {if isAllowed then "allows" else "refuses"} {host} at {address}""" (fun () ->
-            let connect () = HostFilter("list", entries).ThrowIfRefused(host, IPAddress.Parse address)
+            let connect () = OutboundHostFilter("list", entries).ThrowIfRefused(host, IPAddress.Parse address)
             if isAllowed then connect () else Expect.throwsT<ConnectException> connect "the connection"))
 
 let private proxied =
     testCase "a proxy is asked only for allowed names and addresses" (fun () ->
         let allowed (entries: string list) =
             [ "a.example"; "b.example"; "10.0.0.1"; "169.254.169.254"; "[fe80::1]" ]
-            |> List.filter (HostFilter("list", entries).AllowsThroughProxy)
+            |> List.filter (OutboundHostFilter("list", entries).AllowsThroughProxy)
 
         Expect.equal (allowed []) [ "a.example"; "b.example"; "10.0.0.1" ] "without a list"
         Expect.equal (allowed [ "a.example"; "10.0.0.0/8" ]) [ "a.example"; "10.0.0.1" ] "with a list")

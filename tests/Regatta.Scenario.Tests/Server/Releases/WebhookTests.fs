@@ -112,10 +112,13 @@ let private queue =
         expect 1 0L
         List.iter append (List.replicate 4 (planWith "b"))
         expect 3 2L
-        decision.Webhook <- WebhookQueue.Pending decision |> Seq.fold (fun at entry -> WebhookQueue.Advance(at, entry)) decision.Webhook
+
+        decision.Webhook <-
+            WebhookQueue.UndeliveredEvents decision |> Seq.fold (fun at entry -> WebhookQueue.Advance(at, entry)) decision.Webhook
+
         expect 0 2L
         append (twoRings ())
-        Expect.isEmpty (WebhookQueue.Pending decision) "without a webhook")
+        Expect.isEmpty (WebhookQueue.UndeliveredEvents decision) "without a webhook")
 
 let private failures =
     onRealNodes "a wrong URL or secret is visible, and its events arrive later without restarting the bake" (fun fleet ->

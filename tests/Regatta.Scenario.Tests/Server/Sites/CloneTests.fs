@@ -22,7 +22,8 @@ let private reports =
             let detector = ClonedNodeDetector()
 
             List.last
-                [ for report, createdAt, arrivedAt in arrivals -> detector.Check(report, at createdAt, at arrivedAt).Findings.Count > 0 ]
+                [ for report, createdAt, arrivedAt in arrivals ->
+                      detector.RecordAndFlagClones(report, at createdAt, at arrivedAt).Findings.Count > 0 ]
 
         let inTurn first second = [ for time in 0..2..10 -> (if time % 4 = 0 then first else second), time, time ]
         let first, second = report "a" 1 1 false, report "a" 1 2 false
@@ -41,7 +42,7 @@ let private calls =
             for id, time in arrivals do
                 detector.RecordCall(site, Replication.SiteNode(NodeId = 2UL, ProcessId = uint64 id), at time)
 
-            detector.Check(site, at 30, at 30).Findings.Count > 0
+            detector.RecordAndFlagClones(site, at 30, at 30).Findings.Count > 0
 
         Expect.isTrue (isCloned [ 1, 0; 2, 3; 1, 10; 2, 13; 1, 20 ]) "a clone"
         Expect.isFalse (isCloned [ 1, 0; 2, 3; 2, 13; 1, 20; 1, 20; 1, 21; 2, 23 ]) "a restart")

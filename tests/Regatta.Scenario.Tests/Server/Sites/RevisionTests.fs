@@ -484,7 +484,7 @@ let private repeated =
                 let! _ = tables.DeleteAsync(V1.DeleteTableRequest(Name = "default"), withTestTimeout ())
                 let! _ = tables.CreateAsync(V1.CreateTableRequest(Name = "default"), withTestTimeout ())
                 let! revision = leader.Put("key", "value")
-                Expect.isLessThan revision (Regatta.Core.RevisionClock.At(now().AddSeconds 0.1)) "the revision"
+                Expect.isLessThan revision (Regatta.Core.RevisionClock.RevisionAt(now().AddSeconds 0.1)) "the revision"
         })
 
 let private imported =

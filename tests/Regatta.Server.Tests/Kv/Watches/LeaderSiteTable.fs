@@ -126,7 +126,7 @@ type LeaderSiteTable private (random: Random, incarnation: Core.Incarnation, sta
             let next = ref from
 
             { new Core.IChangeReader with
-                member _.BytesLeft = changes.BytesLeft
+                member _.UnreadBytes = changes.UnreadBytes
 
                 member _.Read maxBytes =
                     if next.Value < table.Oldest then
@@ -138,7 +138,7 @@ type LeaderSiteTable private (random: Random, incarnation: Core.Incarnation, sta
                         | :? Core.ChangelogRead.Records as records -> next.Value <- records.Items[records.Items.Length - 1].Revision + 1L
                         | _ -> ()
 
-                        if parts >= Core.ChangeParts.RemovedKeys then table.AfterRead()
+                        if parts >= Core.ChangeParts.WithRemovedKeys then table.AfterRead()
                         read }
 
     interface ITableGroup with

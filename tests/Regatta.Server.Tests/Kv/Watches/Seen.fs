@@ -26,7 +26,7 @@ module Seen =
 
         let parts =
             [ for part in records.Tail do
-                  if Core.Changes.ChangeCodec.MatchesFilter(part.Part, part.Record.Span, Core.ChangeParts.RemovedKeys) then
+                  if Core.Changes.ChangeCodec.MatchesFilter(part.Part, part.Record.Span, Core.ChangeParts.WithRemovedKeys) then
                       Core.Changes.ChangeCodec.ReadRemovedKeys part.Record ]
 
         let deleted key = { Revision = revision; Key = text key; Value = None; Created = 0L; Version = 0L }
@@ -42,7 +42,7 @@ module Seen =
               | :? Core.Changes.Change.Delete as delete -> deleted delete.Key
               | _ ->
                   for part in parts do
-                      if part.Position = position then
+                      if part.ChangeIndex = position then
                           for removed in part.Keys do
                               deleted removed.Key ]
 

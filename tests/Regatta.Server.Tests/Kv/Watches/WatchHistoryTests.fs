@@ -22,18 +22,18 @@ let rec private drain (watch: Watch) : WatchItem list =
     | :? WatchItem.Ended as last -> [ last ]
     | item -> item :: drain watch
 
-let private everything = WatchedKeys(Core.KeyRange.From(ReadOnlyMemory [| 0uy |]), false)
+let private everything = WatchSubscription(Core.KeyRange.From(ReadOnlyMemory [| 0uy |]), false)
 
 /// A watch of all keys that has nothing to say yet.
 let private follow (watches: TableWatches) withPrevious start knownChain =
-    let watch = watches.Watch(WatchedKeys(everything.Range, withPrevious), WatchStart(start, 0L, knownChain), ignore)
+    let watch = watches.Watch(WatchSubscription(everything.Range, withPrevious), WatchStart(start, 0L, knownChain), ignore)
     watch.Start()
     Expect.isEmpty (drain watch) $"there is nothing of revision {start} yet"
     watch
 
 let private endOf (items: WatchItem list) =
     match List.tryLast items with
-    | Some(:? WatchItem.Ended as last) -> Some last.End
+    | Some(:? WatchItem.Ended as last) -> Some last.Reason
     | _ -> None
 
 let private isOtherHistory (watchEnd: WatchEndReason option) =
@@ -151,7 +151,7 @@ let tests =
 
                           match drain replacing with
                           | [ :? WatchItem.Ended as last ] ->
-                              Expect.isTrue (isReplaced (Some last.End)) $"seed {seed}: nothing of the other one"
+                              Expect.isTrue (isReplaced (Some last.Reason)) $"seed {seed}: nothing of the other one"
                           | other -> failtest $"seed {seed}: %A{other}"
 
                           do! watches.DisposeAsync()

@@ -33,7 +33,9 @@ type private Client
     let mutable ended: WatchEndReason option = None
 
     let openWatch () =
-        let opened = watches.Watch(WatchedKeys(keys, withPrevious), WatchStart(next, int64 skip, chain), (fun _ -> isReady <- true))
+        let opened =
+            watches.Watch(WatchSubscription(keys, withPrevious), WatchStart(next, int64 skip, chain), (fun _ -> isReady <- true))
+
         watch <- Some opened
         opened.Start()
 
@@ -57,13 +59,13 @@ type private Client
         | :? WatchItem.Events as events ->
             received.AddRange(events.Items |> Seq.map (fun event -> Seen.ofEvent event, { Oldest = table.Oldest; Record = event.Previous }))
 
-            let sent = if events.IsComplete then events.Revision else events.Revision - 1L
+            let sent = if events.IsRevisionComplete then events.Revision else events.Revision - 1L
             // Of what was before the first revision that it read a watch knows only what its client told it.
-            let knownChain = if not events.IsComplete && events.Revision = next then chain else Nullable(snd (table.At sent))
+            let knownChain = if not events.IsRevisionComplete && events.Revision = next then chain else Nullable(snd (table.At sent))
             Expect.equal events.Chain knownChain $"the chain hash at revision {sent}"
             chain <- events.Chain
 
-            if events.IsComplete then
+            if events.IsRevisionComplete then
                 next <- events.Revision + 1L
                 skip <- 0
             else
@@ -75,7 +77,7 @@ type private Client
                 next <- progress.Revision + 1L
                 skip <- 0
                 chain <- progress.Chain
-        | :? WatchItem.Ended as last -> ended <- Some last.End
+        | :? WatchItem.Ended as last -> ended <- Some last.Reason
         | null -> ()
         | other -> failtest $"{other}"
 

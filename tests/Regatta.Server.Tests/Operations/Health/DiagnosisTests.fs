@@ -57,7 +57,7 @@ let private delayed =
     testCase "a report's time in transit counts, or the call's timeout if it is dated by another clock" (fun () ->
         let clock = Clock()
         let nodes = [ HealthReportCache clock; HealthReportCache clock ]
-        let batch = ReportBatch(Delta = ReportDelta(), NotBefore = nodes[0].ReadClock())
+        let batch = ReportBatch(Delta = ReportDelta(), NotBefore = nodes[0].GetUptimeReading())
         batch.Delta.Reports.Add(site false 0UL [])
         clock.Milliseconds <- 700L
 

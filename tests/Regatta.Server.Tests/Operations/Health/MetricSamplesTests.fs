@@ -24,14 +24,14 @@ let tests =
               traffic.RecordRead()
 
               for seconds in [ 1.; 3. ] do
-                  let write = traffic.StartWrite()
+                  let write = traffic.GetWriteStartTimestamp()
                   time.Advance(TimeSpan.FromSeconds seconds)
                   traffic.RecordWrite write
 
               samples.Add []
               time.Advance MetricSampler.Interval
               samples.Add []
-              let busy, idle = samples.All[0], samples.All[1]
+              let busy, idle = samples.LastHourSamples[0], samples.LastHourSamples[1]
               Expect.equal (busy.ReadsPerSecond, busy.WritesPerSecond, busy.WriteLatencyMs) (0.25, 0.5, 2000.) "with calls"
               Expect.equal (idle.ReadsPerSecond, idle.WritesPerSecond, idle.HasWriteLatencyMs) (0., 0., false) "without calls")
 
@@ -42,7 +42,7 @@ let tests =
                   time.Advance MetricSampler.Interval
                   samples.Add []
 
-              let ages = [ for sample in samples.All -> (time.GetUtcNow().ToUnixTimeMilliseconds() - sample.TimeMs) / 1000L ]
+              let ages = [ for sample in samples.LastHourSamples -> (time.GetUtcNow().ToUnixTimeMilliseconds() - sample.TimeMs) / 1000L ]
               Expect.equal ages (List.rev [ 0L..10L..3590L ]) "their ages in seconds")
 
           testCase "a site that is silent or does not know its staleness is left out" (fun () ->
@@ -54,4 +54,4 @@ let tests =
                     SiteReport(Name = "new", AgeMs = 0UL)
                     SiteReport(Name = "healthy", AgeMs = 1500UL, StalenessMs = 1600UL) ]
 
-              Expect.equal [ for site in samples.All[0].Sites -> site.Name, site.StalenessMs ] [ "healthy", 100UL ] "the sites") ]
+              Expect.equal [ for site in samples.LastHourSamples[0].Sites -> site.Name, site.StalenessMs ] [ "healthy", 100UL ] "the sites") ]

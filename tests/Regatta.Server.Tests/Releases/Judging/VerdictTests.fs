@@ -93,7 +93,7 @@ let private evidence =
     let limits thresholds (decision: Decision) = decision.Plan.Thresholds <- thresholds
     let rollingBack (decision: Decision) = decision.Releases[0].RollbackTo <- 1L
     let checking (decision: Decision) = decision.Plan.Checks.Add(ReleaseCheck())
-    let after sites (decision: Decision) = decision.Kept <- (assess decision sites [] 0).StoredEvidence
+    let after sites (decision: Decision) = decision.Kept <- (assess decision sites [] 0).EvidenceToStore
     let silentLab (decision: Decision) = decision.Kept.SilentSites.Add "lab"
     let suspect (decision: Decision) = decision.Kept.Suspects.Add(bytes "k")
     let excused (decision: Decision) = decision.Kept.Readers.Add(ExpectedReaders(Ring = "canary", Excused = 3u))
@@ -200,23 +200,23 @@ type private Controller(decision: Decision) =
         let found = assess decision [ site ] [] now
         let bake = BakeTimer.Next(last, decision, found, at now, DateTimeOffset.UnixEpoch + at now)
 
-        if bake.Step <> BakeAction.None then
+        if bake.NextAction <> BakeAction.None then
             decision.Judgement <- bake.Judgement
-            decision.Kept <- bake.StoredEvidence
+            decision.Kept <- bake.EvidenceToStore
 
         last <- bake
-        Expect.equal bake.Step expected $"the step at {now} s"
+        Expect.equal bake.NextAction expected $"the step at {now} s"
 
 /// The canary has passed since time 0.
 let private bake name (body: Decision -> Controller -> unit) =
     testCase name (fun () ->
         let decision = baking "canary"
         let controller = Controller decision
-        controller.ExpectStep(healthy, 0, BakeAction.Record)
+        controller.ExpectStep(healthy, 0, BakeAction.RecordVerdict)
         body decision controller)
 
 let private restartsAt (start: int) (controller: Controller) =
-    controller.ExpectStep(healthy, start, BakeAction.Record)
+    controller.ExpectStep(healthy, start, BakeAction.RecordVerdict)
     controller.ExpectStep(healthy, start + 59, BakeAction.None)
     controller.ExpectStep(healthy, start + 60, BakeAction.Pass)
 
@@ -225,7 +225,7 @@ let private bakes =
           controller.ExpectStep(aged 2 healthy, 61, BakeAction.None)
           controller.ExpectStep(aged 2 healthy, 62, BakeAction.Pass))
       bake "an unknown verdict restarts the bake" (fun _ controller ->
-          controller.ExpectStep(aged 11 healthy, 30, BakeAction.Record)
+          controller.ExpectStep(aged 11 healthy, 30, BakeAction.RecordVerdict)
           restartsAt 40 controller)
       bake "a new controller restarts the bake" (fun decision _ -> restartsAt 70 (Controller decision))
       bake "a resume restarts the bake, even if the controller missed the pause" (fun decision controller ->
@@ -237,16 +237,16 @@ let private bakes =
           controller.ExpectStep(rejecting, 71, BakeAction.Abort))
       bake "a ring that awaits approval passes only once it is approved" (fun decision controller ->
           decision.Phase <- ReleasePhase.AwaitingApproval
-          controller.ExpectStep(healthy, 70, BakeAction.Record)
+          controller.ExpectStep(healthy, 70, BakeAction.RecordVerdict)
           decision.IsApproved <- true
           controller.ExpectStep(healthy, 71, BakeAction.Pass))
       bake "readers that came late, or a node that did not answer, delay the pass without a restart" (fun _ controller ->
-          controller.ExpectStep(lab (tenReaders 0u 3u), 60, BakeAction.Record)
+          controller.ExpectStep(lab (tenReaders 0u 3u), 60, BakeAction.RecordVerdict)
           controller.ExpectStep(lab (TableFeedback(tenReaders 3u 0u, IsPartial = true)), 61, BakeAction.None)
           controller.ExpectStep(lab (tenReaders 0u 0u), 62, BakeAction.Pass))
       bake "a change of detail is committed at most every five seconds" (fun _ controller ->
           controller.ExpectStep(lab (TableFeedback(Accepted = 1u)), 4, BakeAction.None)
-          controller.ExpectStep(lab (TableFeedback(Accepted = 1u)), 5, BakeAction.Record)) ]
+          controller.ExpectStep(lab (TableFeedback(Accepted = 1u)), 5, BakeAction.RecordVerdict)) ]
 
 let private span (start: string, stop: string) = KeySpan(bytes start, bytes stop)
 
@@ -270,12 +270,12 @@ let private play (plan: ReleasePlan) (before: string) (after: string) (now: int)
         | '-' -> tally.OnWatchClosed(reader, WatchCloseReason.Abandoned, time)
         | '!' -> tally.OnWatchClosed(reader, WatchCloseReason.ByServer, time)
         | '(' -> waiting.Push(tally.OnLongPollOpened(reader, time, CancellationToken.None))
-        | ')' -> tally.OnWatchClosed(waiting.Pop(), WatchCloseReason.Done, time)
+        | ')' -> tally.OnWatchClosed(waiting.Pop(), WatchCloseReason.Completed, time)
         | '/' -> tally.OnWatchClosed(waiting.Pop(), WatchCloseReason.Abandoned, time)
         | 'R' -> tally.BeginRelease time
         | '?' -> tally.RecordRead(reader, tally.IsReleaseInProgress, time, CancellationToken.None)
-        | 'N' -> answers.Add(ReleaseAck("shop", "no", address, true), false) |> ignore
-        | verb -> answers.Add(ReleaseAck("shop", null, address, (verb = 'Y')), false) |> ignore
+        | 'N' -> answers.TryRecord(ReleaseAck("shop", "no", address, true), false) |> ignore
+        | verb -> answers.TryRecord(ReleaseAck("shop", null, address, (verb = 'Y')), false) |> ignore
 
     before.Split(' ', StringSplitOptions.RemoveEmptyEntries) |> Array.iter take
     tally.BeginRelease(at 0)
@@ -388,7 +388,7 @@ let private covers =
 let private applications =
     testCase "a flood of acceptances is bounded, and neither hides nor withdraws a rejection" (fun () ->
         let tally, feedback = ReleaseAckTracker(), TableFeedback()
-        let add (request: AcknowledgeRequest) = tally.Add(ReleaseAck.FromRequest(request, "host:1", true), false) |> ignore
+        let add (request: AcknowledgeRequest) = tally.TryRecord(ReleaseAck.FromRequest(request, "host:1", true), false) |> ignore
 
         for n in 1..20_000 do
             add (AcknowledgeRequest(Application = string n))

@@ -30,7 +30,7 @@ let private sender (clock: Clock) (localReports: HealthReportCache) (upstream: u
     let send (batch: ReportBatch) =
         transit batch
         let receiver = upstream ()
-        let receipt = ReportReceipt(Answered = receiver.ReadClock())
+        let receipt = ReportReceipt(Answered = receiver.GetUptimeReading())
         receipt.UnknownSites.AddRange(receiver.AddPushed(batch, HealthReportSender.SendTimeout, null))
         transit batch
         Task.FromResult receipt
@@ -126,11 +126,11 @@ let private flooded =
                 delta.Reports.Add report
                 latest.AddFetched(delta, latest.Uptime)
 
-            let has (report: SiteReport) = not (latest.IsSilent(CommandMessages.Id report.Id))
+            let has (report: SiteReport) = not (latest.IsSilent(CommandProtoMapper.Id report.Id))
             add honest
             clock.Advance 1000
             List.iter (madeUp >> add) [ 1 .. maxCount + 50 ]
-            Expect.equal (Seq.length latest.Stored, has honest) (maxCount + 1, true) "reports, and whether the honest one is kept"
+            Expect.equal (Seq.length latest.AllReports, has honest) (maxCount + 1, true) "reports, and whether the honest one is kept"
             clock.Advance 20_000
             let late = madeUp 0
             add late
@@ -159,7 +159,7 @@ let private partners =
         let all = GossipPartners(upstream, nodes "peer" 4, nodes "near" 9, standby, nodes "edge" 3000)
 
         for chosen, maxCount, needed in
-            [ all.PickRoutine(), 2, upstream; all.PickUrgent(), 16, upstream @ standby; all.PickForLeaderCheck(), 32, standby ] do
+            [ all.PickRoutine(), 2, upstream; all.PickUrgent(), 16, upstream @ standby; all.PickForLeaderSiteCheck(), 32, standby ] do
             Expect.isLessThanOrEqual chosen.Length maxCount "partners"
             Expect.containsAll chosen needed "partners")
 

@@ -16,7 +16,7 @@ let private frozenClock =
     { new TimeProvider() with
         override _.GetTimestamp() = 0L }
 
-let private push (latest: HealthReportCache) (source: UntrustedReportSender | null) (reports: SiteReport seq) =
+let private push (latest: HealthReportCache) (source: UnprivilegedReportSender | null) (reports: SiteReport seq) =
     let batch = ReportBatch(Delta = ReportDelta())
     batch.Delta.Reports.AddRange reports
     latest.AddPushed(batch, TimeSpan.Zero, source) |> ignore
@@ -24,7 +24,7 @@ let private push (latest: HealthReportCache) (source: UntrustedReportSender | nu
 let private storedReport (report: SiteReport) =
     let latest = HealthReportCache frozenClock
     push latest null [ report ]
-    Seq.tryHead latest.Stored
+    Seq.tryHead latest.AllReports
 
 let rec private paths (message: MessageDescriptor) =
     [ for field in message.Fields.InFieldNumberOrder() do
@@ -96,16 +96,16 @@ let private shares =
     testCase "a sender's reports fill only its share of a small node, which still takes an honest tree of 1,000 sites" (fun () ->
         let limit = 18L <<< 20
         let latest = HealthReportCache(frozenClock, limit)
-        let used () = latest.Stored |> Seq.sumBy _.MemoryBytes
+        let used () = latest.AllReports |> Seq.sumBy _.MemoryBytes
         let sites count (name: int -> string) = Seq.init count (name >> healthyReport)
         let signed size = Seq.map (fun (site: SiteReport) -> SiteReport(site, Consent = RelayConsent(Signer = String('x', size))))
         push latest null (sites 300 (fun _ -> "one") |> signed 5000)
         Expect.isLessThanOrEqual (used ()) (limit / 8L) "one name"
-        push latest (UntrustedReportSender("edge", false)) (sites 1000 string |> signed 5000)
+        push latest (UnprivilegedReportSender("edge", false)) (sites 1000 string |> signed 5000)
         Expect.isLessThanOrEqual (used ()) (limit / 8L + limit / 5L) "and one edge site"
-        let before = Seq.length latest.Stored
-        push latest (UntrustedReportSender("relay", true)) (sites 1000 string |> signed 2500)
-        Expect.equal (Seq.length latest.Stored - before) 1000 "honest sites"
+        let before = Seq.length latest.AllReports
+        push latest (UnprivilegedReportSender("relay", true)) (sites 1000 string |> signed 2500)
+        Expect.equal (Seq.length latest.AllReports - before) 1000 "honest sites"
         push latest null (sites 1000 string |> signed 5000)
         Expect.isLessThanOrEqual (used ()) limit "all senders")
 

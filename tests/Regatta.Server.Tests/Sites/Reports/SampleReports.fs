@@ -8,7 +8,7 @@ open Regatta.Replication
 /// The report of a healthy follower site with a new id.
 let healthyReport (name: string) =
     SiteReport(
-        Id = CommandMessages.Id(Guid.NewGuid()),
+        Id = CommandProtoMapper.Id(Guid.NewGuid()),
         Name = name,
         Endpoint = $"https://{name}.example:8443",
         AgeMs = 0UL,

@@ -218,7 +218,7 @@ let private fallsBehind =
         for revision in 1L .. 1000L do
             clock.Now <- clock.Now + 200_000L
             let watermark = FreshnessWatermark(revision, chain revision, clock.Now)
-            node.Freshness.AddRemoteWatermark &watermark
+            node.Freshness.AddLeaderSiteWatermark &watermark
 
         Expect.equal node.Freshness.FreshAsOf TableFreshness.UnknownTimestamp "nothing is here yet"
         let ages = List<int64>()
@@ -291,11 +291,11 @@ let private replaced =
         node.Table.Break <- HistoryBreak(1L, 0L, 0L)
         Expect.equal node.Freshness.FreshAsOf TableFreshness.UnknownTimestamp "after the break"
         Expect.isTrue node.Freshness.IsHistoryVerified "a relay may still send snapshots"
-        node.Freshness.AddRemoteWatermark &previous
+        node.Freshness.AddLeaderSiteWatermark &previous
         node.Freshness.AddLocalWatermark &previous
         Expect.equal node.Freshness.FreshAsOf TableFreshness.UnknownTimestamp "the same watermark again"
         let next = FreshnessWatermark(1L, ChainHash UInt128.One, clock.Now - 1L)
-        node.Freshness.AddRemoteWatermark &next
+        node.Freshness.AddLeaderSiteWatermark &next
         Expect.equal node.Freshness.FreshAsOf next.Timestamp "an earlier watermark of the successor")
 
 let tests =

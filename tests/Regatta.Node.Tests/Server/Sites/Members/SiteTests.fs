@@ -146,7 +146,7 @@ let private several =
           withTable (fun node ->
               task {
                   let hash id revision _ =
-                      Task.FromResult(ReplicaHashes.Failed(id, revision, ServerError.Precondition $"node {id} has nothing"))
+                      Task.FromResult(ReplicaHashes.Failed(id, revision, ServerError.FailedPrecondition $"node {id} has nothing"))
 
                   let! status =
                       Status.ofCall ((service hash noMove node).TableHash(TableHashRequest(Table = t, Revision = 1UL), direct ()))

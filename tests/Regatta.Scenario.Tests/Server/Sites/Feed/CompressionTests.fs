@@ -42,7 +42,7 @@ let private grown =
 let private sharedReads =
     onlySimulated "followers share a compressed read of one table, until it is displaced or the node is idle" (fun _ ->
         task {
-            use reads = new CompressedReadCache(120_000L, clock ())
+            use reads = new CompressedSnapshotChunkCache(120_000L, clock ())
             let read (table: string) size = reads.TryCompress(bytes table, (bytes (hex size)).Span)
             let isShared first table = obj.ReferenceEquals(first, read table 100_000)
             let first = read "a" 100_000

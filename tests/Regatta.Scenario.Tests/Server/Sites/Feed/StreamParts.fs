@@ -36,7 +36,7 @@ let initialPositions (node: Node) : Task<Map<string, FeedPosition>> =
         let client = Metadata.MetadataClient port.Current.Invoker
         let! metadata = client.GetAsync(MetadataRequest(), withTestTimeout ())
         let! inventory = client.InventoryAsync(InventoryRequest(HistoryId = metadata.HistoryId), withTestTimeout ())
-        let history: Guid = Regatta.Replication.CommandMessages.Id metadata.HistoryId
+        let history: Guid = Regatta.Replication.CommandProtoMapper.Id metadata.HistoryId
 
         let first (table: InventoryTable) =
             FeedPosition(1L, Nullable(Regatta.Core.Incarnation(history, int64 table.Incarnation)), Nullable())

@@ -77,12 +77,12 @@ let private abandoned =
         })
 
 let private split (commands: ByteString) prefix =
-    SplitBatch(EncodedChanges(Regatta.Replication.Feed.FeedItem.End(), commands, 2L, Nullable()), prefix)
+    SplitBatch(EncodedChanges(Regatta.Replication.Feed.FeedItem.CaughtUp(), commands, 2L, Nullable()), prefix)
 
 let private resumption =
     testCase "an interrupted batch resumes only if the next one begins with the same bytes" (fun () ->
         for next, offset in [ noise 1 1000, 400u; noise 1 2000, 400u; noise 1 300, 0u; noise 2 1000, 0u ] do
-            let partial = PartialBatch()
+            let partial = BatchReassembler()
 
             Expect.isFalse
                 (partial.TryAssemble(TableUpdate(Part = (split (noise 1 1000) null).NextPart 400), 2000))
@@ -96,7 +96,7 @@ let private invalidParts =
     testCase "a part with a gap, beyond its batch or above the size limit is refused" (fun () ->
         for offset, total in [ 5u, 100u; 0u, 5u; 0u, 101u ] do
             let update = TableUpdate(Part = BatchPart(Offset = offset, TotalBytes = total, Data = noise 1 10))
-            Expect.throwsT<IO.InvalidDataException> (fun () -> PartialBatch().TryAssemble(update, 100) |> ignore) $"{update}")
+            Expect.throwsT<IO.InvalidDataException> (fun () -> BatchReassembler().TryAssemble(update, 100) |> ignore) $"{update}")
 
 let private cutOften (relay: Relay) = relay.CutAfter(Some(fun () -> 200_000))
 

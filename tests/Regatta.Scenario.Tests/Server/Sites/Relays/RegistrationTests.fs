@@ -20,7 +20,7 @@ let private claim (ca: Authority) (home: Node) (names: string list) (address: st
         let metadata, headers = Metadata.MetadataClient stolen.Current.Invoker, Grpc.Core.Metadata()
         let! tables = metadata.GetAsync(MetadataRequest(), withTestTimeout ())
         headers.Add("regatta-sites-bin", Text.Encoding.UTF8.GetBytes(String.Join('\000', names) + "\n"))
-        let node = SiteNode(Site = CommandMessages.Id(Guid.NewGuid()), NodeId = 1UL, SiteName = names.Head, Address = address)
+        let node = SiteNode(Site = CommandProtoMapper.Id(Guid.NewGuid()), NodeId = 1UL, SiteName = names.Head, Address = address)
         let! _ = metadata.MeetAsync(sign (Meeting(HistoryId = tables.HistoryId, Node = node)), headers)
         ()
     }

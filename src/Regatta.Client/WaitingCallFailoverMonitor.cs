@@ -1,0 +1,33 @@
+using Google.Protobuf;
+using Regatta.Protocol.Channels;
+
+namespace Regatta.Client;
+
+/// <summary>Reviews the node of a call that waits for changes, and cancels the call once another endpoint is better.</summary>
+internal sealed class WaitingCallFailoverMonitor : IAsyncDisposable
+{
+    private readonly CancellationTokenSource _cancellation;
+    private readonly Task _monitorTask;
+
+    public WaitingCallFailoverMonitor(EndpointHealthChecker healthChecker, ChannelRoute node, ByteString table, CancellationToken token)
+    {
+        _cancellation = CancellationTokenSource.CreateLinkedTokenSource(token);
+        _monitorTask = MonitorAsync(healthChecker, node, table);
+    }
+
+    /// <summary>The token for the call. If it is cancelled and the caller's is not, start the call again.</summary>
+    public CancellationToken CallCancellation => _cancellation.Token;
+
+    public async ValueTask DisposeAsync()
+    {
+        await _cancellation.CancelAsync();
+        await _monitorTask.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        _cancellation.Dispose();
+    }
+
+    private async Task MonitorAsync(EndpointHealthChecker healthChecker, ChannelRoute node, ByteString table)
+    {
+        await healthChecker.WaitForFailoverAsync(node, table, CallCancellation);
+        await _cancellation.CancelAsync();
+    }
+}

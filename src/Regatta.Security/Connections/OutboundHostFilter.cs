@@ -1,0 +1,44 @@
+using System.Net;
+
+namespace Regatta.Security.Connections;
+
+/// <summary>Decides where a user's URL may lead. Link-local addresses, where clouds hand out credentials, must be listed. Pure.</summary>
+/// <param name="option">The name of the option with the entries, for error messages.</param>
+/// <param name="entries">Host names, <c>*.DOMAIN</c>, IP addresses and CIDR ranges. Empty allows every host.</param>
+internal sealed class OutboundHostFilter(string option, IReadOnlyList<string> entries)
+{
+    private static readonly IPNetwork LinkLocalV4 = IPNetwork.Parse("169.254.0.0/16");
+
+    public static bool IsValid(string entry) =>
+        ParseNetwork(entry) is not null || Uri.CheckHostName(entry is ['*', '.', .. var domain] ? domain : entry) == UriHostNameType.Dns;
+
+    /// <summary>Whether a proxy may be asked for the host. It resolves names itself, so their addresses cannot be checked.</summary>
+    public bool AllowsThroughProxy(string host) => IPAddress.TryParse(host, out IPAddress? literal)
+        ? Allows(host, literal)
+        : MatchesName(host);
+
+    /// <param name="address">One of the addresses that the host has resolved to.</param>
+    /// <exception cref="ConnectException">The connection is not allowed.</exception>
+    public void ThrowIfRefused(string host, IPAddress address)
+    {
+        if (!Allows(host, address))
+            throw new ConnectException(ConnectPhase.NameLookup, $"its address is not in the node's {option}");
+    }
+
+    private static IPNetwork? ParseNetwork(string entry) =>
+        IPAddress.TryParse(entry, out IPAddress? address) ? new IPNetwork(address, address.GetAddressBytes().Length * 8)
+        : IPNetwork.TryParse(entry, out IPNetwork network) ? network
+        : null;
+
+    private bool Allows(string host, IPAddress address)
+    {
+        IPAddress normalized = address.IsIPv4MappedToIPv6 ? address.MapToIPv4() : address;
+        return entries.Any(entry => ParseNetwork(entry)?.Contains(normalized) == true)
+            || (MatchesName(host) && !normalized.IsIPv6LinkLocal && !LinkLocalV4.Contains(normalized));
+    }
+
+    private bool MatchesName(string host) =>
+        entries.Count == 0 || (!IPAddress.IsValid(host) && entries.Any(entry => entry is ['*', .. var suffix]
+            ? host.EndsWith(suffix, StringComparison.OrdinalIgnoreCase)
+            : host.Equals(entry, StringComparison.OrdinalIgnoreCase)));
+}

@@ -1,0 +1,86 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Quotas;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Routing;
+using Regatta.Tables;
+
+namespace Regatta.Server.Kv.Writes;
+
+/// <summary>At the leader site: checks a write against the limits, and proposes it to the table's Raft group. Thread-safe.</summary>
+internal sealed class LeaderSiteWrites(
+    ServedTables tables, WriteGate gate, TxnWorkLimiter cost, SortedReads sorted, WriteOriginStamper origins,
+    SessionConsistency sessions, LeaseAuthorizer leases, ReadOnlyCheck readOnly, QuotaCheck quotas, ReplyMemoryReserver replies,
+    ServerOptions options)
+{
+    public async ValueTask<WriteResult> ProposeAsync(
+        Call call, ByteString name, TableCommand command, long sessionRevision, CallDeadline deadline)
+    {
+        ServedTable table = gate.GetWritable(tables.Get(name));
+        await readOnly.ThrowIfReadOnlyAsync(table, deadline);
+        if (command is GrantLeaseCommand && StagedTableNames.IsDraft(table.Name))
+            throw ServerError.FailedPrecondition(
+                "a draft cannot have leases; keep locks and expiring keys in a table that does not use staged releases").ToException();
+        // Check the session again: while the write waited, the table might have been replaced, or the session's revision discarded.
+        sessions.ThrowIfReplaced(call, name, table);
+        sessions.ThrowIfDiscarded(call, name, sessionRevision);
+        ITableReader reader = table.Group.Reader;
+        RequestValidation.ThrowIfOverLimits(command, table.RequestLimits);
+        if (command is TxnCommand or RevokeLeaseCommand)
+            await leases.AuthorizeAsync(call, table, command, deadline);
+        if (call.HasEtcdSemantics || !command.IsGoCompatible())
+            await gate.EnsureFirstRevisionAsync(table, deadline);
+        if (command is TxnCommand txn)
+        {
+            await cost.ThrowIfTooLargeAsync(reader, txn, deadline);
+            SortedReads.ThrowIfPastUnavailable(txn, reader);
+        }
+
+        // Reserve memory for the reply before proposing the write. Once the write is applied, it is too late to refuse it.
+        long replyBytes = PrevKvSizeCheck.EstimateReplyBytes(reader, command, (int)options.PageBytes, deadline);
+        if (replyBytes > IReplyMemoryBudget.MaxUnreservedBytes && !call.ReplyMemory.TryReserve(replyBytes))
+            await call.ReplyMemory.ReserveAsync(replyBytes, call.Cancellation);
+        if (command is TxnCommand { IsEtcd: true } etcd)
+            await replies.ReserveEtcdAsync(call, name, etcd);
+
+        if (command is not PutCommand)
+            await cost.ThrowIfDeletesTooMuchAsync(reader, command, deadline);
+        using IDisposable? reservation = await quotas.AdmitAsync(call, table, command, deadline);
+        ProposalOutcome outcome =
+            await gate.AwaitAndConfirmWitnessLeaseAsync(table.Group.ProposeAsync(origins.Stamp(command, call), deadline.Token), deadline);
+        CommandResult result = outcome.Result switch
+        {
+            TxnResult txnResult => await AddPastReadsAsync(table, (TxnCommand)command, txnResult, deadline),
+            PutResult or DeleteRangeResult or AcceptedResult => outcome.Result,
+            _ => throw RaftErrors.FromProposal(outcome, deadline),
+        };
+        if (reader.IsPendingDeleteOrReplace && StagedTableNames.IsDraft(table.Name))
+            await readOnly.ThrowIfDraftRemovedAsync(table, deadline);
+        else if (reader.IsPendingDeleteOrReplace)
+            readOnly.ThrowIfImportMayReplace(table);
+        return new WriteResult(table.Header(result.Revision), result);
+    }
+
+    /// <summary>These reads run after the transaction is applied, so an error must tell the client that it took effect.</summary>
+    private async ValueTask<TxnResult> AddPastReadsAsync(ServedTable table, TxnCommand txn, TxnResult txnResult, CallDeadline deadline)
+    {
+        try
+        {
+            return await sorted.AddPastReadsAsync(table, txn, txnResult, deadline);
+        }
+        catch (Exception e) when (e is ServerException or TableClosedException)
+        {
+            throw new ServerException(
+                ErrorKind.Unknown,
+                $"the transaction was applied at revision {txnResult.Revision}, but its reads of earlier revisions failed: "
+                    + e.Message,
+                WriteOutcome.Applied);
+        }
+    }
+}

@@ -1,0 +1,67 @@
+using System.Buffers.Binary;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server.Catalogue;
+using Regatta.Tables.Snapshots;
+
+namespace Regatta.Server.Operations.Backups;
+
+internal static class SnapshotManifestMessages
+{
+    private const int HashBytes = 16;
+    private const ulong MaxFileBytes = 1UL << 40;
+
+    /// <param name="epoch">
+    /// A lower bound on the table's epoch number when the snapshot was taken. The manifest does not record the epoch.
+    /// </param>
+    public static TableFiles ToMessage(SnapshotManifest manifest, long epoch)
+    {
+        AppliedState state = manifest.Applied;
+        TableFiles message = new()
+        {
+            HistoryId = CommandProtoMapper.Id(state.Incarnation.History),
+            Incarnation = (ulong)state.Incarnation.Number,
+            Revision = (ulong)state.Revision,
+            ChainHash = WireBytes.EncodeHash(state.Chain.Value),
+            LogIndex = (ulong)state.Index,
+            LogTerm = (ulong)state.Term,
+            Epoch = (ulong)Math.Max(epoch, CatalogueKeys.EpochOf(state.Incarnation.Number)),
+            FormatVersion = FormatVersion.Current,
+            // Running and stopped nodes check all blocks when they take a snapshot.
+            IsChecked = true,
+        };
+        message.Files.AddRange(manifest.Files.Select(
+            static file => new TableFile { Name = file.Name, Bytes = (ulong)file.Bytes, Hash = WireBytes.EncodeHash(file.Hash) }));
+        return message;
+    }
+
+    /// <exception cref="InvalidDataException">A field is invalid, or the backup has a different format version.</exception>
+    public static SnapshotManifest ToManifest(TableFiles message)
+    {
+        if (FormatVersion.DescribeMismatch("the backup", message.FormatVersion) is { } mismatch)
+            throw new InvalidDataException($"{mismatch}: {FormatVersion.MigrationAdvice}");
+        Guid history = message.HistoryId.Length == HashBytes
+            ? new Guid(message.HistoryId.Span, bigEndian: true)
+            : throw new InvalidDataException("the backup's history_id must have 16 bytes");
+        AppliedState state = new(
+            ToInt64(message.LogIndex), ToInt64(message.LogTerm), ToInt64(message.Revision),
+            new Incarnation(history, ToInt64(message.Incarnation)), new ChainHash(ReadHash(message.ChainHash)));
+        return new SnapshotManifest(Guid.Empty, state, state.Term, [.. message.Files.Select(
+            static file => new SnapshotFile(file.Name, ReadSize(file.Bytes), ReadHash(file.Hash)))]);
+    }
+
+    private static UInt128 ReadHash(ByteString bytes) =>
+        bytes.Length == HashBytes
+            ? BinaryPrimitives.ReadUInt128BigEndian(bytes.Span)
+            : throw new InvalidDataException("each hash in the backup must have 16 bytes");
+
+    // Bounds each file's size, so that the sum cannot overflow.
+    private static long ReadSize(ulong bytes) =>
+        bytes <= MaxFileBytes ? (long)bytes : throw new InvalidDataException($"the backup has a file of {bytes} bytes, which is too large");
+
+    private static long ToInt64(ulong value) =>
+        value <= long.MaxValue ? (long)value : throw new InvalidDataException($"the backup's metadata contains the number {value}, "
+            + "which is too large");
+}

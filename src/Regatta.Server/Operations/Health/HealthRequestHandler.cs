@@ -1,0 +1,86 @@
+using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Reports;
+using Regatta.Server.Sites.Staleness;
+using Regatta.Tables;
+using static Regatta.Protocol.V1Ext.HealthFinding.Types;
+
+namespace Regatta.Server.Operations.Health;
+
+/// <summary>
+/// Answers <c>regatta status</c> for any authenticated caller. If the caller lacks the rights for a check, the reply says that the check
+/// was skipped. Thread-safe.
+/// </summary>
+internal sealed class HealthRequestHandler(
+    Authorizer access, SiteWideHealthCheck check, SiteHealthQueries reports, HealthReportCache latest, NodeStatusHandler status,
+    ServedTables served, SiteLeadership leadership, NodeStallDetector progress, RingAlias alias)
+{
+    /// <param name="sites">Name patterns that select the other sites to include in the verdict. If empty, all sites are included.</param>
+    public async Task<HealthResponse> RunAsync(Call call, IList<string> sites)
+    {
+        access.AuthorizeListing(call);
+        served.ThrowIfClosed();
+        bool canReadAll = access.Allows(call, RequiredAccess.ReadAll(Access.AccessRule.AllTables));
+        TimeSpan startedAt = latest.Uptime;
+        Task<SiteCheckResult> checkTask = check.RunAsync(withDetails: canReadAll, call.Cancellation);
+        await Task.WhenAll(checkTask, reports.FetchAsync(call.Cancellation));
+        SiteCheckResult site = await checkTask;
+
+        SiteReport local = HealthReportCache.WithAge(site.Report, latest.Uptime - startedAt);
+        IEnumerable<HealthFinding> revocations = canReadAll
+            ? HealthFindings.Of(Kind.Access, status.PendingRevocationWarnings())
+            : [HealthFindings.Of(Kind.NotPermitted, "checking for pending revocations needs the right to read all tables")];
+        SitesResponse fleet = reports.ListCached();
+        IEnumerable<HealthFinding> clones = ClonedNodeDetector.FindingsIn(fleet.Sites[0])
+            .ExceptBy(site.Report.Findings.Select(static finding => finding.Message), static finding => finding.Message);
+        local.Findings.Clear();
+        local.Findings.AddRange(HealthFindings.OrderByUrgency(site.Report.Findings.Concat(revocations).Concat(clones)));
+
+        if (!local.Leads)
+            local.Upstream = fleet.Sites[0].Upstream;
+        local.StandbyChecks = HealthDiagnosis.IsSilent(fleet.Sites[0]) ? null : fleet.Sites[0].StandbyChecks;
+        SitePatterns.ThrowUnlessEachMatches(sites, [.. fleet.Sites.Select(static report => report.Name)]);
+        HealthResponse health =
+            HealthDiagnosis.Evaluate(local, [.. fleet.Sites.Skip(1)], sites, fleet.IsPartial, latest.Uptime, leadership.TimeSincePromotion);
+        health.Warnings.AddRange(status.TokenExpiryWarnings(canReadAll ? null : access.GetCaller(call).Name));
+        health.Nodes.AddRange(site.Nodes);
+        health.CheckedNodes.AddRange(site.CheckedNodes.Select(static node => (ulong)node));
+        health.Tables.AddRange(DescribeTables(call, site.ReplicationStatus).OrderBy(static table => table.Name, StringComparer.Ordinal));
+        return health;
+    }
+
+    /// <summary>Null if the <see cref="NodeStallDetector.GetLagScore">lag</see> is unknown, or the caller may not list tables.</summary>
+    public TimeSpan? GetLagScore(Call call, string table) =>
+        served.Snapshot.Find(table) is { } servedTable && access.AllowsListing(call)
+            ? progress.GetLagScore(alias.GetReadSource(servedTable))
+            : null;
+
+    private IEnumerable<TableHealth> DescribeTables(Call call, FollowingResponse replication)
+    {
+        ServedTableSet tables = served.Snapshot;
+        ILookup<string, Following> following = replication.Tables.ToLookup(static table => table.Name, static table => table.Following);
+        foreach (ServedTable table in tables.Tables)
+        {
+            TableHealth health = new()
+            {
+                Name = table.Name,
+                Leader = (ulong)table.Group.LeaderNodeId,
+                Fault = table.Group.Fault ?? table.Group.UnavailableReason ?? "",
+                Following = following[table.Name].FirstOrDefault(),
+            };
+            if (access.Allows(call, RequiredAccess.ReadAll(table.Name)))
+            {
+                GroupStatus group = table.Group.Status;
+                (health.Revision, health.DbBytes) = ((ulong)group.Applied.Revision, (ulong)group.StoreBytes);
+            }
+            yield return health;
+        }
+
+        foreach ((string name, ServerError fault) in tables.Faults)
+            yield return new TableHealth { Name = name, Fault = fault.Message };
+    }
+}

@@ -1,0 +1,66 @@
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Promotions;
+using Regatta.Server.Sites.Reports;
+using Regatta.Server.Sites.Witnesses;
+using Regatta.Storage.DataDirectory;
+using Regatta.Tables.Hosting;
+using static Regatta.Protocol.V1Ext.HealthFinding.Types;
+
+namespace Regatta.Server.Operations.Health;
+
+/// <summary>Lists what this node knows to be wrong with epochs, witnesses and recoveries. Thread-safe.</summary>
+internal sealed class SiteLeadershipHealthCheck(
+    WriteGate gate, StartupCheck startup, EpochGossip gossip, EpochConflictTracker conflicts, WitnessLeaseRenewer renewal,
+    WitnessReconfiguration witnesses, TableCatalogue catalogue, IGroupHost groups, NodeDirectory directory)
+{
+    private const string LostDisksMessage =
+        "a site with other data (another history id) is trying to follow this one. If this site has lost its disks, "
+            + "stop it and promote another site. Otherwise rebuild that site, or correct its replication.leader-address";
+
+    /// <inheritdoc cref="WitnessLeaseRenewer.GetWarnings"/>
+    public List<HealthFinding> Run(bool mayBeLocalFault)
+    {
+        List<HealthFinding> findings =
+        [
+            .. HealthFindings.Of(Kind.Access, gossip.GetWarnings()),
+            .. HealthFindings.Of(Kind.Witnesses, renewal.GetWarnings(mayBeLocalFault)),
+            .. HealthFindings.Of(Kind.Unchecked, startup.UnheardSiteWarnings()),
+            .. startup.OldDiskFindings(),
+            .. RivalPromotions(),
+            .. DiscardedWrites(),
+        ];
+        // With this finding in the site's report, any node begins a new epoch on request.
+        if (gate.HasPassedStartup && conflicts.Message is { } conflict)
+            findings.Add(HealthFindings.Of(Kind.Diverged, conflict));
+        if (gossip.MayHaveLostDisks)
+            findings.Add(HealthFindings.Of(Kind.Other, LostDisksMessage));
+        if (witnesses.PendingReason is { } waiting)
+            findings.Add(HealthFindings.Of(Kind.Witnesses, $"a change of witnesses waits for {waiting}"));
+        return findings;
+    }
+
+    /// <summary>Reported for as long as the writes that were discarded because of the rival are kept.</summary>
+    private IEnumerable<HealthFinding> RivalPromotions()
+    {
+        long discardedIn = groups.ReplacedCopies.Where(static replaced => replaced.History.HasLostRevisions)
+            .Select(static replaced => replaced.History.Epoch).DefaultIfEmpty().Max();
+        if (discardedIn > 0 && catalogue.Recovery.FindRival(directory.Identity.SiteId, directory.PromotedEpoch) is { } rival
+            && rival.Epoch <= discardedIn)
+        {
+            yield return HealthFindings.Of(
+                Kind.SurplusWrites,
+                $"this site and site {catalogue.GetSiteName(rival.Site)} were promoted without knowing of each other. The other site won "
+                    + "by its clock, so this site's discarded writes may be the newer ones");
+        }
+    }
+
+    private IEnumerable<HealthFinding> DiscardedWrites() => groups.ReplacedCopies
+        .Where(static copy => copy.History.HasLostRevisions).Select(
+        static copy => HealthFindings.Of(
+            copy.History.Epoch > 0 ? Kind.SurplusWrites : Kind.LostWrites,
+            $"table '{copy.History.Table}': revisions {copy.History.FirstRevision} to {copy.History.LastRevision} were "
+                + (copy.History.Epoch > 0 ? "discarded when another site was promoted" : "lost when older data directories were restored"),
+            $"kept in {copy.QuarantineDirectory}"));
+}

@@ -1,0 +1,31 @@
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Releases.Steps;
+using Regatta.Server.Sites;
+
+namespace Regatta.Server.Releases;
+
+/// <summary>Summarizes staged tables for metrics and <c>regatta status</c>, from this node's copies. Thread-safe.</summary>
+internal sealed class ReleaseHealthSummarizer(StagedTables staged, RingTableUpdater rings, SiteLeadership leadership, TimeProvider time)
+{
+    /// <summary>Empty at a follower site, which could otherwise keep reporting a long-finished release while it is cut off.</summary>
+    public IEnumerable<ReleaseProgress> GetAll() => leadership.IsLeaderSite ? staged.All.Select(GetProgress).OfType<ReleaseProgress>() : [];
+
+    public IEnumerable<HealthFinding> StuckReleases() => GetAll().Select(static progress => progress.GetFinding()).OfType<HealthFinding>();
+
+    private ReleaseProgress? GetProgress(ServedTable table)
+    {
+        try
+        {
+            return staged.GetDecision(table) is { } decision && !RingTableReconciler.IsBeingRemoved(table, decision)
+                ? new(decision, decision.Rings.FirstOrDefault(ring => !rings.IsUpToDate(table, decision, ring))?.Name, time.GetUtcNow())
+                : null;
+        }
+        catch (TableClosedException)
+        {
+            // A snapshot is replacing the table.
+            return null;
+        }
+    }
+}

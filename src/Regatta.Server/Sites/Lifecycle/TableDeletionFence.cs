@@ -1,0 +1,108 @@
+using Regatta.Core;
+using Regatta.Protocol.Peer;
+using Regatta.RaftLog;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Members;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+
+namespace Regatta.Server.Sites.Lifecycle;
+
+/// <summary>
+/// Writes a marker to a table's Raft log before the table is deleted or replaced, so that a node with an outdated catalogue does not keep
+/// accepting writes to it. Once the marker is applied, <see cref="DeletionAwareGroup"/> checks that the table still exists before
+/// completing a call. Thread-safe.
+/// </summary>
+internal sealed class TableDeletionFence(
+    IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, PeerRpcClient rpc, ServerOptions options, TimeProvider time)
+{
+    private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(30);
+
+    // How long to wait for a table to open. If most nodes have lost a table's data, it never opens, but deleting it must still work.
+    private static readonly TimeSpan OpenTimeout = TimeSpan.FromSeconds(2);
+
+    /// <summary>
+    /// Warns the site's nodes that the table is about to be deleted or replaced, by committing a <see cref="MarkRetiringCommand"/> to its
+    /// log. Every node is asked to propose the command, because this node's copy might be damaged. If too few nodes can open the table to
+    /// form a quorum, the method succeeds without committing, so that a broken table can still be deleted.
+    /// </summary>
+    /// <exception cref="ServerException">
+    /// No node confirmed the commit, and the table might still have a quorum. The table stays usable.
+    /// </exception>
+    public async Task AnnounceDeletionAsync(CatalogueTable table, CancellationToken cancellationToken)
+    {
+        RetireRequest request = new() { GroupId = table.GroupId, ListedAt = table.ModRevision };
+        using TimeLimit limit = new(RequestTimeout, time, cancellationToken);
+        using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(limit.Token);
+        Task<NodeResponse?>[] responses = [.. rpc.NodeIds.Select(node => SendAsync(node, request, cancellation.Token))];
+        int possibleVoters = responses.Length;
+        ServerError? refusal = null;
+        await foreach (Task<NodeResponse?> next in Task.WhenEach(responses))
+        {
+            if (await next is not { } response)
+                continue;
+            refusal ??= PeerRpcClient.ErrorOf(response);
+            if (response.HasRetired && (response.Retired || --possibleVoters <= responses.Length / 2))
+            {
+                await cancellation.CancelAsync();
+                return;
+            }
+        }
+
+        throw (refusal ?? ServerError.Unavailable(
+            $"cannot delete or replace table '{table.Name}', because too few nodes answered; the table was not changed. "
+                + "Start the nodes that are down, wait until they are ready, and try again")).ToException();
+    }
+
+    /// <summary>
+    /// Tries to commit a <c>MarkRetiringCommand</c>, which marks the table as about to be deleted or replaced. Returns an empty response if
+    /// the outcome is unknown.
+    /// </summary>
+    public async Task<NodeResponse> HandleAsync(RetireRequest request, CancellationToken cancellationToken)
+    {
+        if (!groups.TryGet(request.GroupId, out _))
+        {
+            await catalogue.Group.WaitForRevisionAsync(request.ListedAt, cancellationToken);
+            using TimeLimit openLimit = new(OpenTimeout, time, cancellationToken);
+            await reconciler.WaitForCatalogueRevisionAsync(request.ListedAt, openLimit.Token)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            cancellationToken.ThrowIfCancellationRequested();
+            // If the table is merely slow to open, answer "unknown". Retired = false would wrongly promise that this node cannot commit any
+            // more writes to it.
+            if (reconciler.ReconciledRevision < request.ListedAt && !groups.MustFetchBeforeStart(request.GroupId)
+                && !groups.TryGet(request.GroupId, out _))
+                return new();
+        }
+
+        if (!groups.TryGet(request.GroupId, out ITableGroup? group) || group.Fault is not null)
+            return new() { Retired = false };
+        while (!group.Reader.IsPendingDeleteOrReplace)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            ProposalOutcome outcome = await group.ProposeAsync(new MarkRetiringCommand(), cancellationToken);
+            if (outcome.Failure == GroupFailure.DiskFull)
+                return new() { Refusal = new() { Code = (int)ErrorKind.DiskFull, Message = outcome.Reason } };
+            if (outcome.Result is not null)
+                break;
+            if (outcome.Failure != GroupFailure.Unknown)
+                return new();
+        }
+
+        return new() { Retired = true };
+    }
+
+    private async Task<NodeResponse?> SendAsync(long node, RetireRequest request, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return node == options.RaftNodeId
+                ? await HandleAsync(request, cancellationToken)
+                : await rpc.CallAsync(node, new NodeRequest { Retire = request }, cancellationToken);
+        }
+        catch (Exception e) when (e is IOException or OperationCanceledException or TableClosedException)
+        {
+            return null;
+        }
+    }
+}

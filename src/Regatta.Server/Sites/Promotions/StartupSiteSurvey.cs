@@ -1,0 +1,213 @@
+using System.Collections.Concurrent;
+using System.Text;
+using Regatta.Core;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Replication.Pull;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Members;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
+using Regatta.Tables;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>
+/// Asks the promotable sites whether one was promoted while this node was down, or has writes that this site has lost. An objection is
+/// stored, so it still counts if that site falls silent and this node restarts. Only <see cref="PromotableNodes"/> is thread-safe.
+/// </summary>
+internal sealed class StartupSiteSurvey(
+    SiteLeadership leadership, EpochGossip gossip, PromotionRights rights, TableCatalogue catalogue, ServedTables served,
+    IRemoteSiteClient sites, PeerRpcClient rpc, NodeDirectory directory, ServerOptions options, TimeProvider time)
+{
+    public static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
+
+    // Without access rules, every site is promotable. A sample is enough, because sites tell each other about promotions.
+    private const int MaxSites = 16;
+
+    private readonly ConcurrentDictionary<SiteNodeRecord, Response> _responses = new();
+    private HashSet<string> _storedObjections =
+        [.. File.Exists(directory.LeadershipObjectionsPath) ? File.ReadAllLines(directory.LeadershipObjectionsPath) : []];
+    private volatile PeerStartupFacts _peers = new();
+    private Polling? _polling;
+    private long _epochNumber;
+
+    public WakeAllSignal Changed { get; } = new();
+
+    public IEnumerable<SiteNodeRecord> PromotableNodes =>
+        gossip.AddressableNodes().Where(node => node.Site != leadership.SiteId && rights.MayLead(node));
+
+    /// <summary>Whether the responses are about an earlier epoch.</summary>
+    public bool IsOutdated => _epochNumber != catalogue.Epoch.Number;
+
+    /// <summary>Adds the responses so far to the facts. The first call starts the survey.</summary>
+    public StartupFacts AddResponses(StartupFacts facts, CancellationToken stopping)
+    {
+        Polling polling = _polling ??= Start(stopping);
+        Dictionary<SiteNodeRecord, Response> responses = new(_responses);
+        SiteNodeRecord[] responders = [.. polling.NodesBySite.SelectMany(static site => site).Where(responses.ContainsKey)];
+        return facts with
+        {
+            Refusal = responders.FirstOrDefault(node => responses[node].Refusal is not null) is { } refuser
+                ? new(refuser.Name, responses[refuser].Refusal!)
+                : null,
+            SitesAhead = [.. responders.Where(node => responses[node].IsAhead).Select(static node => node.Name).Distinct()],
+            // A promotion takes a majority of a site's nodes, so any majority has a node that took part.
+            SilentSites =
+                [.. polling.NodesBySite.Where(site => 2 * site.Count(responses.ContainsKey) <= site.Length)
+                    .Select(static site => site[0].Name)],
+            HasTimedOut = time.GetElapsedTime(polling.StartedAt) >= options.PromotionCheckTimeout,
+            IsCopy = facts.IsCopy || _peers.IsDirectoryCopy,
+            PeerAcceptsWrites = _peers.AnyNodeAcceptsWrites,
+            SiblingNodeKnowsNewerData = _peers.KnowsNewerData,
+        };
+    }
+
+    /// <summary>Stops asking, and forgets the responses.</summary>
+    public async Task StopAsync()
+    {
+        if (_polling is not { } polling)
+            return;
+        _polling = null;
+        await polling.Stopping.CancelAsync();
+        await polling.Loops.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        polling.Stopping.Dispose();
+        _responses.Clear();
+        _peers = new PeerStartupFacts();
+    }
+
+    /// <exception cref="IOException">The caller must try again.</exception>
+    public void StoreObjections()
+    {
+        HashSet<string> lines = [.. _responses.Where(static pair => pair.Value is { IsAhead: true } or { Refusal: not null })
+            .Select(pair => pair.Value.IsAhead ? FormatNodeAheadLine(pair.Key) : pair.Key.Address)];
+        if (!lines.SetEquals(_storedObjections))
+            MirroredFile.Write(directory.LeadershipObjectionsPath, Encoding.UTF8.GetBytes(string.Join('\n', lines)));
+        _storedObjections = lines;
+    }
+
+    // The epoch makes the line void once an operator has decided, even if this node was down then.
+    private string FormatNodeAheadLine(SiteNodeRecord node) => $"{node.Address} is ahead in epoch {_epochNumber}";
+
+    private Polling Start(CancellationToken stopping)
+    {
+        _epochNumber = catalogue.Epoch.Number;
+        foreach (SiteNodeRecord node in PromotableNodes)
+        {
+            if (_storedObjections.Contains(FormatNodeAheadLine(node)))
+                _responses[node] = new Response(Refusal: null, IsAhead: true);
+            else if (_storedObjections.Contains(node.Address))
+                _responses[node] = new Response("it objected before this node restarted, and has not answered since", IsAhead: false);
+        }
+
+        SiteNodeRecord[][] sample =
+        [
+            .. PromotableNodes.GroupBy(static node => node.Site).Shuffle().OrderByDescending(site => site.Any(_responses.ContainsKey))
+                .Take(MaxSites).Select(Enumerable.ToArray).OrderBy(static site => site[0].Name, StringComparer.Ordinal),
+        ];
+        CancellationTokenSource source = CancellationTokenSource.CreateLinkedTokenSource(stopping);
+        IEnumerable<Task> loops = sample.SelectMany(static site => site).Select(node => PollNodeAsync(node, source.Token));
+        Task peers = sample.Length > 0 ? PollLocalSiteNodesAsync(source.Token) : Task.CompletedTask;
+        return new Polling(sample, time.GetTimestamp(), source, Task.WhenAll(loops.Append(peers)));
+    }
+
+    private async Task PollLocalSiteNodesAsync(CancellationToken stopping)
+    {
+        for (; ; await Task.Delay(PollInterval, time, stopping))
+        {
+            var responses = await rpc.CallPeersAsync(new NodeRequest { Health = new() }, PollInterval, stopping);
+            PeerStartupFacts before = _peers;
+            _peers = responses.Select(static peer => peer.Response.Health).OfType<NodeHealth>().Aggregate(before, PeerStartupFacts.Merge);
+            if (_peers != before)
+                Changed.Raise();
+        }
+    }
+
+    /// <summary>Polls a node of another site until it accepts this site as the leader site.</summary>
+    private async Task PollNodeAsync(SiteNodeRecord node, CancellationToken stopping)
+    {
+        for (; _responses.GetValueOrDefault(node) is not { Refusal: null }; await Task.Delay(PollInterval, time, stopping))
+        {
+            using TimeLimit limit = new(RoundTripTracker.MaxTimeout, time, stopping);
+            try
+            {
+                Task<string?> refusal = FindRefusalAsync(new Uri(node.Address), limit.Token);
+                Task<bool> isAhead = HasNewerDataAsync(node, limit.Token);
+                await ((Task)Task.WhenAll(refusal, isAhead)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                _responses[node] = new Response(await refusal, await refusal is null && await isAhead);
+                Changed.Raise();
+            }
+            catch (Exception e)
+                when (e is LeaderSiteException or InvalidDataException or OperationCanceledException or TableClosedException)
+            {
+                // No response: ask again.
+            }
+        }
+    }
+
+    private async Task<string?> FindRefusalAsync(Uri node, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return CommandProtoMapper.FromProto((await gossip.ExchangeWithAsync(node, cancellationToken))?.Epoch) is var epoch
+                && epoch > leadership.LatestEpoch
+                ? $"it follows epoch {epoch.Number}, a newer promotion that this site cannot verify"
+                : null;
+        }
+        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
+        {
+            return $"it refuses this site ({e.Message})";
+        }
+    }
+
+    /// <exception cref="LeaderSiteException">The node itself has not answered.</exception>
+    private async Task<bool> HasNewerDataAsync(SiteNodeRecord node, CancellationToken cancellationToken)
+    {
+        ulong target = SharedAddressForwarder.TargetNodeIdOf(node, gossip.AddressableNodes());
+        InventoryRequest request = new() { HistoryId = CommandProtoMapper.Id(catalogue.HistoryId), NodeId = target };
+        InventoryResponse remote;
+        try
+        {
+            remote = await sites.GetInventoryAsync(new Uri(node.Address), request, cancellationToken);
+        }
+        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused && target == 0)
+        {
+            // Reading another site's revisions needs the right 'follow', which a leader site does not always have.
+            return false;
+        }
+
+        // At a shared address, any node answers the gossip. Only this response shows that the node itself knows of no promotion.
+        if (target != 0
+            && (remote.Node?.NodeId != target || CommandProtoMapper.FromProto(remote.Catalogue?.Epoch) > leadership.LatestEpoch))
+            throw new LeaderSiteException(LeaderSiteFailure.Unreachable, $"node {target} has not confirmed this site's epoch");
+        // A site whose tables lack the latest recovery's breaks was fenced by it. Its catalogue can be longer, but is not newer.
+        bool isFenced = catalogue.Recovery.Floors is { } floors && !remote.Tables.Any(row => row.Revision >= (ulong)floors.Default);
+        if (!isFenced && remote.Catalogue is { } remoteCatalogue && await IsBehindAsync(catalogue.Group, remoteCatalogue))
+            return true;
+        foreach (InventoryTable row in remote.Tables)
+        {
+            if (served.Snapshot.Find((long)row.Incarnation) is { } table && !AwaitsHandover(table) && await IsBehindAsync(table.Group, row))
+                return true;
+        }
+
+        return false;
+
+        bool AwaitsHandover(ServedTable table) =>
+            !leadership.HasEnteredEpoch(table) && !leadership.IsNewInEpoch(table) && !catalogue.Epoch.IsForced;
+
+        async Task<bool> IsBehindAsync(ITableGroup group, InventoryTable row)
+        {
+            if (CommandProtoMapper.FromProto(row.Epoch) != catalogue.Epoch || row.Revision <= (ulong)group.Reader.Revision)
+                return false;
+            return (await group.ReadBarrierAsync(cancellationToken)).Succeeded
+                ? row.Revision > (ulong)group.Reader.Revision
+                : throw new OperationCanceledException("The table has no leader yet.");
+        }
+    }
+
+    private sealed record Response(string? Refusal, bool IsAhead);
+
+    private sealed record Polling(SiteNodeRecord[][] NodesBySite, long StartedAt, CancellationTokenSource Stopping, Task Loops);
+}
