@@ -84,8 +84,10 @@ ReadAt(q) ==
     IF ReplacedAfter(q) # {} THEN (IF FirstReplacedAfter(q).modRevision <= q THEN FirstReplacedAfter(q).modRevision ELSE 0)
     ELSE IF Newest <= q THEN Newest ELSE 0
 HasValue(q) ==
-    ReplacedAfter(q) = {} \/ FirstReplacedAfter(q).modRevision > q
-    \/ FirstReplacedAfter(q).modRevision >= floor \/ FirstReplacedAfter(q).replacedAt \in saved
+    \/ ReplacedAfter(q) = {}
+    \/ FirstReplacedAfter(q).modRevision > q
+    \/ FirstReplacedAfter(q).modRevision >= floor
+    \/ FirstReplacedAfter(q).replacedAt \in saved
 
 Readable == {q \in 0..Revision : q >= Oldest}
 
