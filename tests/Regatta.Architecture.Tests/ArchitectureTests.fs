@@ -71,7 +71,8 @@ let private serverAreas =
 
 let private releases =
     testCase "below Releases, only the resolution of names and the observation of readers read a release's records" (fun () ->
-        let records = [ for name in [ "StagedTables"; "StagedView"; "ReleaseMessages" ] -> $"Regatta.Server.Catalogue.{name}" ]
+        let records =
+            [ for name in [ "StagedTables"; "StagedView"; "ReleaseMessageExtensions" ] -> $"Regatta.Server.Catalogue.{name}" ]
 
         let users =
             [ for dependency in ofProject (named "Regatta.Server") do

@@ -126,7 +126,7 @@ let private siteBlocks =
               started, rebuilt, true, false, "NotLeaderSite"
               RecoveryState(), leader, false, false, "AskingSites"
               started, leader, false, false, "NoLease"
-              started, leader, false, true, "MissedWitnesses" ] do
+              started, leader, false, true, "MissedWitnessSetup" ] do
             Expect.equal (nameOf (state.SiteBlock(site, hasLease, hasMissedWitnesses))) expected "the block")
 
 let private tables =

@@ -148,12 +148,12 @@ let private handover =
         Expect.isFalse (has [ direct; announce (epoch 3 high high) ]) "forced")
 
 let private actions =
-    testCase "an applied epoch has the model's name, and decides whose changes the site needs" (fun () ->
+    testCase "an applied epoch has its own event, and decides whose changes the site needs" (fun () ->
         let read applied = follower.EventOf(applied).GetType().Name, Option.ofNullable (after follower [ apply applied ]).WriteOriginSiteId
-        Expect.equal (read first) ("PullCatalogue", None) "the first"
-        Expect.equal (read appointed) ("PullCatalogue", Some low) "appointed"
-        Expect.equal (read handedOver) ("Appoint", Some high) "handed over"
-        Expect.equal (read forced) ("Promote", Some self) "forced")
+        Expect.equal (read first) ("CatalogueEpochReplicated", None) "the first"
+        Expect.equal (read appointed) ("CatalogueEpochReplicated", Some low) "appointed"
+        Expect.equal (read handedOver) ("HandoverApplied", Some high) "handed over"
+        Expect.equal (read forced) ("ForcedPromotionApplied", Some self) "forced")
 
 let private proposals =
     testCase "a handover takes the next epoch" (fun () ->

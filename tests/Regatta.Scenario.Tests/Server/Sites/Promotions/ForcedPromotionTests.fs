@@ -286,7 +286,7 @@ let private unfinished =
             let! next = fleet.Follower(leader, named "next")
             leader.DelayCommits("default", System.TimeSpan.FromSeconds 4.)
             let promoting = next.Run "site promote"
-            do! fleet.WaitForLog "Leader after PullCatalogue"
+            do! fleet.WaitForLog "Leader after CatalogueEpochReplicated"
             let commands = [ "limit set site-tables former other --yes"; "site forget former --force --yes" ]
 
             for command in $"backup restore {backups} --tables default --as copy --token={token}" :: commands do

@@ -300,7 +300,7 @@ let private forced =
               let! formerLeader = fleet.Leader()
               let! next = fleet.Follower formerLeader
               do! formerLeader.Stop()
-              do! fleet.StopAt("Site role is Leader after Promote", next, (fun () -> promote next true))
+              do! fleet.StopAt("Site role is Leader after ForcedPromotionApplied", next, (fun () -> promote next true))
               Expect.equal next.ExitCode (Some 0) "the exit code"
           }) ]
 

@@ -197,7 +197,7 @@ let private unleasedCandidate (isReplaced: bool) =
                 let! eu, us, asia = startWithWitnesses fleet
                 [ eu; asia ] |> List.iter _.Link.Delay(TimeSpan.FromMilliseconds 400.)
                 let promotion = us.Run forceCommand
-                do! fleet.WaitForLog "after Promote"
+                do! fleet.WaitForLog "after ForcedPromotionApplied"
                 [ eu; asia ] |> List.iter _.Link.Close()
                 if isReplaced then do! asia.Run forceCommand |> succeeds
                 do! promotion |> expectFailure (if isReplaced then "promoted during this promotion" else noLeaseMessage)
