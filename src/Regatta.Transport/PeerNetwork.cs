@@ -3,6 +3,7 @@ using System.Collections.Immutable;
 using System.Net;
 using System.Text;
 using Microsoft.Extensions.Logging;
+using Regatta.Core;
 
 namespace Regatta.Transport;
 
@@ -84,37 +85,18 @@ internal sealed class PeerNetwork : IAsyncDisposable
     /// <exception cref="IOException">The node cannot listen on its address.</exception>
     public async Task StartAsync(CancellationToken cancellationToken)
     {
-        await MembersLock.WaitAsync(cancellationToken).ConfigureAwait(false);
-        try
-        {
-            if (_isStarted)
-                return;
-            _listener.Start(_stopping.Token);
-            _isStarted = true;
-            StartDialers();
-        }
-        finally
-        {
-            MembersLock.Release();
-        }
+        using SemaphoreScope held = await MembersLock.EnterAsync(cancellationToken).ConfigureAwait(false);
+        if (_isStarted)
+            return;
+        _listener.Start(_stopping.Token);
+        _isStarted = true;
+        StartDialers();
     }
 
     /// <param name="members">HOST:PORT of every node, this one included.</param>
     public async Task SetMembersAsync(IReadOnlyDictionary<long, string> members)
     {
-        await MembersLock.WaitAsync(CancellationToken.None).ConfigureAwait(false);
-        try
-        {
-            await ReplaceMembersAsync(members).ConfigureAwait(false);
-        }
-        finally
-        {
-            MembersLock.Release();
-        }
-    }
-
-    private async Task ReplaceMembersAsync(IReadOnlyDictionary<long, string> members)
-    {
+        using SemaphoreScope held = await MembersLock.EnterAsync(CancellationToken.None).ConfigureAwait(false);
         foreach ((long id, string address) in members)
         {
             _memberAddresses[id] = address;

@@ -1,3 +1,4 @@
+using Regatta.Core;
 using Regatta.Security.Connections;
 using Regatta.Tables.Snapshots;
 using Regatta.Tables.State;
@@ -63,17 +64,9 @@ internal sealed class GroupSlot
     public async Task CancelFetchesAndRunAsync(Action action)
     {
         await DropCancellation.CancelAsync().ConfigureAwait(false);
-        await SnapshotStagingLock.WaitAsync(CancellationToken.None).ConfigureAwait(false);
-        await SnapshotFetchLock.WaitAsync(CancellationToken.None).ConfigureAwait(false);
-        try
-        {
-            await Task.Run(action, CancellationToken.None).ConfigureAwait(false);
-        }
-        finally
-        {
-            SnapshotFetchLock.Release();
-            SnapshotStagingLock.Release();
-        }
+        using SemaphoreScope staging = await SnapshotStagingLock.EnterAsync(CancellationToken.None).ConfigureAwait(false);
+        using SemaphoreScope fetch = await SnapshotFetchLock.EnterAsync(CancellationToken.None).ConfigureAwait(false);
+        await Task.Run(action, CancellationToken.None).ConfigureAwait(false);
     }
 }
 

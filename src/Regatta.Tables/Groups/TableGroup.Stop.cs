@@ -39,29 +39,22 @@ internal sealed partial class TableGroup
     /// <returns>False if the group was already stopped.</returns>
     public async ValueTask<bool> StopIfRunningAsync()
     {
-        await _maintenanceLock.WaitAsync().ConfigureAwait(false);
-        try
-        {
-            if (_disposed)
-                return false;
-            _disposed = true;
-            _batcher.Close(GroupFailure.Stopped, "The table's group is stopping; nothing was written.");
-            if (_context.FailStop.Cause is null && _fault is null && !_applier.IsSuspended && !IsApplyWaitingForSnapshot)
-                await DrainProposalsAsync().ConfigureAwait(false);
-            await _stopping.CancelAsync().ConfigureAwait(false);
-            await _consensus.DisposeAsync().ConfigureAwait(false);
-            _applier.Stop();
-            _log.AbandonProposals("the table's group has stopped");
-            FailWaiters("The table's group has stopped.");
-            await _batcher.DrainAsync().ConfigureAwait(false);
-            await WaitForLogSyncAsync().ConfigureAwait(false);
-            _stopping.Dispose();
-            return true;
-        }
-        finally
-        {
-            _maintenanceLock.Release();
-        }
+        using SemaphoreScope held = await _maintenanceLock.EnterAsync(CancellationToken.None).ConfigureAwait(false);
+        if (_disposed)
+            return false;
+        _disposed = true;
+        _batcher.Close(GroupFailure.Stopped, "The table's group is stopping; nothing was written.");
+        if (_context.FailStop.Cause is null && _fault is null && !_applier.IsSuspended && !IsApplyWaitingForSnapshot)
+            await DrainProposalsAsync().ConfigureAwait(false);
+        await _stopping.CancelAsync().ConfigureAwait(false);
+        await _consensus.DisposeAsync().ConfigureAwait(false);
+        _applier.Stop();
+        _log.AbandonProposals("the table's group has stopped");
+        FailWaiters("The table's group has stopped.");
+        await _batcher.DrainAsync().ConfigureAwait(false);
+        await WaitForLogSyncAsync().ConfigureAwait(false);
+        _stopping.Dispose();
+        return true;
     }
 
     /// <summary>A follower can still have pending log writes when it stops.</summary>

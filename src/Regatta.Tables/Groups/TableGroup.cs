@@ -228,15 +228,8 @@ internal sealed partial class TableGroup : ITableGroup
     {
         if (!_context.Members.IsSingleNode || _groupStorage.Store.Applied.Index <= _flusher.FlushedIndex)
             return;
-        await _context.ReplicationFlushLock.WaitAsync(cancellationToken).ConfigureAwait(false);
-        try
-        {
-            await Task.Run(FlushAsync, cancellationToken).ConfigureAwait(false);
-        }
-        finally
-        {
-            _context.ReplicationFlushLock.Release();
-        }
+        using SemaphoreScope held = await _context.ReplicationFlushLock.EnterAsync(cancellationToken).ConfigureAwait(false);
+        await Task.Run(FlushAsync, cancellationToken).ConfigureAwait(false);
     }
 
     public Task FlushAsync() => MaintainAsync(flush: true);
@@ -257,7 +250,7 @@ internal sealed partial class TableGroup : ITableGroup
 
     private async Task MaintainAsync(bool flush, bool retainsLog = true)
     {
-        await _maintenanceLock.WaitAsync().ConfigureAwait(false);
+        using SemaphoreScope held = await _maintenanceLock.EnterAsync(CancellationToken.None).ConfigureAwait(false);
         try
         {
             if (_disposed || _context.FailStop.Cause is not null)
@@ -286,10 +279,6 @@ internal sealed partial class TableGroup : ITableGroup
         catch (Exception e)
         {
             _context.FailStop.Trigger($"Flushing table '{_spec.Name}' (group {GroupId}) or compacting its log failed: {e.Message}");
-        }
-        finally
-        {
-            _maintenanceLock.Release();
         }
     }
 

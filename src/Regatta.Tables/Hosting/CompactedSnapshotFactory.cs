@@ -55,22 +55,15 @@ internal sealed class CompactedSnapshotFactory(GroupContext context, StorageEnvi
         // Leave a tenth for indexes and filters.
         limit -= limit / 10;
         LiveSizeMeasurement measurement = _measurements.GetValue(state, static _ => new LiveSizeMeasurement());
-        await measurement.Lock.WaitAsync(cancellationToken).ConfigureAwait(false);
-        try
+        using SemaphoreScope held = await measurement.Lock.EnterAsync(cancellationToken).ConfigureAwait(false);
+        long startedAt = context.Time.GetTimestamp();
+        if (startedAt >= measurement.ExpiresAt)
         {
-            long startedAt = context.Time.GetTimestamp();
-            if (startedAt >= measurement.ExpiresAt)
-            {
-                measurement.Bytes = await Task.Run(() => CountLiveBytes(state.Store, limit), cancellationToken).ConfigureAwait(false);
-                measurement.ExpiresAt = startedAt + (TtlPerMeasurementDuration * (context.Time.GetTimestamp() - startedAt));
-            }
+            measurement.Bytes = await Task.Run(() => CountLiveBytes(state.Store, limit), cancellationToken).ConfigureAwait(false);
+            measurement.ExpiresAt = startedAt + (TtlPerMeasurementDuration * (context.Time.GetTimestamp() - startedAt));
+        }
 
-            return measurement.Bytes <= limit;
-        }
-        finally
-        {
-            measurement.Lock.Release();
-        }
+        return measurement.Bytes <= limit;
     }
 
     /// <returns>The size of the table's keys and values, or null if it exceeds the limit.</returns>

@@ -47,6 +47,7 @@ internal sealed partial class GroupLifecycle(
         ArgumentNullException.ThrowIfNull(spec);
         ArgumentOutOfRangeException.ThrowIfLessThan(spec.GroupId, 1, nameof(spec));
         GroupSlot slot = await groups.LockAsync(spec.GroupId, cancellationToken).ConfigureAwait(false);
+        using SemaphoreScope held = new(slot.LifecycleLock);
         try
         {
             if (stopping.IsCancellationRequested)
@@ -67,10 +68,6 @@ internal sealed partial class GroupLifecycle(
         {
             (slot.Spec, slot.OpenFailure) = (spec, e.Message);
             throw new InvalidDataException(e.Message, e);
-        }
-        finally
-        {
-            slot.LifecycleLock.Release();
         }
     }
 
@@ -137,28 +134,22 @@ internal sealed partial class GroupLifecycle(
     public async ValueTask<string> QuarantineAsync(long groupId, long epoch, CancellationToken cancellationToken)
     {
         GroupSlot slot = await groups.LockAsync(groupId, cancellationToken).ConfigureAwait(false);
-        try
+        using SemaphoreScope held = new(slot.LifecycleLock);
+        if (slot.Group is { } group)
         {
-            if (slot.Group is { } group)
-            {
-                slot.Group = null;
-                await group.DisposeAsync().ConfigureAwait(false);
-                if (epoch > 0 && slot.Storage is { Store.Revision: > 0 and var last } state)
-                    new ReplacedHistory(slot.Spec!.Name, 1, last, 0, context.Time.GetUtcNow()) { Epoch = epoch }.Write(state.Directory);
-            }
+            slot.Group = null;
+            await group.DisposeAsync().ConfigureAwait(false);
+            if (epoch > 0 && slot.Storage is { Store.Revision: > 0 and var last } state)
+                new ReplacedHistory(slot.Spec!.Name, 1, last, 0, context.Time.GetUtcNow()) { Epoch = epoch }.Write(state.Directory);
+        }
 
-            slot.OpenFailure = null;
-            string target = await Task.Run(() => GroupQuarantine.MoveAsync(directory, context.Log, groupId), CancellationToken.None)
-                .ConfigureAwait(false);
-            // Delete partly fetched snapshots instead of quarantining them, because other nodes have the originals.
-            SnapshotDownloadPaths.RemoveAll(directory, groupId);
-            _groupsOnDisk.TryRemove(groupId, out _);
-            return target;
-        }
-        finally
-        {
-            slot.LifecycleLock.Release();
-        }
+        slot.OpenFailure = null;
+        string target = await Task.Run(() => GroupQuarantine.MoveAsync(directory, context.Log, groupId), CancellationToken.None)
+            .ConfigureAwait(false);
+        // Delete partly fetched snapshots instead of quarantining them, because other nodes have the originals.
+        SnapshotDownloadPaths.RemoveAll(directory, groupId);
+        _groupsOnDisk.TryRemove(groupId, out _);
+        return target;
     }
 
     /// <summary>
@@ -169,8 +160,7 @@ internal sealed partial class GroupLifecycle(
     public async Task RestartAsync(GroupSlot slot, Func<TableGroup, bool> change)
     {
         Exception? changeError = null;
-        await slot.LifecycleLock.WaitAsync(CancellationToken.None).ConfigureAwait(false);
-        try
+        using (await slot.LifecycleLock.EnterAsync(CancellationToken.None).ConfigureAwait(false))
         {
             if (slot.Group is not { } group || context.FailStop.Cause is not null || stopping.IsCancellationRequested)
                 return;
@@ -196,10 +186,6 @@ internal sealed partial class GroupLifecycle(
             AbortIfNodeFailed(group);
             context.OnLeaderChanged(group.GroupId);
         }
-        finally
-        {
-            slot.LifecycleLock.Release();
-        }
 
         if (changeError is not null)
             ExceptionDispatchInfo.Throw(changeError);
@@ -210,17 +196,11 @@ internal sealed partial class GroupLifecycle(
     {
         if (!slot.MayHaveLeftoverDownload || !slot.SnapshotFetchLock.Wait(0, CancellationToken.None))
             return;
-        try
-        {
-            if (slot is not { MayHaveLeftoverDownload: true, Damage: null })
-                return;
-            slot.MayHaveLeftoverDownload = false;
-            SnapshotDownloadPaths.ForRepair(directory, slot.Spec!.GroupId).Remove();
-        }
-        finally
-        {
-            slot.SnapshotFetchLock.Release();
-        }
+        using SemaphoreScope held = new(slot.SnapshotFetchLock);
+        if (slot is not { MayHaveLeftoverDownload: true, Damage: null })
+            return;
+        slot.MayHaveLeftoverDownload = false;
+        SnapshotDownloadPaths.ForRepair(directory, slot.Spec!.GroupId).Remove();
     }
 
     /// <summary>The table's data is intact and is reused.</summary>
@@ -324,19 +304,12 @@ internal sealed partial class GroupLifecycle(
 
     private async Task StopAsync(GroupSlot slot)
     {
-        await slot.LifecycleLock.WaitAsync().ConfigureAwait(false);
-        try
-        {
-            if (slot.Group is { } group)
-                await group.DisposeAsync().ConfigureAwait(false);
-            // Damage that has failed a write or a compaction would stop the node after every start.
-            if (context.FailStop.Cause is not null && slot.Storage?.Current is { Damage: not null } store)
-                store.MarkUnusable();
-        }
-        finally
-        {
-            slot.LifecycleLock.Release();
-        }
+        using SemaphoreScope held = await slot.LifecycleLock.EnterAsync(CancellationToken.None).ConfigureAwait(false);
+        if (slot.Group is { } group)
+            await group.DisposeAsync().ConfigureAwait(false);
+        // Damage that has failed a write or a compaction would stop the node after every start.
+        if (context.FailStop.Cause is not null && slot.Storage?.Current is { Damage: not null } store)
+            store.MarkUnusable();
     }
 
     /// <summary>Aborts a newly opened group if the node has failed, because a concurrent AbortAll may have missed the group.</summary>

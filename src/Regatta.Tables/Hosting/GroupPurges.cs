@@ -1,3 +1,4 @@
+using Regatta.Core;
 using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Files;
 using Regatta.Storage.Stores;
@@ -113,18 +114,12 @@ internal sealed class GroupPurges(
     {
         if (!await fetchLock.WaitAsync(TimeSpan.Zero).ConfigureAwait(false))
             return false;
-        try
-        {
-            // The files may be in use even though we hold the fetch lock. A group that is catching up releases that lock before it installs
-            // the fetched snapshot.
-            if (catchUp.IsRunning(groupId))
-                return false;
-            paths.Remove();
-            return true;
-        }
-        finally
-        {
-            fetchLock.Release();
-        }
+        using SemaphoreScope held = new(fetchLock);
+        // The files may be in use even though we hold the fetch lock. A group that is catching up releases that lock before it installs
+        // the fetched snapshot.
+        if (catchUp.IsRunning(groupId))
+            return false;
+        paths.Remove();
+        return true;
     }
 }

@@ -169,20 +169,7 @@ internal sealed partial class SnapshotCatchUp(
 
     private async Task<FetchedSnapshot> FetchAsync(GroupSlot slot, SnapshotCatchUpRequest request, CancellationToken cancellationToken)
     {
-        await slot.SnapshotFetchLock.WaitAsync(cancellationToken).ConfigureAwait(false);
-        try
-        {
-            return await FetchLockedAsync(slot, request, cancellationToken).ConfigureAwait(false);
-        }
-        finally
-        {
-            slot.SnapshotFetchLock.Release();
-        }
-    }
-
-    private async Task<FetchedSnapshot> FetchLockedAsync(
-        GroupSlot slot, SnapshotCatchUpRequest request, CancellationToken cancellationToken)
-    {
+        using SemaphoreScope held = await slot.SnapshotFetchLock.EnterAsync(cancellationToken).ConfigureAwait(false);
         GroupSpec spec = slot.Spec ?? throw new InvalidOperationException($"Group {request.GroupId} was never started.");
         if (request.HasDiverged)
             request = ChooseReplacementIndex(slot, request);

@@ -1,3 +1,4 @@
+using Regatta.Core;
 using Regatta.Storage;
 using Regatta.Tables.Disks;
 using Regatta.Tables.Groups;
@@ -38,15 +39,8 @@ internal sealed class SnapshotFetchLimiter(GroupContext context, int maxConcurre
         // The catalogue is small and all tables depend on it, so it never waits for them.
         if (groupId == SiteMembership.CatalogueGroupId)
             return await fetch().ConfigureAwait(false);
-        await _permits.WaitAsync(cancellationToken).ConfigureAwait(false);
-        try
-        {
-            return await fetch().ConfigureAwait(false);
-        }
-        finally
-        {
-            _permits.Release();
-        }
+        using SemaphoreScope held = await _permits.EnterAsync(cancellationToken).ConfigureAwait(false);
+        return await fetch().ConfigureAwait(false);
     }
 
     /// <summary>Retrying is unsafe, because a second fsync can succeed even though data was lost.</summary>

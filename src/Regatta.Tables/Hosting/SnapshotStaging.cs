@@ -91,23 +91,16 @@ internal sealed partial class SnapshotStaging(
         GroupSlot slot, RemoteSnapshotRpc remote, BuiltSnapshot? built, SnapshotOpenRequest request, Incarnation? sourceTable,
         CancellationToken cancellationToken)
     {
-        await slot.SnapshotStagingLock.WaitAsync(cancellationToken).ConfigureAwait(false);
-        try
-        {
-            if (slot.Storage?.NewestStagedInstall is { } staged && staged.Revision >= request.MinRevision)
-                return staged;
-            // The fetch checks the disks only for files that it lacks. So link none if a majority has no room for them.
-            if (built is not null && built.Manifest.Bytes <= context.Disks.MajorityFreeBytes - context.Disk.MinFreeBytes)
-                built.LinkInto(SnapshotDownloadPaths.ForStaging(directory, slot.Spec!.GroupId));
-            return await fetches.RunAsync(
-                slot.Spec!.GroupId,
-                () => FetchAndStageAsync(slot, new RemoteSitePeer(remote), request, sourceTable, Verify, cancellationToken),
-                cancellationToken).ConfigureAwait(false);
-        }
-        finally
-        {
-            slot.SnapshotStagingLock.Release();
-        }
+        using SemaphoreScope held = await slot.SnapshotStagingLock.EnterAsync(cancellationToken).ConfigureAwait(false);
+        if (slot.Storage?.NewestStagedInstall is { } staged && staged.Revision >= request.MinRevision)
+            return staged;
+        // The fetch checks the disks only for files that it lacks. So link none if a majority has no room for them.
+        if (built is not null && built.Manifest.Bytes <= context.Disks.MajorityFreeBytes - context.Disk.MinFreeBytes)
+            built.LinkInto(SnapshotDownloadPaths.ForStaging(directory, slot.Spec!.GroupId));
+        return await fetches.RunAsync(
+            slot.Spec!.GroupId,
+            () => FetchAndStageAsync(slot, new RemoteSitePeer(remote), request, sourceTable, Verify, cancellationToken),
+            cancellationToken).ConfigureAwait(false);
     }
 
     private async Task StageFromAsync(GroupSlot slot, IPeer peer, UInt128 snapshotHash, TaskCompletionSource done)
@@ -117,22 +110,15 @@ internal sealed partial class SnapshotStaging(
         using CancellationTokenSource linked = CancellationTokenSource.CreateLinkedTokenSource(stopping, slot.DropCancellation.Token);
         try
         {
-            await slot.SnapshotStagingLock.WaitAsync(linked.Token).ConfigureAwait(false);
-            try
-            {
-                // The snapshot may have been fetched while this call waited for the lock.
-                if (!HasSnapshot(slot, snapshotHash))
-                    await fetches.RunAsync(
-                        groupId, () => FetchAndStageAsync(slot, peer, request, sourceTable: null, static _ => { }, linked.Token),
-                        linked.Token)
-                        .ConfigureAwait(false);
-                slot.StagingRetries.RecordSuccess();
-                slot.Group?.Current.ResumeApplying();
-            }
-            finally
-            {
-                slot.SnapshotStagingLock.Release();
-            }
+            using SemaphoreScope held = await slot.SnapshotStagingLock.EnterAsync(linked.Token).ConfigureAwait(false);
+            // The snapshot may have been fetched while this call waited for the lock.
+            if (!HasSnapshot(slot, snapshotHash))
+                await fetches.RunAsync(
+                    groupId, () => FetchAndStageAsync(slot, peer, request, sourceTable: null, static _ => { }, linked.Token),
+                    linked.Token)
+                    .ConfigureAwait(false);
+            slot.StagingRetries.RecordSuccess();
+            slot.Group?.Current.ResumeApplying();
         }
         catch (OperationCanceledException) when (linked.IsCancellationRequested)
         {

@@ -138,18 +138,11 @@ internal sealed class TableRepair(
             _spec.GroupId,
             async () =>
             {
-                await slot.SnapshotFetchLock.WaitAsync(cancellationToken).ConfigureAwait(false);
-                try
-                {
-                    SnapshotFetch fetch = new(
-                        paths, _spec.GroupId, _spec.Incarnation, fetches.CreateOptions(slot, mustShrink: false, isForMajority: false),
-                        context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
-                    return await fetch.RunAsync(peer, request, cancellationToken).ConfigureAwait(false);
-                }
-                finally
-                {
-                    slot.SnapshotFetchLock.Release();
-                }
+                using SemaphoreScope held = await slot.SnapshotFetchLock.EnterAsync(cancellationToken).ConfigureAwait(false);
+                SnapshotFetch fetch = new(
+                    paths, _spec.GroupId, _spec.Incarnation, fetches.CreateOptions(slot, mustShrink: false, isForMajority: false),
+                    context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
+                return await fetch.RunAsync(peer, request, cancellationToken).ConfigureAwait(false);
             },
             cancellationToken);
 
@@ -212,17 +205,10 @@ internal sealed class TableRepair(
             return;
         }
 
-        await slot.LifecycleLock.WaitAsync().ConfigureAwait(false);
-        try
-        {
-            Prepare();
-            await SnapshotInstall.RunAsync(directory.GetTableCopies(_spec.GroupId), context.Log, fetched, vote: 0).ConfigureAwait(false);
-            slot.OpenFailure = null;
-        }
-        finally
-        {
-            slot.LifecycleLock.Release();
-        }
+        using SemaphoreScope held = await slot.LifecycleLock.EnterAsync(CancellationToken.None).ConfigureAwait(false);
+        Prepare();
+        await SnapshotInstall.RunAsync(directory.GetTableCopies(_spec.GroupId), context.Log, fetched, vote: 0).ConfigureAwait(false);
+        slot.OpenFailure = null;
 
         void Prepare()
         {

@@ -112,19 +112,12 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         {
             if (await network.QueryStoreIdAsync(node.Id, cancellationToken).ConfigureAwait(false) is not { } storeId)
                 continue;
-            await site.ChangeLock.WaitAsync(cancellationToken).ConfigureAwait(false);
-            try
-            {
-                if (site.Catalogue is { } catalogue && NodeList.Decode(catalogue.Log.LatestMembers) is { } newest
-                    && newest.Find(node.Id) is { StoreId: null } newNode)
-                    await site.CommitNodesAsync(
-                        catalogue, newest with { Nodes = newest.Nodes.Replace(newNode, newNode with { StoreId = storeId }) },
-                        cancellationToken).ConfigureAwait(false);
-            }
-            finally
-            {
-                site.ChangeLock.Release();
-            }
+            using SemaphoreScope held = await site.ChangeLock.EnterAsync(cancellationToken).ConfigureAwait(false);
+            if (site.Catalogue is { } catalogue && NodeList.Decode(catalogue.Log.LatestMembers) is { } newest
+                && newest.Find(node.Id) is { StoreId: null } newNode)
+                await site.CommitNodesAsync(
+                    catalogue, newest with { Nodes = newest.Nodes.Replace(newNode, newNode with { StoreId = storeId }) },
+                    cancellationToken).ConfigureAwait(false);
         }
     }
 
@@ -163,20 +156,13 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
     {
         if (group.GroupId != SiteMembership.CatalogueGroupId)
             return await group.Consensus.ChangeMembersAsync(new GroupMembers(next, default), cancellationToken).ConfigureAwait(false);
-        await site.ChangeLock.WaitAsync(cancellationToken).ConfigureAwait(false);
-        try
-        {
-            // Read the node list again, because an operator may have changed it in the meantime.
-            NodeList? newest = NodeList.Decode(group.Log.LatestMembers);
-            return newest is null ? SiteMembership.LeaderChangedRefusal.Reason
-                : await group.Consensus.ChangeMembersAsync(
-                    new GroupMembers(next, (newest with { LastGroupIdAtVoterChange = lastGroupId }).Encode()),
-                    cancellationToken).ConfigureAwait(false);
-        }
-        finally
-        {
-            site.ChangeLock.Release();
-        }
+        using SemaphoreScope held = await site.ChangeLock.EnterAsync(cancellationToken).ConfigureAwait(false);
+        // Read the node list again, because an operator may have changed it in the meantime.
+        NodeList? newest = NodeList.Decode(group.Log.LatestMembers);
+        return newest is null ? SiteMembership.LeaderChangedRefusal.Reason
+            : await group.Consensus.ChangeMembersAsync(
+                new GroupMembers(next, (newest with { LastGroupIdAtVoterChange = lastGroupId }).Encode()),
+                cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Returns null if the group's members already match the site's node list.</summary>

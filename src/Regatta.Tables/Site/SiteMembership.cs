@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using Regatta.Core;
 using Regatta.Raft.Core;
 using Regatta.RaftLog;
 using Regatta.RaftLog.Engines;
@@ -216,28 +217,21 @@ public sealed class SiteMembership : ISiteMembership
             return new Refusal("this node runs without a Raft network, so nodes cannot be added or removed");
         if (!_context.Options.Engine.CanChangeMembers)
             return new Refusal($"raft.engine {_context.Options.Engine} does not support adding or removing nodes");
-        await ChangeLock.WaitAsync(cancellationToken).ConfigureAwait(false);
+        using SemaphoreScope held = await ChangeLock.EnterAsync(cancellationToken).ConfigureAwait(false);
+        NodeList list = NodeList.Decode(catalogue.Log.LatestMembers) ?? CreateInitialList();
+        (NodeList next, Refusal? refusal) = change(list);
+        if (refusal is not null)
+            return refusal;
         try
         {
-            NodeList list = NodeList.Decode(catalogue.Log.LatestMembers) ?? CreateInitialList();
-            (NodeList next, Refusal? refusal) = change(list);
-            if (refusal is not null)
-                return refusal;
-            try
-            {
-                await _network.ListenAsync(cancellationToken).ConfigureAwait(false);
-            }
-            catch (IOException e)
-            {
-                return new Refusal(e.Message);
-            }
-
-            return await CommitNodesAsync(catalogue, next, cancellationToken).ConfigureAwait(false);
+            await _network.ListenAsync(cancellationToken).ConfigureAwait(false);
         }
-        finally
+        catch (IOException e)
         {
-            ChangeLock.Release();
+            return new Refusal(e.Message);
         }
+
+        return await CommitNodesAsync(catalogue, next, cancellationToken).ConfigureAwait(false);
     }
 
     /// <returns>Null if the list was committed; otherwise the reason for the failure.</returns>
