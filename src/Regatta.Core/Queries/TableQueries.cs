@@ -16,13 +16,6 @@ public static class TableQueries
         return reader.TakeResult();
     }
 
-    /// <param name="read">The lookup's result. It must include the value, unless the query asks only for keys or a count.</param>
-    public static RangePage ToSingleKeyPage(in PointReadResult read, RangeQuery query)
-    {
-        using var view = new PointView(read);
-        return Range(view, query, PageSize.DefaultBytes);
-    }
-
     /// <summary>Executes a read-only transaction in one call. Use <see cref="TxnReader"/> to execute it incrementally.</summary>
     /// <exception cref="ArgumentException">The transaction contains writes, so it must go through Raft.</exception>
     public static TxnResult Evaluate(ITableView view, TxnCommand txn, int pageBytes)

@@ -91,20 +91,17 @@ let private paging =
           Expect.equal table.Memory.OpenHandles 0 "open handles") ]
 
 let private points =
-    let point key (query: RangeQuery) =
-        let read = filled().Store.Get((bytes key).Span, true)
-        let page = TableQueries.ToSingleKeyPage(&read, query)
+    let point (query: RangeQuery) =
+        use view = filled().Store.OpenView()
+        let page = TableQueries.Range(view, query, PageSize.DefaultBytes)
         [ for r in page.Records -> text r.Key, r.Header.ModRevision, r.Value.Length ], page.More, page.Count
 
     [ testCase "a point read answers a query for a single key" (fun () ->
-          Expect.equal (point "b" (RangeQuery(single "b", 0L, false, false))) ([ "b", 2L, 51 ], false, 1L) "found"
-          Expect.equal (point "x" (RangeQuery(single "x", 0L, false, false))) ([], false, 0L) "missing"
-          Expect.equal (point "b" (RangeQuery(single "b", 0L, true, false))) ([ "b", 2L, 0 ], false, 1L) "keys only"
-          Expect.equal (point "b" (RangeQuery(single "b", 0L, false, true))) ([], false, 1L) "count only"
-          Expect.equal (point "b" (RangeQuery(single "b", 0L, false, false, MaxModRevision = 1L))) ([], false, 0L) "filtered out")
-
-      testCase "a point read does not answer for a range" (fun () ->
-          Expect.throwsT<InvalidOperationException> (fun () -> point "b" all |> ignore) "a range") ]
+          Expect.equal (point (RangeQuery(single "b", 0L, false, false))) ([ "b", 2L, 51 ], false, 1L) "found"
+          Expect.equal (point (RangeQuery(single "x", 0L, false, false))) ([], false, 0L) "missing"
+          Expect.equal (point (RangeQuery(single "b", 0L, true, false))) ([ "b", 2L, 0 ], false, 1L) "keys only"
+          Expect.equal (point (RangeQuery(single "b", 0L, false, true))) ([], false, 1L) "count only"
+          Expect.equal (point (RangeQuery(single "b", 0L, false, false, MaxModRevision = 1L))) ([], false, 0L) "filtered out") ]
 
 let private transactions =
     [ testCase "a read-only transaction answers from the view, at its revision" (fun () ->
