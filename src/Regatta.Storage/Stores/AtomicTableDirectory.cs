@@ -23,14 +23,20 @@ internal static class AtomicTableDirectory
         using (TableDatabase database = TableDatabase.Open(tempPath, environment, create: true))
         {
             using DatabasePin pin = database.Pin();
-            var batch = new TableBatch(database, static _ => { });
-            AppliedStateStorage.Put(batch, emptyState, hasHistory: false);
-            database.Write(batch.Handle);
-            batch.Destroy();
+            TableBatch.WriteOnce(database, batch => AppliedStateStorage.Put(batch, emptyState, hasHistory: false));
             database.Flush();
         }
 
         FlushedStateFile.Write(tempPath, emptyState);
+        DurableFile.MoveDirectory(tempPath, directory);
+    }
+
+    /// <summary>Copies a database that is flushed up to the given state. The caller must keep it open, and block its writes.</summary>
+    internal static void CreateCheckpoint(string directory, TableDatabase database, AppliedState flushed)
+    {
+        string tempPath = PrepareTempPath(directory);
+        database.Checkpoint(tempPath);
+        FlushedStateFile.Write(tempPath, flushed);
         DurableFile.MoveDirectory(tempPath, directory);
     }
 

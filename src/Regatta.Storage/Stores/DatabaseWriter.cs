@@ -8,29 +8,22 @@ namespace Regatta.Storage.Stores;
 /// Performs the writes and flushes of a table's RocksDB database, and records up to which Raft entry and revision the table is on disk.
 /// After one write or flush has failed it refuses all further ones, because the data in memory can no longer become durable.
 /// </summary>
-internal sealed class DatabaseWriter
+internal sealed class DatabaseWriter(TableDatabase database, AppliedState flushedState)
 {
-    private readonly TableDatabase _database;
     private readonly Lock _gate = new();
-    private AppliedState _flushedState;
+    private AppliedState _flushedState = flushedState;
     private volatile string? _failure;
-
-    internal DatabaseWriter(TableDatabase database, in AppliedState flushedState)
-    {
-        _database = database;
-        _flushedState = flushedState;
-    }
 
     /// <summary>
     /// The message of the first write, flush or compaction failure, or null if there was none. The caller must keep the database open.
     /// </summary>
     internal string? Failure =>
-        _failure ?? (_database.GetProperty(Family.Data, "rocksdb.background-errors") == 0 ? null : ReadBackgroundError());
+        _failure ?? (database.GetProperty(Family.Data, "rocksdb.background-errors") == 0 ? null : ReadBackgroundError());
 
     internal void ThrowIfFailed()
     {
         if (_failure is { } failure) throw new StorageException(
-            $"The table stored in {_database.Directory} has stopped accepting writes because of an earlier failure: {failure}");
+            $"The table stored in {database.Directory} has stopped accepting writes because of an earlier failure: {failure}");
     }
 
     /// <summary>Writes a batch, and remembers a failure so that later writes are refused. The caller must keep the database open.</summary>
@@ -38,7 +31,7 @@ internal sealed class DatabaseWriter
     {
         try
         {
-            _database.Write(batch.Handle);
+            database.Write(batch.Handle);
         }
         catch (StorageException e)
         {
@@ -84,7 +77,7 @@ internal sealed class DatabaseWriter
         ThrowIfFailed();
         try
         {
-            _database.Flush();
+            database.Flush();
             return RecordFlushedState();
         }
         catch (StorageException e)
@@ -96,16 +89,16 @@ internal sealed class DatabaseWriter
 
     private AppliedState RecordFlushedState()
     {
-        AppliedState state = AppliedStateStorage.ReadPersisted(_database);
+        AppliedState state = AppliedStateStorage.ReadPersisted(database);
         if (state == _flushedState) return state;
         try
         {
-            FlushedStateFile.Write(_database.Directory, state);
+            FlushedStateFile.Write(database.Directory, state);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             throw new StorageException(
-                $"Cannot write a metadata file of the table stored in {_database.Directory} ({e.Message}); "
+                $"Cannot write a metadata file of the table stored in {database.Directory} ({e.Message}); "
                 + "check the disk and its free space", e);
         }
 
@@ -120,7 +113,7 @@ internal sealed class DatabaseWriter
     private string GuessFailureCause()
     {
         const long flushBytes = 64 << 20;
-        long freeBytes = FreeSpace.BytesAvailable(_database.Directory);
+        long freeBytes = FreeSpace.BytesAvailable(database.Directory);
         return freeBytes < flushBytes
             ? $"probably no space left: {freeBytes} bytes are free on its disk, and its LOG file there may say more."
             : "see the file LOG in that directory.";
@@ -132,19 +125,14 @@ internal sealed class DatabaseWriter
     /// </summary>
     private string ReadBackgroundError()
     {
-        var emptyBatch = new TableBatch(_database, static _ => { });
         try
         {
-            _database.Write(emptyBatch.Handle);
-            return _failure ??= $"{_database.Directory}: RocksDB reports a background error; {GuessFailureCause()}";
+            TableBatch.WriteOnce(database, static _ => { });
+            return _failure ??= $"{database.Directory}: RocksDB reports a background error; {GuessFailureCause()}";
         }
         catch (Exception e) when (e is StorageException or IOException)
         {
             return _failure ??= e.Message;
-        }
-        finally
-        {
-            emptyBatch.Destroy();
         }
     }
 }

@@ -133,6 +133,15 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
         returnToPool(this);
     }
 
+    /// <summary>Writes a batch that is not pooled. The caller must keep the database open.</summary>
+    internal static void WriteOnce(TableDatabase target, Action<TableBatch> fill)
+    {
+        using TableBatch batch = new(target, static used => used.Destroy());
+        batch.Begin();
+        fill(batch);
+        target.Write(batch.Handle);
+    }
+
     internal void PutRaw(Family family, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         fixed (byte* k = key)

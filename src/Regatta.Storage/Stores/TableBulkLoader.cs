@@ -1,6 +1,5 @@
 using System.Buffers;
 using Regatta.Core;
-using Regatta.Storage.Files;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
@@ -67,11 +66,7 @@ public sealed class TableBulkLoader : IDisposable
         using DatabasePin pin = _database.Pin();
         _sstWriter.Flush();
         _database.Flush();
-        string fullPath = Path.GetFullPath(directory);
-        string tempPath = AtomicTableDirectory.PrepareTempPath(fullPath);
-        _database.Checkpoint(tempPath);
-        FlushedStateFile.Write(tempPath, state);
-        DurableFile.MoveDirectory(tempPath, fullPath);
+        AtomicTableDirectory.CreateCheckpoint(Path.GetFullPath(directory), _database, state);
     }
 
     public void Dispose()
@@ -103,16 +98,6 @@ public sealed class TableBulkLoader : IDisposable
     private void Write(Action<TableBatch> fill)
     {
         using DatabasePin pin = _database.Pin();
-        var batch = new TableBatch(_database, static _ => { });
-        try
-        {
-            batch.Begin();
-            fill(batch);
-            _database.Write(batch.Handle);
-        }
-        finally
-        {
-            batch.Destroy();
-        }
+        TableBatch.WriteOnce(_database, fill);
     }
 }

@@ -211,20 +211,10 @@ public sealed partial class TableStore : ITableStore, IDisposable
         using DatabasePin pin = database.Pin();
         AppliedState newState =
             change(AppliedStateStorage.Read(database, database.PointReadOptions)) with { IsPendingDeleteOrReplace = false };
-        var batch = new TableBatch(database, static _ => { });
         // Only a staged table keeps its old key versions when it is copied. Each ring gets a copy of that table, and clients that switch to
         // the copy must still be able to read past revisions.
-        AppliedStateStorage.Put(
-            batch, newState, hasHistory: newState.Staging.IsStaged && AppliedStateStorage.IsHistoryIndexComplete(database));
-        try
-        {
-            database.Write(batch.Handle);
-        }
-        finally
-        {
-            batch.Destroy();
-        }
-
+        bool hasHistory = newState.Staging.IsStaged && AppliedStateStorage.IsHistoryIndexComplete(database);
+        TableBatch.WriteOnce(database, batch => AppliedStateStorage.Put(batch, newState, hasHistory));
         database.Flush();
         FlushedStateFile.Write(fullPath, newState);
     }
@@ -481,13 +471,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         using DatabasePin pin = _database.Pin();
         // Block writes until the checkpoint is complete. RocksDB does its own flush for a checkpoint, so a write made after our flush would
         // be in the checkpoint's files, but not in the state that we save in FlushedStateFile.
-        _writer.FlushExclusive(_writeLock, flushed =>
-        {
-            string tempPath = AtomicTableDirectory.PrepareTempPath(fullPath);
-            _database.Checkpoint(tempPath);
-            FlushedStateFile.Write(tempPath, flushed);
-            DurableFile.MoveDirectory(tempPath, fullPath);
-        });
+        _writer.FlushExclusive(_writeLock, flushed => AtomicTableDirectory.CreateCheckpoint(fullPath, _database, flushed));
     }
 
     /// <summary>The oldest revision at which the table can be read.</summary>
