@@ -6,7 +6,6 @@ namespace Regatta.Transport;
 /// <param name="onChanged">Called after a connection was opened or closed, on any thread and without locks.</param>
 internal sealed class PeerLink(long nodeId, Action<PeerLink> onChanged) : IPeer
 {
-    private readonly Lock _gate = new();
     private PeerConnection? _connection;
 
     public long NodeId => nodeId;
@@ -33,10 +32,7 @@ internal sealed class PeerLink(long nodeId, Action<PeerLink> onChanged) : IPeer
     /// </summary>
     public void Attach(PeerConnection connection)
     {
-        PeerConnection? old;
-        lock (_gate)
-            old = Interlocked.Exchange(ref _connection, connection);
-        old?.Close("replaced by a newer connection with the same node");
+        Interlocked.Exchange(ref _connection, connection)?.Close("replaced by a newer connection with the same node");
         onChanged(this);
     }
 
@@ -44,13 +40,7 @@ internal sealed class PeerLink(long nodeId, Action<PeerLink> onChanged) : IPeer
 
     public void Detach(PeerConnection connection)
     {
-        lock (_gate)
-        {
-            if (_connection != connection)
-                return;
-            _connection = null;
-        }
-
-        onChanged(this);
+        if (Interlocked.CompareExchange(ref _connection, null, connection) == connection)
+            onChanged(this);
     }
 }

@@ -201,16 +201,18 @@ public sealed class GroupHost : IGroupHost
 
     public Task<InstallCommand> StageRemoteSnapshotAsync(
         long groupId, RemoteSnapshotRpc remote, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken) =>
-        _staging.StageAsync(groupId, remote, new SnapshotOpenRequest(0, minRevision), sourceTable, cancellationToken);
+        _staging.StageAsync(groupId, remote, built: null, new SnapshotOpenRequest(0, minRevision), sourceTable, cancellationToken);
 
     public Task<InstallCommand> StageFilesAsync(
         long groupId, ISnapshotFileSet files, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken) =>
-        _staging.StageFilesAsync(groupId, files, new SnapshotOpenRequest(0, minRevision), sourceTable, cancellationToken);
+        _staging.StageAsync(
+            groupId, new ExternalSnapshotServer(files.Manifest, files.ReadAsync).HandleAsync, files as BuiltSnapshot,
+            new SnapshotOpenRequest(0, minRevision), sourceTable, cancellationToken);
 
     public Task<InstallCommand> StageRemoteSnapshotIfSmallerAsync(
         long groupId, RemoteSnapshotRpc remote, long minRevision, CancellationToken cancellationToken) => _staging.StageAsync(
-            groupId, remote, new SnapshotOpenRequest(0, minRevision, SnapshotOpenRequest.CompactedSentinelHash), sourceTable: null,
-            cancellationToken);
+            groupId, remote, built: null, new SnapshotOpenRequest(0, minRevision, SnapshotOpenRequest.CompactedSentinelHash),
+            sourceTable: null, cancellationToken);
 
     public string? GetDiskRefusal(long groupId, TableCommand command) => Groups.Find(groupId)?.GetDiskRefusal(command);
 

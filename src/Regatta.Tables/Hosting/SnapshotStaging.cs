@@ -37,19 +37,7 @@ internal sealed partial class SnapshotStaging(
     public Task DrainAsync() => Task.WhenAll(_tasksByGroup.Values);
 
     /// <inheritdoc cref="IGroupHost.StageRemoteSnapshotAsync"/>
-    public Task<InstallCommand> StageAsync(
-        long groupId, RemoteSnapshotRpc remote, SnapshotOpenRequest request, Incarnation? sourceTable,
-        CancellationToken cancellationToken) =>
-        StageOnMajorityAsync(groupId, remote, built: null, request, sourceTable, cancellationToken);
-
-    /// <inheritdoc cref="IGroupHost.StageFilesAsync"/>
-    public Task<InstallCommand> StageFilesAsync(
-        long groupId, ISnapshotFileSet files, SnapshotOpenRequest request, Incarnation? sourceTable, CancellationToken cancellationToken) =>
-        StageOnMajorityAsync(
-            groupId, new ExternalSnapshotServer(files.Manifest, files.ReadAsync).HandleAsync, files as BuiltSnapshot, request, sourceTable,
-            cancellationToken);
-
-    private async Task<InstallCommand> StageOnMajorityAsync(
+    public async Task<InstallCommand> StageAsync(
         long groupId, RemoteSnapshotRpc remote, BuiltSnapshot? built, SnapshotOpenRequest request, Incarnation? sourceTable,
         CancellationToken cancellationToken)
     {
@@ -186,52 +174,47 @@ internal sealed partial class SnapshotStaging(
     /// Checks that a snapshot from another site can be opened and matches its manifest. The check uses a hard-linked copy.
     /// </summary>
     /// <remarks>If the installation of a bad snapshot were committed, every node would fail on that entry, even after a restart.</remarks>
-    private void Verify(FetchedSnapshot snapshot)
-    {
-        string copy = Path.Combine(directory.ScratchPath, $"try{snapshot.Group}");
-        try
+    private void Verify(FetchedSnapshot snapshot) =>
+        WithLinkedCopy(snapshot, "try", $"The snapshot {snapshot.Applied} cannot be opened", copy =>
         {
-            DurableFile.LinkFiles(snapshot.Paths.CompleteFilesDirectory, copy);
             using TableStore store = TableStore.Open(copy, snapshot.Applied.Incarnation, environment);
             if (store.Applied != snapshot.Applied)
                 throw new InvalidDataException($"The snapshot was announced as {snapshot.Applied}, but contains {store.Applied}.");
-        }
-        catch (StorageException e)
-        {
-            throw new InvalidDataException($"The snapshot {snapshot.Applied} cannot be opened: {e.Message}", e);
-        }
-        finally
-        {
-            if (Directory.Exists(copy))
-                Directory.Delete(copy, recursive: true);
-        }
-    }
+        });
 
     /// <summary>Rewrites the snapshot's files. The other nodes then receive the rewritten files.</summary>
     private FetchedSnapshot ChangeIncarnation(FetchedSnapshot snapshot, Incarnation incarnation, CancellationToken cancellationToken)
     {
-        string copy = Path.Combine(directory.ScratchPath, $"rename{snapshot.Group}");
-        try
+        WithLinkedCopy(snapshot, "rename", $"The copy {snapshot.Applied} cannot be changed", copy =>
         {
-            DurableFile.LinkFiles(snapshot.Paths.CompleteFilesDirectory, copy);
             TableStore.ChangeIncarnation(copy, incarnation, environment);
             Directory.Delete(snapshot.Paths.CompleteFilesDirectory, recursive: true);
             using TableStore store = TableStore.Open(copy, incarnation, environment);
             store.Checkpoint(snapshot.Paths.CompleteFilesDirectory);
+        });
+
+        SnapshotManifest manifest =
+            SnapshotManifest.FromDirectory(Guid.Empty, snapshot.Paths.CompleteFilesDirectory, static () => 0, cancellationToken);
+        return snapshot with { Applied = manifest.Applied, ContentHash = StagedSnapshotHash.ComputeHash(manifest) };
+    }
+
+    private void WithLinkedCopy(FetchedSnapshot snapshot, string namePrefix, string errorPrefix, Action<string> action)
+    {
+        string copy = Path.Combine(directory.ScratchPath, $"{namePrefix}{snapshot.Group}");
+        try
+        {
+            DurableFile.LinkFiles(snapshot.Paths.CompleteFilesDirectory, copy);
+            action(copy);
         }
         catch (StorageException e)
         {
-            throw new InvalidDataException($"The copy {snapshot.Applied} cannot be changed: {e.Message}", e);
+            throw new InvalidDataException($"{errorPrefix}: {e.Message}", e);
         }
         finally
         {
             if (Directory.Exists(copy))
                 Directory.Delete(copy, recursive: true);
         }
-
-        SnapshotManifest manifest =
-            SnapshotManifest.FromDirectory(Guid.Empty, snapshot.Paths.CompleteFilesDirectory, static () => 0, cancellationToken);
-        return snapshot with { Applied = manifest.Applied, ContentHash = StagedSnapshotHash.ComputeHash(manifest) };
     }
 
     /// <summary>

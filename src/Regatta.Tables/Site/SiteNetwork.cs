@@ -26,7 +26,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
     private readonly TimeProvider _time;
     private readonly PeerNetwork _peers;
     private readonly SiteBootstrap _bootstrap;
-    private IGroupRequestTarget _requestTarget = NoGroups.Instance;
+    private volatile IGroupRequestTarget? _requestTarget;
     private RaftLogStore? _log;
     private SnapshotSource? _snapshotSource;
     private GroupRecovery? _recovery;
@@ -99,7 +99,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
             _directory, log, Members, groupOptions, _progress, (lists, token) => ConnectToListedNodesAsync(lists, dropRemoved: true, token),
             _time, _loggers);
         _snapshotSource = source;
-        Volatile.Write(ref _requestTarget, groups);
+        _requestTarget = groups;
         _progress.IncludeUnreachablePeers(this);
         if (!Members.IsSingleNode)
             await ListenAsync(cancellationToken).ConfigureAwait(false);
@@ -189,35 +189,33 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
             case PeerMethod.Site when group == 0:
                 return _bootstrap.EncodeSiteInfo();
             case PeerMethod.Site when MembersRequest.IsMembersRequest(request):
-                return Volatile.Read(ref _requestTarget).HandleMembersRequest(group, request);
+                return GetRequestTarget().HandleMembersRequest(group, request);
             case PeerMethod.Site:
                 return GroupRecovery.EncodeTermReply(FindTerm(group));
             case PeerMethod.ChangeNodes:
-                return await Volatile.Read(ref _requestTarget).ChangeNodesAsync(request, cancellationToken).ConfigureAwait(false);
+                return await GetRequestTarget().ChangeNodesAsync(request, cancellationToken).ConfigureAwait(false);
             case PeerMethod.Removed:
-                Volatile.Read(ref _requestTarget).OnLocalNodeRemoved(fromNode);
+                GetRequestTarget().OnLocalNodeRemoved(fromNode);
                 return default;
             case PeerMethod.Found:
                 return _bootstrap.OnSiteCreated(request);
             case PeerMethod.Commits or PeerMethod.Heartbeats:
-                INodeConsensus consensus = Volatile.Read(ref _requestTarget).Consensus ?? throw new IOException("the node is starting");
-                return await consensus.HandleAsync(fromNode, method, request, cancellationToken).ConfigureAwait(false);
+                return await GetRequestTarget().Consensus.HandleAsync(fromNode, method, request, cancellationToken).ConfigureAwait(false);
             case PeerMethod.Disk:
-                return Volatile.Read(ref _requestTarget).Disks?.HandlePeerReport(fromNode, request)
-                    ?? throw new IOException("the node is starting");
+                return GetRequestTarget().Disks.HandlePeerReport(fromNode, request);
             case PeerMethod.Node:
                 return Volatile.Read(ref _nodeRequestHandler) is { } handler
                     ? await handler(request, cancellationToken).ConfigureAwait(false)
                     : throw new IOException("the node is starting");
             case PeerMethod.SnapshotOpen or PeerMethod.SnapshotRead or PeerMethod.SnapshotClose when _snapshotSource is { } source:
-                Volatile.Read(ref _requestTarget).Find(group)?.RecordSnapshotRequest();
+                _requestTarget?.Find(group)?.RecordSnapshotRequest();
                 return await source.HandleAsync(fromNode, group, method, request, cancellationToken).ConfigureAwait(false);
             case PeerMethod.Stage:
-                bool isStaged = Volatile.Read(ref _requestTarget)
-                    .EnsureSnapshotStaging(fromNode, group, BinaryPrimitives.ReadUInt128LittleEndian(request.Span));
+                UInt128 snapshotHash = BinaryPrimitives.ReadUInt128LittleEndian(request.Span);
+                bool isStaged = _requestTarget?.EnsureSnapshotStaging(fromNode, group, snapshotHash) ?? false;
                 return new byte[] { isStaged ? (byte)1 : (byte)0 };
             default:
-                return Volatile.Read(ref _requestTarget).Find(group) is { } tableGroup
+                return _requestTarget?.Find(group) is { } tableGroup
                     ? await tableGroup.RpcHandler.HandleAsync(fromNode, method, request, cancellationToken).ConfigureAwait(false)
                     : ReplyNotRunning(group, method);
         }
@@ -228,7 +226,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
         if (method != PeerMethod.Frame)
             throw new MalformedFrameException($"it sent {method} without expecting a reply");
         // Frames that arrive while this node is starting are dropped. The sender learns of the loss later and resends.
-        Volatile.Read(ref _requestTarget).Consensus?.Receive(fromNode, method, message);
+        _requestTarget?.Consensus.Receive(fromNode, method, message);
     }
 
     public ValueTask DisposeAsync() => _peers.DisposeAsync();
@@ -236,7 +234,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
     /// <summary>Null if the node's disk was lost, is a copy or has no usable log.</summary>
     private long? FindTerm(long group)
     {
-        if (Volatile.Read(ref _requestTarget).Find(group) is { } tableGroup)
+        if (_requestTarget?.Find(group) is { } tableGroup)
             return tableGroup.Term;
         return _directory.Identity.State == NodeState.Member && _directory.IsOriginal && _log is { } log
             ? log.ReadHardState(group)?.Term ?? 0
@@ -249,26 +247,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
                 GroupFailure.NoLeader, "The table's group does not run on the expected leader; nothing was written.", [])
             : throw new IOException($"group {group} does not run on this node");
 
-    private sealed class NoGroups : IGroupRequestTarget
-    {
-        public static readonly NoGroups Instance = new();
-
-        public TableGroup? Find(long groupId) => null;
-
-        public void OnLocalNodeRemoved(long fromNode) => throw new IOException("the node is starting");
-
-        public ReadOnlyMemory<byte> HandleMembersRequest(long groupId, ReadOnlyMemory<byte> request) =>
-            throw new IOException("the node is starting");
-
-        public Task<ReadOnlyMemory<byte>> ChangeNodesAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
-            throw new IOException("the node is starting");
-
-        public bool EnsureSnapshotStaging(long fromNode, long groupId, UInt128 snapshotHash) => false;
-
-        public SiteDiskTracker? Disks => null;
-
-        public INodeConsensus? Consensus => null;
-    }
+    private IGroupRequestTarget GetRequestTarget() => _requestTarget ?? throw new IOException("the node is starting");
 }
 
 /// <summary>Thread-safe.</summary>
@@ -284,11 +263,9 @@ internal interface IGroupRequestTarget
     /// <inheritdoc cref="SiteMembership.HandleAsync"/>
     Task<ReadOnlyMemory<byte>> ChangeNodesAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 
-    /// <summary>Null while this node is starting.</summary>
-    SiteDiskTracker? Disks { get; }
+    SiteDiskTracker Disks { get; }
 
-    /// <summary>Null while the node is starting.</summary>
-    INodeConsensus? Consensus { get; }
+    INodeConsensus Consensus { get; }
 
     /// <summary>Starts a background download of a snapshot that another node holds ready for installation.</summary>
     /// <returns>True if this node already has the snapshot, so that no download is needed.</returns>
