@@ -13,14 +13,19 @@ internal static class LongRunningCall
     private static readonly TimeSpan MaxTimeout = TimeSpan.FromDays(7);
     private static readonly TimeSpan StepTimeout = TimeSpan.FromMinutes(1);
 
+    /// <summary>The timeout for calls during which a site may have to fetch whole tables.</summary>
+    public static TimeSpan TableFetchTimeout { get; } = TimeSpan.FromMinutes(10);
+
+    /// <summary>Creates a client for calls that are slow, but bounded.</summary>
+    public static RegattaClient CreateClient(CommandInvocation run, TimeSpan minTimeout) =>
+        new(run.ConnectionOptions.Timeout < minTimeout ? run.ConnectionOptions with { Timeout = minTimeout } : run.ConnectionOptions);
+
     /// <param name="activity">What the user waits for, such as "hashing table t".</param>
     /// <param name="minTimeout">The lower bound for a timeout that the user has set.</param>
     public static async Task<T> RunAsync<T>(
         CommandInvocation run, string activity, Func<RegattaClient, Task<T>> call, TimeSpan minTimeout = default)
     {
-        using RegattaClient client = run.HasExplicitTimeout
-            ? LongTimeoutClientFactory.Create(run, minTimeout)
-            : new(WithoutTimeout(run.ConnectionOptions));
+        using RegattaClient client = run.HasExplicitTimeout ? CreateClient(run, minTimeout) : new(WithoutTimeout(run.ConnectionOptions));
         return await ProgressDisplay.RunAsync(run.Context, () => activity, () => call(client));
     }
 

@@ -154,7 +154,7 @@ internal static class SiteNodeCommands
     {
         // If the node that receives this call is the one being removed, it replies only after it has left, and cannot be polled afterwards.
         // So use a long timeout, and check the reply before polling.
-        using RegattaClient client = LongTimeoutClientFactory.Create(run, LongTimeoutClientFactory.TableFetchTimeout);
+        using RegattaClient client = LongRunningCall.CreateClient(run, LongRunningCall.TableFetchTimeout);
         ChangeNodeResponse reply = await client.Site.ChangeNodeAsync(node, "", token);
         return HasLeft(reply.Nodes) ? reply.Nodes : await WaitForNodesAsync(run, HasLeft, token);
 

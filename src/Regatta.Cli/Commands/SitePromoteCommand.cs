@@ -106,8 +106,8 @@ internal static class SitePromoteCommand
     private static async Task<T> CallAsync<T>(CommandInvocation run, bool mayReadTables, string activity, Func<RegattaClient, Task<T>> call)
     {
         if (mayReadTables)
-            return await LongRunningCall.RunAsync(run, activity, call, LongTimeoutClientFactory.TableFetchTimeout);
-        using RegattaClient client = LongTimeoutClientFactory.Create(run, MinPlanTimeout);
+            return await LongRunningCall.RunAsync(run, activity, call, LongRunningCall.TableFetchTimeout);
+        using RegattaClient client = LongRunningCall.CreateClient(run, MinPlanTimeout);
         return await call(client);
     }
 

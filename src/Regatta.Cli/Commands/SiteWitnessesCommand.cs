@@ -32,7 +32,7 @@ internal static class SiteWitnessesCommand
         ConfirmationPrompt confirmation = new(command);
         return common.SetAction(command, async (run, token) =>
         {
-            using RegattaClient client = LongTimeoutClientFactory.Create(run, MinCallTimeout);
+            using RegattaClient client = LongRunningCall.CreateClient(run, MinCallTimeout);
             WitnessesRequest request = new() { Sites = { CommaList.Split(run.Get(sites) ?? "") }, Off = run.Get(off) };
             if (run.Get(sites) is not null && request.Sites.Count == 0)
                 throw CommandException.UsageError(

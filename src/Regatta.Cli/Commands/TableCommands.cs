@@ -99,7 +99,7 @@ internal static class TableCommands
             if (!await confirmation.ConfirmAsync(run, await DescribeAdoptionAsync(run, table, token), table, token))
                 return;
             AdoptResponse reply = await LongRunningCall.RunAsync(
-                run, $"fetching table {table}", client => client.Site.AdoptAsync(table, token), LongTimeoutClientFactory.TableFetchTimeout);
+                run, $"fetching table {table}", client => client.Site.AdoptAsync(table, token), LongRunningCall.TableFetchTimeout);
             await run.PrintFieldsAsync(("adopted", table), ("given_up_revision", reply.Header.Revision));
         });
     }

@@ -1,23 +1,17 @@
+using Regatta.Protocol;
+
 namespace Regatta.Cli.Running;
 
 /// <summary>
 /// Wraps standard input so that reads can be cancelled. The underlying system call cannot be interrupted, so a cancelled read keeps running
 /// on a background thread. Do not read again after a cancellation.
 /// </summary>
-internal sealed class InterruptibleInput(Stream source) : Stream
+internal sealed class InterruptibleInput(Stream source) : NonSeekableStream
 {
     // A separate buffer: an abandoned read must not write to memory that the caller has reused.
     private byte[]? _buffer;
 
     public override bool CanRead => true;
-
-    public override bool CanSeek => false;
-
-    public override bool CanWrite => false;
-
-    public override long Length => throw new NotSupportedException();
-
-    public override long Position { get => throw new NotSupportedException(); set => throw new NotSupportedException(); }
 
     public override int Read(byte[] buffer, int offset, int count) => source.Read(buffer, offset, count);
 
@@ -32,12 +26,4 @@ internal sealed class InterruptibleInput(Stream source) : Stream
 
     public override Task<int> ReadAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
         ReadAsync(buffer.AsMemory(offset, count), cancellationToken).AsTask();
-
-    public override void Flush() => throw new NotSupportedException();
-
-    public override long Seek(long offset, SeekOrigin origin) => throw new NotSupportedException();
-
-    public override void SetLength(long value) => throw new NotSupportedException();
-
-    public override void Write(byte[] buffer, int offset, int count) => throw new NotSupportedException();
 }

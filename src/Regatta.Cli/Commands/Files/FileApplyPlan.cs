@@ -28,8 +28,7 @@ internal sealed record FileApplyPlan(
         FileDiffKeyFilter filter = new(folder, isIgnored) { DefiningSource = prune ? null : (path, source.ContainsKey) };
         return new FileApplyPlan(baseState, source.Keys, KeyDiff.Diff(filter.Filter(baseState, notes), source, prune), notes)
         {
-            IsIgnored =
-            isIgnored
+            IsIgnored = isIgnored,
         };
     }
 

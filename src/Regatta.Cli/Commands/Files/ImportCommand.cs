@@ -32,51 +32,41 @@ internal sealed class ImportCommand
 
     private Command Build(CommonCliOptions common)
     {
-        ImportMode[] modes =
-        [
-            new(_replaceFlag, ImportWithReplace.RunAsync),
-            new(_pruneFlag, (import, token) =>
-                ImportWithPrune.RunAsync(import, import.Invocation.Get(_concurrencyOption), GetRetryTimeout(import.Invocation), token)),
-        ];
         Command command = new("import",
             "Write the records of a file from `regatta export` in batches. Stops at the first error and prints its line number. "
                 + "Records with the same key are written in order.")
         {
-            _fileArgument, _concurrencyOption, _continueOnErrorFlag, _fromLineOption, _retryForOption,
+            _fileArgument, _concurrencyOption, _continueOnErrorFlag, _fromLineOption, _retryForOption, _replaceFlag, _pruneFlag,
+            _maxDeletePercentOption, common.WriteMessageOption, common.Table,
         };
-        foreach (Option option in (Option[])
-        [
-            .. modes.Select(static mode => mode.Flag),
-            _maxDeletePercentOption,
-            common.WriteMessageOption,
-            common.Table,
-        ])
-            command.Add(option);
         ConfirmationPrompt confirmation = new(command);
         return common.SetAction(common.WithClientOptions(command), async (run, token) =>
         {
-            ImportMode[] selectedModes = [.. modes.Where(mode => run.Get(mode.Flag))];
+            Flag[] selectedModes = [.. new[] { _replaceFlag, _pruneFlag }.Where(mode => run.Get(mode))];
             if (FindUsageError(run, selectedModes, confirmation) is { } error)
                 throw CommandException.UsageError(error);
             string path = run.Get(_fileArgument);
             string source = path == "-" ? "standard input" : path;
             await using Stream input = path == "-" ? run.Context.Input : FileArgumentReader.OpenRead(path);
-            if (selectedModes is not [var selectedMode])
+            if (selectedModes is [])
                 return await ImportWithPutsAsync(run, input, source, token);
-            await selectedMode.RunAsync(new WholeTableImport(run, input, source, confirmation, run.Get(_maxDeletePercentOption)), token);
+            WholeTableImport import = new(run, input, source, confirmation, run.Get(_maxDeletePercentOption));
+            await (run.Get(_replaceFlag)
+                ? ImportWithReplace.RunAsync(import, token)
+                : ImportWithPrune.RunAsync(import, run.Get(_concurrencyOption), GetRetryTimeout(run), token));
             return ExitCode.Ok;
         });
     }
 
-    private string? FindUsageError(CommandInvocation run, ImportMode[] selectedModes, ConfirmationPrompt confirmation) =>
+    private string? FindUsageError(CommandInvocation run, Flag[] selectedModes, ConfirmationPrompt confirmation) =>
         selectedModes switch
         {
             _ when run.Get(_concurrencyOption) is < 1 or > 1000 => "--concurrency must be from 1 to 1000",
             _ when run.Get(_fromLineOption) < 1 => "--from-line must be 1 or more",
             _ when run.Get(_maxDeletePercentOption) is < 0 or > 100 => $"{_maxDeletePercentOption.Name} must be from 0 to 100",
-            [var first, var second, ..] => $"use either {first.Flag.Name} or {second.Flag.Name}",
+            [var first, var second, ..] => $"use either {first.Name} or {second.Name}",
             [var mode] when run.Get(_continueOnErrorFlag) || run.IsSpecified(_fromLineOption) =>
-                $"{mode.Flag.Name} cannot be used with --continue or --from-line, because it would delete the keys of the skipped lines",
+                $"{mode.Name} cannot be used with --continue or --from-line, because it would delete the keys of the skipped lines",
             [] when confirmation.IsDryRun(run) || run.IsSpecified(_maxDeletePercentOption) =>
                 $"--dry-run and {_maxDeletePercentOption.Name} need --prune or --replace",
             _ => null,
@@ -116,7 +106,4 @@ internal sealed class ImportCommand
             return (result, pipeline.Unsettled.Count);
         },
         token);
-
-    /// <summary>A way to make the table equal to the input, and the option that selects it.</summary>
-    private sealed record ImportMode(Flag Flag, Func<WholeTableImport, CancellationToken, Task> RunAsync);
 }

@@ -28,12 +28,24 @@ internal static class KvGetCommand
                 return ExitCode.Ok;
             }
             using RegattaClient client = new(options);
-            if (run.GetFormat() == OutputFormat.Simple && request.RangeEnd.IsEmpty && !view.KeysOnly)
+            long keyCount = 0;
+            if (request.RangeEnd.IsEmpty)
             {
                 RangeResponse reply = await client.Kv.RangeAsync(request, token);
-                return reply.Kvs.Count > 0 ? await PrintValueAsync(run.Context, reply.Kvs[0].Value.Memory) : ReportNotFound(run, request);
+                keyCount = reply.Kvs.Count;
+                if (run.GetFormat() == OutputFormat.Simple && !view.KeysOnly)
+                    return keyCount > 0 ? await PrintValueAsync(run.Context, reply.Kvs[0].Value.Memory) : ReportNotFound(run, request);
+                await printer.PrintPageAsync(reply, token);
             }
-            long keyCount = await RangePrinter.PrintAsync(client, request, printer, token);
+            else
+            {
+                await foreach (RangeResponse page in client.Kv.IterateAsync(request, token))
+                {
+                    keyCount += page.Kvs.Count;
+                    await printer.PrintPageAsync(page, token);
+                }
+            }
+            await printer.CompleteAsync(token);
             return keyCount > 0 ? ExitCode.Ok : ReportNotFound(run, request);
         });
     }

@@ -14,12 +14,12 @@ internal sealed class RangeOptions
     private readonly ValueOption<ulong> _revisionOption = new("--revision", "REVISION",
         "Read the table as it was at this revision. Only tables with an etcd port keep earlier revisions.");
 
-    private readonly Option<long>[] _revisionFilters =
+    private readonly ValueOption<long>[] _revisionFilters =
     [
-        CreateRevisionFilterOption("--min-mod-revision", "Only keys last written at this revision or later."),
-        CreateRevisionFilterOption("--max-mod-revision", "Only keys last written at this revision or earlier."),
-        CreateRevisionFilterOption("--min-create-revision", "Only keys created at this revision or later."),
-        CreateRevisionFilterOption("--max-create-revision", "Only keys created at this revision or earlier."),
+        new("--min-mod-revision", "REVISION", "Only keys last written at this revision or later."),
+        new("--max-mod-revision", "REVISION", "Only keys last written at this revision or earlier."),
+        new("--min-create-revision", "REVISION", "Only keys created at this revision or later."),
+        new("--max-create-revision", "REVISION", "Only keys created at this revision or earlier."),
     ];
 
     public RangeOptions(Command command)
@@ -48,7 +48,4 @@ internal sealed class RangeOptions
         MinCreateRevision = run.Get(_revisionFilters[2]),
         MaxCreateRevision = run.Get(_revisionFilters[3]),
     };
-
-    private static Option<long> CreateRevisionFilterOption(string name, string description) =>
-        new(name) { Description = description, HelpName = "REVISION" };
 }

@@ -30,7 +30,7 @@ internal static class ReleaseCommands
         {
             TableReleaseClient table = new(run, run.Get(name));
             InitReleasesRequest request = new() { Table = table.TableName, Plan = ReleasePlanParser.Read(run.Get(plan)) };
-            using RegattaClient client = LongTimeoutClientFactory.Create(run, LongTimeoutClientFactory.TableFetchTimeout);
+            using RegattaClient client = LongRunningCall.CreateClient(run, LongRunningCall.TableFetchTimeout);
             try
             {
                 await table.PrintAsync(await client.Releases.InitAsync(request, token));
@@ -65,7 +65,7 @@ internal static class ReleaseCommands
             ];
             if (!await confirmation.ConfirmAsync(run, plan, table.TableName, token))
                 return;
-            using RegattaClient client = LongTimeoutClientFactory.Create(run, LongTimeoutClientFactory.TableFetchTimeout);
+            using RegattaClient client = LongRunningCall.CreateClient(run, LongRunningCall.TableFetchTimeout);
             await client.Releases.RemoveAsync(
                 new RemoveReleasesRequest { Table = table.TableName, DiscardDraft = run.Get(discard) }, token);
             await run.PrintFieldsAsync(("unstaged", table.TableName));

@@ -62,7 +62,7 @@ internal sealed class TableReleaseClient(CommandInvocation run, string name)
     /// <param name="request">The release or rollback whose changes to list. An empty request lists the draft's unreleased changes.</param>
     public async Task<ReleaseChanges> DiffAsync(ReleaseDiffRequest request, CancellationToken token)
     {
-        using RegattaClient client = LongTimeoutClientFactory.Create(run, DraftDiffTimeout);
+        using RegattaClient client = LongRunningCall.CreateClient(run, DraftDiffTimeout);
         List<ReleaseDiff> pages = [];
         do
         {
@@ -103,7 +103,7 @@ internal sealed class TableReleaseClient(CommandInvocation run, string name)
 
     public async Task<ReleaseStatus> StartReleaseAsync(StartReleaseRequest request, CancellationToken token)
     {
-        using RegattaClient client = LongTimeoutClientFactory.Create(run, DraftDiffTimeout);
+        using RegattaClient client = LongRunningCall.CreateClient(run, DraftDiffTimeout);
         return await client.Releases.StartAsync(new StartReleaseRequest(request) { Table = name }, token);
     }
 
