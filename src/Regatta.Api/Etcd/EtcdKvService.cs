@@ -40,7 +40,7 @@ internal sealed class EtcdKvService(EtcdTableIdentity table, WritePipeline write
     {
         ThrowIfError(EtcdRequestValidator.Check(request));
         WriteResult result = await WriteAsync(EtcdRequestMapper.ToPutCommand(request), context);
-        return EtcdResponseMapper.ToPutResponse(CommandHelpers.GetPreviousRecord(result.Result), table.CreateResponseHeader(result.Header));
+        return EtcdResponseMapper.ToPutResponse(CommandForms.GetPreviousRecord(result.Result), table.CreateResponseHeader(result.Header));
     }
 
     public override async Task<DeleteRangeResponse> DeleteRange(DeleteRangeRequest request, ServerCallContext context)

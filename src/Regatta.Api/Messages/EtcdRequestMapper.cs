@@ -18,9 +18,9 @@ namespace Regatta.Api.Messages;
 /// </summary>
 internal static class EtcdRequestMapper
 {
-    public static TableCommand ToPutCommand(PutRequest request) => CommandHelpers.Put(ToPutOperation(request));
+    public static TableCommand ToPutCommand(PutRequest request) => CommandForms.Put(ToPutOperation(request));
 
-    public static TxnCommand ToDeleteCommand(DeleteRangeRequest request) => CommandHelpers.SingleOpTxn(ToDeleteOperation(request));
+    public static TxnCommand ToDeleteCommand(DeleteRangeRequest request) => CommandForms.SingleOpTxn(ToDeleteOperation(request));
 
     public static TxnCommand ToTxn(TxnRequest request) =>
         new([.. request.Compare.Select(ToTxnCompare)], ToTxnOperations(request.Success), ToTxnOperations(request.Failure))

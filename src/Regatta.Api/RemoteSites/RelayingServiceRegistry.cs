@@ -35,7 +35,7 @@ internal sealed class RelayingServiceRegistry(
                     KeyRange.FromWire(delete.Key.Memory, delete.RangeEnd.Memory), WantPrevious: true, WantCount: false)),
                 TxnRequest txn => (txn.Table, V1RequestMapper.ToCommand(txn)),
                 EtcdCall { Range: { } range } etcd =>
-                    (etcd.Table, CommandHelpers.SingleOpTxn(new TxnOp.Select(EtcdRequestMapper.ToRangeQuery(range)))),
+                    (etcd.Table, CommandForms.SingleOpTxn(new TxnOp.Select(EtcdRequestMapper.ToRangeQuery(range)))),
                 EtcdCall { Put: { PrevKv: true } put } etcd => (etcd.Table, EtcdRequestMapper.ToPutCommand(put)),
                 EtcdCall { DeleteRange: { } delete } etcd => (etcd.Table, EtcdRequestMapper.ToDeleteCommand(delete)),
                 EtcdCall { Txn: { } txn } etcd => (etcd.Table, EtcdRequestMapper.ToTxn(txn)),

@@ -53,7 +53,7 @@ internal sealed class KvService(
         TxnOp.Put put = new(request.Key.Memory, request.Value.Memory, request.PrevKv) { LeaseId = request.Lease };
         WriteResult result = await (request switch
         {
-            { TtlSeconds: 0 } => writes.ExecuteAsync(IncomingGrpcCall.Of(context), request.Table, CommandHelpers.Put(put)),
+            { TtlSeconds: 0 } => writes.ExecuteAsync(IncomingGrpcCall.Of(context), request.Table, CommandForms.Put(put)),
             { Lease: 0 } =>
                 leases.PutWithTtlAsync(IncomingGrpcCall.Of(context), request.Table, put, LeaseService.ValidateTtl(request.TtlSeconds)),
             _ => throw ServerError.Invalid("set either lease or ttl_seconds, not both: a lease has its own TTL").ToException(),
@@ -61,7 +61,7 @@ internal sealed class KvService(
         return new PutResponse
         {
             Header = V1ResponseMapper.ToResponseHeader(result.Header),
-            PrevKv = V1ResponseMapper.ToKeyValue(CommandHelpers.GetPreviousRecord(result.Result)),
+            PrevKv = V1ResponseMapper.ToKeyValue(CommandForms.GetPreviousRecord(result.Result)),
         };
     }
 

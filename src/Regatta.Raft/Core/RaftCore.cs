@@ -106,12 +106,12 @@ public sealed partial class RaftCore
         _outgoingMessages.Clear();
     }
 
-    public void OnPersisted(LogEndMarker extent)
+    public void OnPersisted(LogEndMarker logEnd)
     {
         // Ignore the sync if the log was truncated in the meantime; a later write covers the replacement entries.
-        if (extent.TruncationCount != _truncationCount || extent.LastIndex <= DurableIndex)
+        if (logEnd.TruncationCount != _truncationCount || logEnd.LastIndex <= DurableIndex)
             return;
-        DurableIndex = extent.LastIndex;
+        DurableIndex = logEnd.LastIndex;
         if (Role == Role.Leader)
             AdvanceCommit();
         else if (LeaderId != 0 && MatchIndex > 0)

@@ -119,11 +119,11 @@ internal sealed partial class EntryLog
     /// Records that the table's data has moved to a new database. The last entry applied to that database must already be committed in this
     /// log. Completes when the record is synced.
     /// </summary>
-    public Task SetTableCopyIdAsync(UInt128 stateId)
+    public Task SetTableCopyIdAsync(UInt128 copyId)
     {
         lock (_gate)
         {
-            _hardState = _hardState with { TableCopyId = stateId };
+            _hardState = _hardState with { TableCopyId = copyId };
             return store.Enqueue(LogOp.Put(group, _hardState));
         }
     }

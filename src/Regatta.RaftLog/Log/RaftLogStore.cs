@@ -20,7 +20,7 @@ internal sealed class RaftLogStore : IDisposable
     private static readonly byte[] MaxKey = LogKey.Of(long.MaxValue, long.MaxValue);
 
     private readonly LogDatabase _database;
-    private readonly SyncCountFile _syncCounter;
+    private readonly SyncCountFile _syncCountFile;
     private readonly RaftLogWriter _writer;
 
     /// <summary>
@@ -33,16 +33,16 @@ internal sealed class RaftLogStore : IDisposable
     private bool _disposed;
 
     private RaftLogStore(
-        LogDatabase database, SyncCountFile syncCounter, string directory, RaftLogOptions options, FailStop failStop,
+        LogDatabase database, SyncCountFile syncCountFile, string directory, RaftLogOptions options, FailStop failStop,
         Action? beforeWrite, RaftEventTrace? trace)
     {
         _database = database;
-        _syncCounter = syncCounter;
+        _syncCountFile = syncCountFile;
         Directory = directory;
         Options = options;
         Trace = trace;
         UnsyncedBytesBudget = new ByteBudget(options.MaxPendingBytes);
-        _writer = new RaftLogWriter(database, directory, syncCounter, UnsyncedBytesBudget, failStop, beforeWrite, trace);
+        _writer = new RaftLogWriter(database, directory, syncCountFile, UnsyncedBytesBudget, failStop, beforeWrite, trace);
     }
 
     public string Directory { get; }
@@ -55,7 +55,7 @@ internal sealed class RaftLogStore : IDisposable
     /// <summary>The trace of Raft events, or null if tracing is off.</summary>
     public RaftEventTrace? Trace { get; }
 
-    public long GroupCommitCount => _syncCounter.Count;
+    public long GroupCommitCount => _syncCountFile.Count;
 
     /// <summary>
     /// Limits the total size of unsynced entries. Callers reserve bytes before they create a record, and the writer releases them after the
@@ -78,13 +78,13 @@ internal sealed class RaftLogStore : IDisposable
         System.IO.Directory.CreateDirectory(directory);
         if ((WalHeaderCheck.FindDamage(directory) ?? ManifestSeal.FindDamage(directory)) is { } damage)
             throw DamageError(directory, damage);
-        SyncCountFile syncCounter = SyncCountFile.Open(directory);
+        SyncCountFile syncCountFile = SyncCountFile.Open(directory);
         string? newestWal = DamagedWalFinder.FindNewest(directory);
         RaftLogStore? store = null;
         try
         {
             LogDatabase database = new(directory, options.BlockCacheBytes, BuildSettings(options));
-            store = new RaftLogStore(database, syncCounter, directory, options, failStop, beforeWrite, trace);
+            store = new RaftLogStore(database, syncCountFile, directory, options, failStop, beforeWrite, trace);
             long groupCommits = store.VerifyGroupCommitCount(newestWal);
             ManifestSeal.Write(directory);
             trace?.RecordStarted(groupCommits);
@@ -94,7 +94,7 @@ internal sealed class RaftLogStore : IDisposable
         catch (Exception e)
         {
             store?.Dispose();
-            syncCounter.Dispose();
+            syncCountFile.Dispose();
             throw e is StorageException ? OpenError(directory, e) : e;
         }
     }
@@ -235,7 +235,7 @@ internal sealed class RaftLogStore : IDisposable
         _refCount.Signal();
         _refCount.Wait();
         _database.Dispose();
-        _syncCounter.Dispose();
+        _syncCountFile.Dispose();
     }
 
     private static string[] BuildSettings(RaftLogOptions options) =>
@@ -275,10 +275,10 @@ internal sealed class RaftLogStore : IDisposable
     {
         byte[]? record = Get(LogKey.SyncCounterGroup, 0);
         long groupCommits = record is null ? 0 : BinaryPrimitives.ReadInt64LittleEndian(record);
-        if (groupCommits >= _syncCounter.Count)
+        if (groupCommits >= _syncCountFile.Count)
             return groupCommits;
         throw new InvalidDataException(
-            $"The Raft log in '{Directory}' is damaged: it ends with sync {groupCommits}, but sync {_syncCounter.Count} was completed. "
+            $"The Raft log in '{Directory}' is damaged: it ends with sync {groupCommits}, but sync {_syncCountFile.Count} was completed. "
             + (newestWal is null ? "Its newest write-ahead log (*.log) is missing" : $"The end of the file '{newestWal}' is damaged")
             + $". {RecoveryAdvice}");
     }

@@ -13,7 +13,7 @@ namespace Regatta.RaftLog.Log;
 /// <param name="beforeWrite">A hook with which tests delay or fail a group commit; null in production.</param>
 /// <remarks>This thread also runs the <see cref="ConsensusLoop"/>, before and after each group commit.</remarks>
 internal sealed class RaftLogWriter(
-    LogDatabase database, string directory, SyncCountFile syncCounter, ByteBudget budget, FailStop failStop, Action? beforeWrite,
+    LogDatabase database, string directory, SyncCountFile syncCountFile, ByteBudget budget, FailStop failStop, Action? beforeWrite,
     RaftEventTrace? trace) : IDisposable
 {
     // How often an idle writer checks that the disk answers. G13 allows 30 s until a stall is reported.
@@ -210,7 +210,7 @@ internal sealed class RaftLogWriter(
             beforeWrite?.Invoke();
             long startedAt = Stopwatch.GetTimestamp();
             database.Write();
-            syncCounter.Advance(++_groupCommitCount);
+            syncCountFile.Advance(++_groupCommitCount);
             trace?.RecordSynced(_groupCommitCount);
             RaftMetrics.SyncSeconds.Record(RecordSync(startedAt).TotalSeconds);
             RaftMetrics.LogSyncs.Add(1);
@@ -236,7 +236,7 @@ internal sealed class RaftLogWriter(
         try
         {
             long startedAt = Stopwatch.GetTimestamp();
-            syncCounter.Sync();
+            syncCountFile.Sync();
             RecordSync(startedAt);
             return true;
         }

@@ -46,12 +46,12 @@ internal sealed class Applier : IThreadPoolWorkItem
     /// Called with an entry's index if the entry installs a snapshot that this node must fetch first. Must be cheap, and can be called
     /// repeatedly.
     /// </param>
-    public Applier(EntryLog log, IGroupStorage state, AppliedProgress progress, RevisionViewRequests views, FailStop failStop,
+    public Applier(EntryLog log, IGroupStorage storage, AppliedProgress progress, RevisionViewRequests views, FailStop failStop,
         string tableName, Guid siteId, long maxBatchBytes, Action<long> requestSnapshot)
     {
         _log = log;
-        _groupStorage = state;
-        _store = state.Store;
+        _groupStorage = storage;
+        _store = storage.Store;
         _requestSnapshot = requestSnapshot;
         _siteId = siteId;
         _stateMachine = CreateStateMachine();

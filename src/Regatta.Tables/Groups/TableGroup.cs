@@ -35,24 +35,24 @@ internal sealed partial class TableGroup : ITableGroup
     private volatile string? _fault;
     private bool _disposed;
 
-    private TableGroup(GroupSpec spec, GroupContext context, IGroupStorage state, EntryLog log, bool isVerified)
+    private TableGroup(GroupSpec spec, GroupContext context, IGroupStorage storage, EntryLog log, bool isVerified)
     {
-        AppliedState applied = state.Store.Applied;
+        AppliedState applied = storage.Store.Applied;
         _spec = spec;
         _context = context;
-        _groupStorage = state;
+        _groupStorage = storage;
         _log = log;
         _stopToken = _stopping.Token;
         _logger = context.Loggers.CreateLogger<TableGroup>();
         _progress = new AppliedProgress(applied.Index, applied.Revision);
-        _viewRequests = new RevisionViewRequests(state.Store);
+        _viewRequests = new RevisionViewRequests(storage.Store);
         _applier = new Applier(
-            log, state, _progress, _viewRequests, context.FailStop, spec.Name, context.GetSiteId(), context.Options.MaxApplyBatchBytes,
+            log, storage, _progress, _viewRequests, context.FailStop, spec.Name, context.GetSiteId(), context.Options.MaxApplyBatchBytes,
             index => context.RequestSnapshot(new SnapshotCatchUpRequest(spec.GroupId, 0, index)))
         {
             WaitForMemtableRoom = context.WaitForMemtableRoom,
         };
-        _flusher = new GroupFlusher(log, state, context.Options, context.Time);
+        _flusher = new GroupFlusher(log, storage, context.Options, context.Time);
         _log.OnCommit = () =>
         {
             _applier.Schedule();
@@ -61,7 +61,7 @@ internal sealed partial class TableGroup : ITableGroup
         _historyCheck = new HistoryCheck(
             spec,
             context,
-            state.Store,
+            storage.Store,
             log,
             () => LeaderNodeId,
             IsLeader,
@@ -90,7 +90,7 @@ internal sealed partial class TableGroup : ITableGroup
         _forwarder = new LeaderForwarder(spec.GroupId, context, () => LeaderNodeId, leadership, _progress, _stopToken);
         _transfer = new LeaderTransfer(context, _consensus, spec.GroupId, _batcher, _applier);
         HistoryVerifier verifier = new(
-            state.Store, term => LeaderNodeId == context.NodeId && log.Term == term, _leadershipCheckBarrier,
+            storage.Store, term => LeaderNodeId == context.NodeId && log.Term == term, _leadershipCheckBarrier,
             () => _applier.LastSnapshotInstallIndex);
         RpcHandler =
             new GroupRpcHandler(_consensus, log, _progress, _transfer, verifier, ProposeAsLeaderAsync, _leadershipCheckBarrier.WaitAsync);
@@ -147,16 +147,16 @@ internal sealed partial class TableGroup : ITableGroup
     /// </param>
     /// <exception cref="InvalidDataException">The log is damaged, or does not match the table's applied state.</exception>
     public static async Task<TableGroup> StartAsync(
-        GroupSpec spec, GroupContext context, IGroupStorage state, bool isVerified, GroupMembers? initialMembers = null)
+        GroupSpec spec, GroupContext context, IGroupStorage storage, bool isVerified, GroupMembers? initialMembers = null)
     {
         TableGroup? group = null;
         try
         {
             EntryLog log = new(context.Log, spec.GroupId);
-            log.Open(state.Store.Applied);
+            log.Open(storage.Store.Applied);
             if (initialMembers is not null)
                 await log.BootstrapAsync(initialMembers).ConfigureAwait(false);
-            group = new TableGroup(spec, context, state, log, isVerified);
+            group = new TableGroup(spec, context, storage, log, isVerified);
             await group.StartAsync().ConfigureAwait(false);
             return group;
         }
@@ -165,7 +165,7 @@ internal sealed partial class TableGroup : ITableGroup
             if (group is not null)
                 await group.DisposeAsync().ConfigureAwait(false);
             else
-                state.Dispose();
+                storage.Dispose();
             throw;
         }
     }

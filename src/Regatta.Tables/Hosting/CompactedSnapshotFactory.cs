@@ -22,18 +22,18 @@ internal sealed class CompactedSnapshotFactory(GroupContext context, StorageEnvi
 
     private readonly ConditionalWeakTable<RocksGroupStorage, LiveSizeMeasurement> _measurements = [];
 
-    public SnapshotCallbacks CreateCallbacks(RocksGroupStorage state, SnapshotCallbacks fullOrigin) => fullOrigin with
+    public SnapshotCallbacks CreateCallbacks(RocksGroupStorage storage, SnapshotCallbacks full) => full with
     {
-        Checkpoint = target => WriteCompactedCopy(fullOrigin, target),
-        HasSpaceForAsync = (maxBytes, token) => FitsAsync(state, maxBytes, token),
+        Checkpoint = target => WriteCompactedCopy(full, target),
+        HasSpaceForAsync = (maxBytes, token) => FitsAsync(storage, maxBytes, token),
     };
 
-    private void WriteCompactedCopy(SnapshotCallbacks fullOrigin, string target)
+    private void WriteCompactedCopy(SnapshotCallbacks full, string target)
     {
         string source = target + ".whole";
         try
         {
-            fullOrigin.Checkpoint(source);
+            full.Checkpoint(source);
             TableStore.CopyCompacted(source, target, environment, stopping);
         }
         catch (StorageException e)
@@ -46,20 +46,20 @@ internal sealed class CompactedSnapshotFactory(GroupContext context, StorageEnvi
         }
     }
 
-    private async Task<bool> FitsAsync(RocksGroupStorage state, long maxBytes, CancellationToken cancellationToken)
+    private async Task<bool> FitsAsync(RocksGroupStorage storage, long maxBytes, CancellationToken cancellationToken)
     {
         // The rewrite goes level by level, so this node holds up to two more copies of the keys.
         long limit = Math.Min(maxBytes, (context.Disk.ReadFreeBytes() - context.Disk.MinFreeBytes) / 2) - EmptyTableBytesUpperBound;
-        if (state.EstimatedBytes <= limit)
+        if (storage.EstimatedBytes <= limit)
             return true;
         // Leave a tenth for indexes and filters.
         limit -= limit / 10;
-        LiveSizeMeasurement measurement = _measurements.GetValue(state, static _ => new LiveSizeMeasurement());
+        LiveSizeMeasurement measurement = _measurements.GetValue(storage, static _ => new LiveSizeMeasurement());
         using SemaphoreScope held = await measurement.Lock.EnterAsync(cancellationToken).ConfigureAwait(false);
         long startedAt = context.Time.GetTimestamp();
         if (startedAt >= measurement.ExpiresAt)
         {
-            measurement.Bytes = await Task.Run(() => CountLiveBytes(state.Store, limit), cancellationToken).ConfigureAwait(false);
+            measurement.Bytes = await Task.Run(() => CountLiveBytes(storage.Store, limit), cancellationToken).ConfigureAwait(false);
             measurement.ExpiresAt = startedAt + (TtlPerMeasurementDuration * (context.Time.GetTimestamp() - startedAt));
         }
 

@@ -47,8 +47,8 @@ internal sealed partial class CompactionGuard(GroupContext context, GroupSet gro
         {
             try
             {
-                if (slot.Storage is { } state)
-                    action(state.Current);
+                if (slot.Storage is { } storage)
+                    action(storage.Current);
             }
             catch (TableClosedException)
             {

@@ -57,25 +57,25 @@ internal static class EmptyLogRebuild
 
     private static IEnumerable<SiteEpoch> ReadFlushedEpochs(NodeDirectory directory, long group)
     {
-        TableCopyStore states = directory.GetTableCopies(group);
-        return states.CopyIds.Select(name => TableStore.ReadFlushed(states.PathOf(name)).Epoch);
+        TableCopyStore copies = directory.GetTableCopies(group);
+        return copies.CopyIds.Select(name => TableStore.ReadFlushed(copies.PathOf(name)).Epoch);
     }
 
     // A table has several states while a snapshot replaces it, and only the log knew which one was in use. Each is a state that the
     // upstream had, so take the newest and quarantine the others.
     private static HardState? ChooseTableCopy(NodeDirectory directory, long group, StorageEnvironment environment)
     {
-        TableCopyStore states = directory.GetTableCopies(group);
+        TableCopyStore copies = directory.GetTableCopies(group);
         (UInt128 Name, AppliedState Flushed)[] candidates =
         [
-            .. states.CopyIds.Select(name => (Name: name, Flushed: TableStore.ReadFlushed(states.PathOf(name))))
-                .OrderByDescending(static state => (state.Flushed.Epoch, state.Flushed.Revision)),
+            .. copies.CopyIds.Select(name => (Name: name, Flushed: TableStore.ReadFlushed(copies.PathOf(name))))
+                .OrderByDescending(static copy => (copy.Flushed.Epoch, copy.Flushed.Revision)),
         ];
         if (candidates is not [var newest, .. var others])
             return null;
-        AppliedState applied = ReadApplied(states.PathOf(newest.Name), newest.Flushed, environment);
+        AppliedState applied = ReadApplied(copies.PathOf(newest.Name), newest.Flushed, environment);
         foreach ((UInt128 name, _) in others)
-            GroupQuarantine.MoveDivergedCopy(directory, group, states.PathOf(name));
+            GroupQuarantine.MoveDivergedCopy(directory, group, copies.PathOf(name));
         return new HardState(applied.Term, Vote: 0, applied.Index, applied.Term) { TableCopyId = newest.Name };
     }
 

@@ -271,10 +271,10 @@ public sealed class GroupHost : IGroupHost
 
     private void OnHistoryVerified(long groupId)
     {
-        if (!Groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.Storage is not { } state)
+        if (!Groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.Storage is not { } storage)
             return;
         slot.DivergedCopyReplacement = null;
-        DivergenceMarker.Clear(state.Directory);
+        DivergenceMarker.Clear(storage.Directory);
     }
 
     private void OnCommitOrMemberChange(long groupId)

@@ -76,11 +76,11 @@ internal sealed partial class GroupLifecycle(
     {
         try
         {
-            if (directory.IsCopy || ReadCurrentCopyId(groupId) is not { } stateId)
+            if (directory.IsCopy || ReadCurrentCopyId(groupId) is not { } copyId)
                 return false;
-            string statePath = directory.GetTableCopies(groupId).PathOf(stateId);
-            AppliedState flushed = TableStore.ReadFlushed(statePath);
-            bool isUsable = flushed.Revision > 0 && !DivergenceMarker.ExistsIn(statePath);
+            string copyPath = directory.GetTableCopies(groupId).PathOf(copyId);
+            AppliedState flushed = TableStore.ReadFlushed(copyPath);
+            bool isUsable = flushed.Revision > 0 && !DivergenceMarker.ExistsIn(copyPath);
             if (isUsable && requireFlushedLog)
             {
                 context.Log.Scan(groupId, flushed.Index + 1, long.MaxValue - 1,
@@ -139,8 +139,8 @@ internal sealed partial class GroupLifecycle(
         {
             slot.Group = null;
             await group.DisposeAsync().ConfigureAwait(false);
-            if (epoch > 0 && slot.Storage is { Store.Revision: > 0 and var last } state)
-                new ReplacedHistory(slot.Spec!.Name, 1, last, 0, context.Time.GetUtcNow()) { Epoch = epoch }.Write(state.Directory);
+            if (epoch > 0 && slot.Storage is { Store.Revision: > 0 and var last } storage)
+                new ReplacedHistory(slot.Spec!.Name, 1, last, 0, context.Time.GetUtcNow()) { Epoch = epoch }.Write(storage.Directory);
         }
 
         slot.OpenFailure = null;
@@ -265,10 +265,10 @@ internal sealed partial class GroupLifecycle(
             }
         }
 
-        // A missing first state would otherwise be created empty, and then the log would seem to be at fault.
-        TableCopyStore states = directory.GetTableCopies(spec.GroupId);
-        if (context.Log.ReadHardState(spec.GroupId) is { SnapshotIndex: > 0, TableCopyId: var stateId } && states.CopyIds.Count == 0)
-            throw RocksGroupStorage.MissingCopyError(spec, states.PathOf(stateId));
+        // A missing first copy would otherwise be created empty, and then the log would seem to be at fault.
+        TableCopyStore copies = directory.GetTableCopies(spec.GroupId);
+        if (context.Log.ReadHardState(spec.GroupId) is { SnapshotIndex: > 0, TableCopyId: var copyId } && copies.CopyIds.Count == 0)
+            throw RocksGroupStorage.MissingCopyError(spec, copies.PathOf(copyId));
         GroupMembers? initialMembers = ReadCurrentCopyId(spec.GroupId) is null ? membership.GetInitialMembers(spec.GroupId) : null;
         slot.Storage = RocksGroupStorage.Open(
             spec, directory, ReadCurrentCopyId(spec.GroupId), environment,

@@ -27,11 +27,11 @@ internal sealed class GroupPurges(
 
     public IEnumerable<string> ListExtraCopies(long groupId)
     {
-        TableCopyStore states = directory.GetTableCopies(groupId);
+        TableCopyStore copies = directory.GetTableCopies(groupId);
         string[] downloads =
             [SnapshotDownloadPaths.ForCatchUp(directory, groupId).Root, SnapshotDownloadPaths.ForStaging(directory, groupId).Root];
         return downloads.Where(Directory.Exists)
-            .Concat(states.CopyIds.Select(states.PathOf).Where(path => path != FindStore(groupId)?.Directory))
+            .Concat(copies.CopyIds.Select(copies.PathOf).Where(path => path != FindStore(groupId)?.Directory))
             .Select(path => Path.GetRelativePath(directory.Root, path));
     }
 

@@ -56,14 +56,14 @@ public sealed class OfflineGroups : IDisposable
             return null;
         bool keepsHistory = _directory.GetTableCopies(spec.GroupId).Contains(hardState.TableCopyId)
             && Read(spec, static store => store.IsHistoryEnabled());
-        using RocksGroupStorage state = RocksGroupStorage.Open(
+        using RocksGroupStorage storage = RocksGroupStorage.Open(
             spec with { KeepsHistory = keepsHistory }, _directory, hardState.TableCopyId, _environment, MinChangelogLimits,
             static () => false);
         // Applying stops at an entry that installs a missing snapshot. The table keeps the state that it had before that entry.
-        if (!await ApplyAllAsync(spec, state).ConfigureAwait(false) && state.Store.Revision == 0)
+        if (!await ApplyAllAsync(spec, storage).ConfigureAwait(false) && storage.Store.Revision == 0)
             return null;
-        state.Flush();
-        AppliedState flushed = state.Flushed;
+        storage.Flush();
+        AppliedState flushed = storage.Flushed;
         // Some log entries install a snapshot when they are applied. That changes the hard state, so read it again.
         hardState =
             _log.ReadHardState(spec.GroupId)!.Value with { SnapshotIndex = flushed.Index, SnapshotTerm = flushed.Term, Members = null };
@@ -127,15 +127,15 @@ public sealed class OfflineGroups : IDisposable
     }
 
     /// <returns>False if an entry could not be applied because it installs a snapshot that is missing from this node.</returns>
-    private async Task<bool> ApplyAllAsync(GroupSpec spec, RocksGroupStorage state)
+    private async Task<bool> ApplyAllAsync(GroupSpec spec, RocksGroupStorage storage)
     {
-        AppliedState applied = state.Store.Applied;
+        AppliedState applied = storage.Store.Applied;
         EntryLog entries = new(_log, spec.GroupId);
         entries.Open(applied);
         await entries.CommitAsync(entries.LastIndex, CancellationToken.None).ConfigureAwait(false);
         using FailStop failStop = new();
         Applier applier = new(
-            entries, state, new AppliedProgress(applied.Index, applied.Revision), new RevisionViewRequests(state.Store), failStop,
+            entries, storage, new AppliedProgress(applied.Index, applied.Revision), new RevisionViewRequests(storage.Store), failStop,
             spec.Name, _directory.Identity.SiteId, new GroupOptions().MaxApplyBatchBytes, static _ => { });
         applier.ApplyAllCommitted();
         return failStop.Cause is { } cause ? throw new InvalidDataException(cause) : !applier.IsAwaitingSnapshot;

@@ -58,8 +58,8 @@ internal sealed partial class SnapshotCatchUp(
         using CancellationTokenSource linked = CancellationTokenSource.CreateLinkedTokenSource(stopping, slot.DropCancellation.Token);
         try
         {
-            if (request.HasDiverged && slot.Storage is { } state)
-                DivergenceMarker.Set(state.Directory);
+            if (request.HasDiverged && slot.Storage is { } storage)
+                DivergenceMarker.Set(storage.Directory);
             FetchedSnapshot snapshot = await fetches.RunAsync(request.GroupId, () => FetchAsync(slot, request, linked.Token), linked.Token)
                 .ConfigureAwait(false);
             if (request.HasDiverged)

@@ -68,13 +68,13 @@ internal sealed class SnapshotServer : IAsyncDisposable
     /// </param>
     private SnapshotCallbacks? FindSnapshotSource(long groupId, UInt128 stagedHash)
     {
-        if (!_groups.TryGetSlot(groupId, out GroupSlot? slot) || slot is not { Group: { } group, Storage: { } state })
+        if (!_groups.TryGetSlot(groupId, out GroupSlot? slot) || slot is not { Group: { } group, Storage: { } storage })
             return null;
         if (stagedHash == 0)
-            return new SnapshotCallbacks(state.Checkpoint, () => state.Store.Applied, () => group.Term);
+            return new SnapshotCallbacks(storage.Checkpoint, () => storage.Store.Applied, () => group.Term);
         if (stagedHash == SnapshotOpenRequest.CompactedSentinelHash)
-            return FindSnapshotSource(groupId, 0) is { } fullOrigin ? _compactedSnapshots.CreateCallbacks(state, fullOrigin) : null;
-        if (state.FindStagedPath(stagedHash) is not { } directory)
+            return FindSnapshotSource(groupId, 0) is { } full ? _compactedSnapshots.CreateCallbacks(storage, full) : null;
+        if (storage.FindStagedPath(stagedHash) is not { } directory)
             return null;
         AppliedState applied = TableStore.ReadFlushed(directory);
         return new SnapshotCallbacks(target => DurableFile.LinkFiles(directory, target), () => applied, () => applied.Term);

@@ -146,11 +146,11 @@ internal sealed partial class SnapshotStaging(
         {
             // Reject the snapshot if it is not newer than the table, which may have caught up during the fetch.
             SiteEpoch epoch = TableStore.ReadFlushed(paths.CompleteFilesDirectory).Epoch;
-            if (slot.Storage is { } state && (epoch, snapshot.Applied.Revision).CompareTo((state.Store.Epoch, state.Store.Revision)) <= 0
-                && sourceTable is null)
+            if (sourceTable is null && slot.Storage is { } storage
+                && (epoch, snapshot.Applied.Revision).CompareTo((storage.Store.Epoch, storage.Store.Revision)) <= 0)
                 throw new SnapshotUnavailableException(
                     SnapshotRefusal.Behind,
-                    $"The snapshot is at revision {snapshot.Applied.Revision}, but the table is already at {state.Store.Revision}.");
+                    $"The snapshot is at revision {snapshot.Applied.Revision}, but the table is already at {storage.Store.Revision}.");
             await Task.Run(() => validate(snapshot), cancellationToken).ConfigureAwait(false);
             if (sourceTable is not null)
                 snapshot = await Task.Run(() => ChangeIncarnation(snapshot, spec.Incarnation, cancellationToken), cancellationToken)

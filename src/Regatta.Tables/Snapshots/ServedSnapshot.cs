@@ -47,10 +47,10 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 stagedHash, st
         Task.FromException<SnapshotManifest>(new InvalidOperationException("not begun"));
 
     /// <summary>Creates the checkpoint and hashes its files. Slow, because it reads the whole table.</summary>
-    public SnapshotManifest Create(SnapshotCallbacks origin, CancellationToken cancellationToken)
+    public SnapshotManifest Create(SnapshotCallbacks callbacks, CancellationToken cancellationToken)
     {
-        origin.Checkpoint(directory);
-        return SnapshotManifest.FromDirectory(id, directory, origin.GetTerm, cancellationToken);
+        callbacks.Checkpoint(directory);
+        return SnapshotManifest.FromDirectory(id, directory, callbacks.GetTerm, cancellationToken);
     }
 
     /// <summary>

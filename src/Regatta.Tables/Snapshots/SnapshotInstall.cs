@@ -31,29 +31,29 @@ internal static class SnapshotInstall
     /// </exception>
     /// <exception cref="InvalidDataException">The snapshot's files do not have the expected applied state. Nothing was changed.</exception>
     /// <exception cref="StorageException">The snapshot is damaged, or the disk cannot be written.</exception>
-    public static bool Run(RocksGroupStorage state, RaftLogStore log, FetchedSnapshot snapshot, ReplacedHistory? replaced)
+    public static bool Run(RocksGroupStorage storage, RaftLogStore log, FetchedSnapshot snapshot, ReplacedHistory? replaced)
     {
-        long entriesAhead = snapshot.Applied.Index - state.Store.Applied.Index;
-        if (replaced is null && (entriesAhead < 0 || (entriesAhead == 0 && state.Current.Damage is null)))
+        long entriesAhead = snapshot.Applied.Index - storage.Store.Applied.Index;
+        if (replaced is null && (entriesAhead < 0 || (entriesAhead == 0 && storage.Current.Damage is null)))
         {
             snapshot.Paths.Remove();
             return false;
         }
 
-        if (snapshot.Applied.Epoch > state.Store.Epoch)
+        if (snapshot.Applied.Epoch > storage.Store.Epoch)
             replaced = replaced is null ? null : replaced with { Epoch = snapshot.Applied.Epoch.Number };
         EntryLog entries = new(log, snapshot.Group);
         entries.OpenForSnapshotInstall();
-        UInt128 stateId = state.AddCopy(snapshot.Paths.CompleteFilesDirectory);
-        SnapshotMetadata metadata = CreateMetadata(snapshot, stateId) with { HasDiverged = replaced is not null };
-        string oldDirectory = state.Directory;
+        UInt128 copyId = storage.AddCopy(snapshot.Paths.CompleteFilesDirectory);
+        SnapshotMetadata metadata = CreateMetadata(snapshot, copyId) with { HasDiverged = replaced is not null };
+        string oldDirectory = storage.Directory;
         Task SwitchAsync()
         {
             replaced?.Write(oldDirectory);
             return entries.InstallSnapshotAsync(metadata);
         }
 
-        state.SwitchTo(stateId, snapshot.Applied, SwitchAsync, cancelReads: replaced is not null);
+        storage.SwitchTo(copyId, snapshot.Applied, SwitchAsync, cancelReads: replaced is not null);
         snapshot.Paths.Remove();
         return true;
     }
@@ -64,15 +64,15 @@ internal static class SnapshotInstall
     /// before losing its disk, and must not vote for another node in the same term. 0 if the node has kept its votes.
     /// </param>
     /// <exception cref="StorageException">The disk cannot be written.</exception>
-    public static async Task RunAsync(TableCopyStore states, RaftLogStore log, FetchedSnapshot snapshot, long vote)
+    public static async Task RunAsync(TableCopyStore copies, RaftLogStore log, FetchedSnapshot snapshot, long vote)
     {
         EntryLog entries = new(log, snapshot.Group);
         entries.OpenForSnapshotInstall();
-        UInt128 stateId = states.Add(snapshot.Paths.CompleteFilesDirectory);
-        await entries.InstallSnapshotAsync(CreateMetadata(snapshot, stateId) with { Vote = vote }).ConfigureAwait(false);
+        UInt128 copyId = copies.Add(snapshot.Paths.CompleteFilesDirectory);
+        await entries.InstallSnapshotAsync(CreateMetadata(snapshot, copyId) with { Vote = vote }).ConfigureAwait(false);
         snapshot.Paths.Remove();
     }
 
-    private static SnapshotMetadata CreateMetadata(FetchedSnapshot snapshot, UInt128 stateId) =>
-        new(stateId, snapshot.Applied.Index, snapshot.Applied.Term) { LeaderTerm = snapshot.LeaderTerm, Members = snapshot.Members };
+    private static SnapshotMetadata CreateMetadata(FetchedSnapshot snapshot, UInt128 copyId) =>
+        new(copyId, snapshot.Applied.Index, snapshot.Applied.Term) { LeaderTerm = snapshot.LeaderTerm, Members = snapshot.Members };
 }

@@ -42,12 +42,12 @@ internal sealed partial class SnapshotSource
     private async Task<byte[]?> TryOpenAsync(
         long node, long group, SnapshotOpenRequest request, SnapshotQueue.QueueTicket? ticket, CancellationToken cancellationToken)
     {
-        SnapshotCallbacks origin = findOrigin(group, request.StagedHash)
+        SnapshotCallbacks callbacks = findCallbacks(group, request.StagedHash)
             ?? throw new InvalidOperationException(request.StagedHash == 0
                 ? $"Group {group} is not on this node."
                 : $"Group {group} has no staged snapshot {request.StagedHash:x} on this node.");
-        if (!request.IsMetBy(origin.GetApplied())
-            || (origin.HasSpaceForAsync is { } fits && !await fits(request.MaxBytes, cancellationToken).ConfigureAwait(false)))
+        if (!request.IsMetBy(callbacks.GetApplied())
+            || (callbacks.HasSpaceForAsync is { } fits && !await fits(request.MaxBytes, cancellationToken).ConfigureAwait(false)))
             return new SnapshotOpenReply(SnapshotOpenStatus.Behind, null).Encode();
         SnapshotClientKind kind =
             node switch
@@ -72,7 +72,7 @@ internal sealed partial class SnapshotSource
                 Release(node, group, request.StagedHash, snapshot, unused);
                 if (snapshot is null && HasCapacity(kind, group, aheadCount))
                 {
-                    snapshot = StartCreating(group, request.StagedHash, origin, kind);
+                    snapshot = StartCreating(group, request.StagedHash, callbacks, kind);
                     isNew = true;
                 }
 
@@ -92,7 +92,7 @@ internal sealed partial class SnapshotSource
             SnapshotManifest manifest = await snapshot.CreationTask.WaitAsync(cancellationToken).ConfigureAwait(false);
             if (request.IsMetBy(manifest.Applied))
                 return new SnapshotOpenReply(
-                    SnapshotOpenStatus.Ready, manifest with { LeaderTerm = Math.Max(manifest.LeaderTerm, origin.GetTerm()) }).Encode();
+                    SnapshotOpenStatus.Ready, manifest with { LeaderTerm = Math.Max(manifest.LeaderTerm, callbacks.GetTerm()) }).Encode();
             if (isNew)
                 throw new InvalidOperationException(
                     $"Group {group}: the checkpoint holds {manifest.Applied}, which is older than the state that it was taken from.");
@@ -128,21 +128,21 @@ internal sealed partial class SnapshotSource
             Release(node, snapshot, unused);
     }
 
-    private ServedSnapshot StartCreating(long group, UInt128 stagedHash, SnapshotCallbacks origin, SnapshotClientKind kind)
+    private ServedSnapshot StartCreating(long group, UInt128 stagedHash, SnapshotCallbacks callbacks, SnapshotClientKind kind)
     {
         Guid id = Guid.NewGuid();
         ServedSnapshot snapshot = new(id, group, stagedHash, Path.Combine(scratchPath, $"snapshot-{id:N}")) { ClientKind = kind };
         _openSnapshots.Add(id, snapshot);
         CancellationToken stopping = _stopping.Token;
-        snapshot.CreationTask = Task.Run(() => Create(snapshot, origin, stopping), CancellationToken.None);
+        snapshot.CreationTask = Task.Run(() => Create(snapshot, callbacks, stopping), CancellationToken.None);
         return snapshot;
     }
 
-    private SnapshotManifest Create(ServedSnapshot snapshot, SnapshotCallbacks origin, CancellationToken stopping)
+    private SnapshotManifest Create(ServedSnapshot snapshot, SnapshotCallbacks callbacks, CancellationToken stopping)
     {
         try
         {
-            SnapshotManifest manifest = snapshot.Create(origin, stopping);
+            SnapshotManifest manifest = snapshot.Create(callbacks, stopping);
             lock (_gate)
             {
                 snapshot.Manifest = manifest;

@@ -11,12 +11,12 @@ namespace Regatta.Tables.Snapshots;
 /// <param name="scratchPath">
 /// A directory that is emptied at every start. Must be on the same file system as the tables, so that checkpoints can use hard links.
 /// </param>
-/// <param name="findOrigin">
+/// <param name="findCallbacks">
 /// Given a group id and a hash, returns the callbacks that create the snapshot, or null if this node lacks the data. Hash 0 selects the
 /// table's current state; any other selects a staged snapshot.
 /// </param>
 internal sealed partial class SnapshotSource(
-    string scratchPath, Func<long, UInt128, SnapshotCallbacks?> findOrigin, SnapshotSourceOptions options, TimeProvider time,
+    string scratchPath, Func<long, UInt128, SnapshotCallbacks?> findCallbacks, SnapshotSourceOptions options, TimeProvider time,
     ILogger<SnapshotSource> logger) : IAsyncDisposable
 {
     /// <summary>

@@ -10,7 +10,7 @@ namespace Regatta.Tables.State;
 /// Decides when to flush a table's memtables to disk, and compacts its Raft log up to the flushed index. Used by one thread at a time,
 /// except its properties.
 /// </summary>
-internal sealed class GroupFlusher(EntryLog log, IGroupStorage state, GroupOptions options, TimeProvider time)
+internal sealed class GroupFlusher(EntryLog log, IGroupStorage storage, GroupOptions options, TimeProvider time)
 {
     /// <summary>
     /// Once the unflushed bytes reach <see cref="GroupOptions.FlushThresholdBytes"/> / <c>AutoFlushCheckDivisor</c>, we start checking
@@ -24,14 +24,14 @@ internal sealed class GroupFlusher(EntryLog log, IGroupStorage state, GroupOptio
 
     private volatile StrongBox<long>? _snapshotRequestedAt;
 
-    private volatile StrongBox<AppliedState> _flushed = new(state.Flushed);
+    private volatile StrongBox<AppliedState> _flushed = new(storage.Flushed);
 
     /// <summary>The timestamp at which RunAsync first saw unflushed entries, or 0 if it has seen none since the last flush.</summary>
     private long _unflushedSince;
 
     public long FlushedIndex => _flushed.Value.Index;
 
-    public bool HasUnflushedEpoch => state.Store.Applied.Epoch != _flushed.Value.Epoch;
+    public bool HasUnflushedEpoch => storage.Store.Applied.Epoch != _flushed.Value.Epoch;
 
     /// <summary>The approximate size of the log entries after the flushed index. The table's memtables use about as much memory.</summary>
     public long UnflushedBytes => log.BytesAfter(FlushedIndex);
@@ -46,7 +46,7 @@ internal sealed class GroupFlusher(EntryLog log, IGroupStorage state, GroupOptio
     /// </summary>
     public long CatchUpRetentionBytes =>
         options.RetainedLogBytes > 0 && _snapshotRequestedAt is { } at && time.GetElapsedTime(at.Value) < PeerCatchUpGracePeriod
-            ? state.EstimatedBytes / 4
+            ? storage.EstimatedBytes / 4
             : 0;
 
     /// <summary>Records that a peer is fetching a snapshot. Thread-safe.</summary>
@@ -55,7 +55,7 @@ internal sealed class GroupFlusher(EntryLog log, IGroupStorage state, GroupOptio
     /// <param name="compact">See <see cref="EntryLog.CompactAsync"/>.</param>
     public async Task RunAsync(bool force, Func<long, long, Task> compact)
     {
-        long appliedIndex = state.Store.Applied.Index;
+        long appliedIndex = storage.Store.Applied.Index;
         if (appliedIndex == FlushedIndex)
             Volatile.Write(ref _unflushedSince, 0);
         else
@@ -72,13 +72,13 @@ internal sealed class GroupFlusher(EntryLog log, IGroupStorage state, GroupOptio
             RefreshFlushed();
         if (!force && !IsDue(appliedIndex))
             return;
-        state.Flush();
+        storage.Flush();
         RaftMetrics.TableFlushes.Add(1);
         RefreshFlushed();
         Volatile.Write(ref _unflushedSince, 0);
     }
 
-    private void RefreshFlushed() => _flushed = new(state.Flushed);
+    private void RefreshFlushed() => _flushed = new(storage.Flushed);
 
     private bool IsDue(long appliedIndex)
     {
@@ -87,7 +87,7 @@ internal sealed class GroupFlusher(EntryLog log, IGroupStorage state, GroupOptio
         long now = time.GetTimestamp();
         if (_unflushedSince == 0)
             Volatile.Write(ref _unflushedSince, now);
-        return log.BytesAfter(FlushedIndex) >= options.FlushThresholdBytes || state.HasManyDeletions
+        return log.BytesAfter(FlushedIndex) >= options.FlushThresholdBytes || storage.HasManyDeletions
             || time.GetElapsedTime(_unflushedSince, now) >= options.MaxUnflushedAge;
     }
 }

@@ -55,13 +55,13 @@ internal static class GroupQuarantine
     }
 
     /// <summary>Durably moves a table's old, diverged database to quarantine.</summary>
-    /// <param name="statePath">The database's directory. The database must be closed.</param>
-    public static void MoveDivergedCopy(NodeDirectory directory, long group, string statePath)
+    /// <param name="copyPath">The database's directory. The database must be closed.</param>
+    public static void MoveDivergedCopy(NodeDirectory directory, long group, string copyPath)
     {
         string target = ChooseDirectory(directory.QuarantinePath(group));
-        string states = Path.Combine(target, CopiesDirectoryName);
-        DurableFile.CreateDirectory(states);
-        DurableFile.MoveDirectory(statePath, Path.Combine(states, Path.GetFileName(statePath)));
+        string copies = Path.Combine(target, CopiesDirectoryName);
+        DurableFile.CreateDirectory(copies);
+        DurableFile.MoveDirectory(copyPath, Path.Combine(copies, Path.GetFileName(copyPath)));
     }
 
     /// <summary>Deletes a table's old copies that hold no discarded writes, such as those that repairs have kept.</summary>

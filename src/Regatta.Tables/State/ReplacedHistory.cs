@@ -41,12 +41,12 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
         List<ReplacedCopy> copies = [];
         foreach (string group in Directory.EnumerateDirectories(directory.QuarantineRoot).Order(StringComparer.Ordinal))
         {
-            string states = Path.Combine(group, GroupQuarantine.CopiesDirectoryName);
-            if (Directory.Exists(states))
-                copies.AddRange(
-                    Directory.EnumerateDirectories(states).Where(ExistsIn).Select(state => (state, Read(state))).Where(static pair =>
-                        pair.Item2 is not null)
-                        .Select(pair => new ReplacedCopy(GroupQuarantine.ParseGroupId(group), group, pair.state, pair.Item2!)));
+            string parent = Path.Combine(group, GroupQuarantine.CopiesDirectoryName);
+            foreach (string copy in Directory.Exists(parent) ? Directory.EnumerateDirectories(parent) : [])
+            {
+                if (ExistsIn(copy) && Read(copy) is { } history)
+                    copies.Add(new ReplacedCopy(GroupQuarantine.ParseGroupId(group), group, copy, history));
+            }
         }
 
         return copies;

@@ -34,16 +34,16 @@ internal sealed class RocksGroupStorage : IGroupStorage
     private long _spaceReleasedAt;
 
     private RocksGroupStorage(
-        GroupSpec spec, NodeDirectory directory, UInt128 stateId, StorageEnvironment environment, ChangelogLimits limits,
+        GroupSpec spec, NodeDirectory directory, UInt128 copyId, StorageEnvironment environment, ChangelogLimits limits,
         Func<bool> isDiskLow)
     {
-        (_spec, _directory, _currentCopyId, _environment, _limits, _isDiskLow) = (spec, directory, stateId, environment, limits, isDiskLow);
+        (_spec, _directory, _currentCopyId, _environment, _limits, _isDiskLow) = (spec, directory, copyId, environment, limits, isDiskLow);
         _copies = directory.GetTableCopies(spec.GroupId);
-        _store = new ReplaceableStore(OpenStore(stateId), isDiskLow);
+        _store = new ReplaceableStore(OpenStore(copyId), isDiskLow);
     }
 
     /// <summary>Opens a table's current database, and cleans up its obsolete ones.</summary>
-    /// <param name="stateId">
+    /// <param name="copyId">
     /// The id of the table's current database according to the Raft log, or null if the log has no record of the group.
     /// </param>
     /// <param name="isDiskLow">
@@ -53,24 +53,24 @@ internal sealed class RocksGroupStorage : IGroupStorage
     /// The database is missing or damaged, or belongs to another incarnation of the table. Nothing was changed.
     /// </exception>
     public static RocksGroupStorage Open(
-        GroupSpec spec, NodeDirectory directory, UInt128? stateId, StorageEnvironment environment, ChangelogLimits limits,
+        GroupSpec spec, NodeDirectory directory, UInt128? copyId, StorageEnvironment environment, ChangelogLimits limits,
         Func<bool> isDiskLow)
     {
-        TableCopyStore states = directory.GetTableCopies(spec.GroupId);
-        UInt128 current = stateId ?? TableCopyStore.InitialCopyId;
+        TableCopyStore copies = directory.GetTableCopies(spec.GroupId);
+        UInt128 current = copyId ?? TableCopyStore.InitialCopyId;
         // Fail if the database is missing, rather than mistaking the table for a new, empty one.
-        if (!states.Contains(current) && (current != TableCopyStore.InitialCopyId || states.CopyIds.Count > 0))
-            throw MissingCopyError(spec, states.PathOf(current));
-        RocksGroupStorage state = new(spec, directory, current, environment, limits, isDiskLow);
+        if (!copies.Contains(current) && (current != TableCopyStore.InitialCopyId || copies.CopyIds.Count > 0))
+            throw MissingCopyError(spec, copies.PathOf(current));
+        RocksGroupStorage storage = new(spec, directory, current, environment, limits, isDiskLow);
         try
         {
-            ReplacedHistory.DeleteMetadataFile(state.Directory);
-            state.RemoveObsolete();
-            return state;
+            ReplacedHistory.DeleteMetadataFile(storage.Directory);
+            storage.RemoveObsolete();
+            return storage;
         }
         catch
         {
-            state.Dispose();
+            storage.Dispose();
             throw;
         }
     }
@@ -189,12 +189,12 @@ internal sealed class RocksGroupStorage : IGroupStorage
     }
 
     /// <summary>Returns the command that installs a downloaded snapshot, or null if the snapshot is damaged or being deleted.</summary>
-    public InstallCommand? CreateInstallCommand(UInt128 stateId)
+    public InstallCommand? CreateInstallCommand(UInt128 copyId)
     {
         try
         {
-            AppliedState state = TableStore.ReadFlushed(_copies.PathOf(stateId));
-            return new InstallCommand(state.Incarnation, state.Revision, state.Chain, stateId) { Epoch = state.Epoch };
+            AppliedState state = TableStore.ReadFlushed(_copies.PathOf(copyId));
+            return new InstallCommand(state.Incarnation, state.Revision, state.Chain, copyId) { Epoch = state.Epoch };
         }
         catch (StorageCorruptionException)
         {
@@ -259,11 +259,11 @@ internal sealed class RocksGroupStorage : IGroupStorage
     /// <exception cref="StorageException">The state is damaged. Nothing was changed.</exception>
     [SuppressMessage(
         "Usage", "VSTHRD002", Justification = "The log has a thread of its own, and nothing may come between the write and the exchange.")]
-    public void SwitchTo(UInt128 stateId, in AppliedState expected, Func<Task> recordSwitch, bool cancelReads = false)
+    public void SwitchTo(UInt128 copyId, in AppliedState expected, Func<Task> recordSwitch, bool cancelReads = false)
     {
         lock (_storeSwitchLock)
         {
-            TableStore next = OpenStore(stateId);
+            TableStore next = OpenStore(copyId);
             try
             {
                 if (next.Applied != expected)
@@ -290,7 +290,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
             if (cancelReads)
                 oldStore.CancelViews();
             _oldStores.Add(oldStore);
-            _currentCopyId = stateId;
+            _currentCopyId = copyId;
         }
     }
 
@@ -300,7 +300,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
         lock (_storeSwitchLock)
         {
             _oldStores.RemoveAll(static oldStore => oldStore.IsClosed);
-            foreach (string path in _copies.CopyIds.Where(stateId => stateId != _currentCopyId).Select(_copies.PathOf)
+            foreach (string path in _copies.CopyIds.Where(copyId => copyId != _currentCopyId).Select(_copies.PathOf)
                 .Where(path => !IsReplacedCopyOpen(path) && ReplacedHistory.ExistsIn(path)))
             {
                 if (ReplacedHistory.Read(path) is { IsErased: true })
@@ -354,8 +354,8 @@ internal sealed class RocksGroupStorage : IGroupStorage
         AppliedState expected = TableStore.ReadFlushed(erasedPath);
         lock (_storeSwitchLock)
         {
-            UInt128 stateId = AddCopy(erasedPath);
-            SwitchTo(stateId, expected, () => recordSwitch(stateId));
+            UInt128 copyId = AddCopy(erasedPath);
+            SwitchTo(copyId, expected, () => recordSwitch(copyId));
         }
     }
 
@@ -368,9 +368,9 @@ internal sealed class RocksGroupStorage : IGroupStorage
         ? new ReplacedHistory(_spec.Name, 1, 0, 0, _environment.Clock.GetUtcNow()) { IsErased = true }
         : ReplacedHistory.FindLostRevisions(_spec.Name, _store, next, _environment.Clock.GetUtcNow());
 
-    private TableStore OpenStore(UInt128 stateId)
+    private TableStore OpenStore(UInt128 copyId)
     {
-        TableStore store = TableStore.Open(_copies.PathOf(stateId), _spec.Incarnation, _environment);
+        TableStore store = TableStore.Open(_copies.PathOf(copyId), _spec.Incarnation, _environment);
         try
         {
             store.UpdateValueSaveCutoff(_limits);
@@ -391,8 +391,8 @@ internal sealed class RocksGroupStorage : IGroupStorage
     /// The current database and former ones therefore do not count as snapshots.
     /// </summary>
     private IEnumerable<UInt128> ListStagedSnapshots() => _copies.CopyIds.Where(
-        stateId => TableCopyStore.IsContentHash(stateId) && stateId != _currentCopyId && !IsReplacedCopyOpen(_copies.PathOf(stateId))
-            && !ReplacedHistory.ExistsIn(_copies.PathOf(stateId)));
+        copyId => TableCopyStore.IsContentHash(copyId) && copyId != _currentCopyId && !IsReplacedCopyOpen(_copies.PathOf(copyId))
+            && !ReplacedHistory.ExistsIn(_copies.PathOf(copyId)));
 
     /// <summary>Whether the path belongs to a replaced database of this table that is still open.</summary>
     private bool IsReplacedCopyOpen(string path) => _oldStores.Exists(oldStore => oldStore.Directory == path);

@@ -85,7 +85,7 @@ internal sealed class KvHttpHandlers(
         TxnOp.Put put = new(request.GetKey(), await request.ReadBodyAsync(options.MaxRequestBytes), WantPrevious: false);
         WriteResult writeResult = await (condition is not null ? conditional.ExecuteAsync(call, request.Table, put, condition, ttl)
             : ttl > 0 ? leases.PutWithTtlAsync(call, request.Table, put, ttl)
-            : writes.ExecuteAsync(call, request.Table, CommandHelpers.Put(put)));
+            : writes.ExecuteAsync(call, request.Table, CommandForms.Put(put)));
         return KvHttpReply.Of(writeResult) with
         {
             ETag = ETagPreconditions.Quote(RecordETag.Compute(writeResult.Header.Revision, put.Value.Span)),

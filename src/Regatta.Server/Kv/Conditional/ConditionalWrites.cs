@@ -22,7 +22,7 @@ internal sealed class ConditionalWrites(Authorizer access, ReadPipeline reads, W
         // A missing key has mod revision 0.
         CompareOperator comparison = condition.Exists ? CompareOperator.Greater : CompareOperator.Equal;
         Compare compare = new(operation.Keys(), comparison, CompareTarget.ModRevision, Value: default, Number: 0);
-        access.Authorize(call, table, CommandHelpers.ConditionalTxn(compare, operation));
+        access.Authorize(call, table, CommandForms.ConditionalTxn(compare, operation));
         if (condition.ETags is { } tags)
         {
             long revision = await FindMatchingRevisionAsync(call, table, compare.Keys, tags) ?? throw ConditionFailedError(condition);
@@ -31,7 +31,7 @@ internal sealed class ConditionalWrites(Authorizer access, ReadPipeline reads, W
 
         WriteResult result = await (ttl > 0
             ? leases.PutWithTtlAsync(call, table, (TxnOp.Put)operation, ttl, compare)
-            : writes.ExecuteAsync(call, table, CommandHelpers.ConditionalTxn(compare, operation)));
+            : writes.ExecuteAsync(call, table, CommandForms.ConditionalTxn(compare, operation)));
         return result.Result is TxnResult { Succeeded: true } ? result : throw ConditionFailedError(condition);
     }
 

@@ -67,7 +67,7 @@ internal sealed class LeaseOperations(
     /// <param name="condition">An optional condition for the put. If it does not hold, the lease expires unused.</param>
     public async ValueTask<WriteResult> PutWithTtlAsync(Call call, ByteString table, TxnOp.Put put, long ttl, Compare? condition = null)
     {
-        TableCommand withoutLease = CommandHelpers.Put(put);
+        TableCommand withoutLease = CommandForms.Put(put);
         access.Authorize(call, table, withoutLease);
         RequestValidation.ThrowIfMalformed(table, withoutLease);
         if (!router.MustForward(call))
@@ -75,7 +75,7 @@ internal sealed class LeaseOperations(
         (_, long lease, _) = await GrantAsync(call, table, id: 0, ttl);
         TxnOp.Put leased = put with { LeaseId = lease };
         return await writes.ExecuteAsync(
-            call, table, condition is { } compare ? CommandHelpers.ConditionalTxn(compare, leased) : CommandHelpers.Put(leased));
+            call, table, condition is { } compare ? CommandForms.ConditionalTxn(compare, leased) : CommandForms.Put(leased));
     }
 
     /// <param name="ids">The lease ids. Must not be empty.</param>

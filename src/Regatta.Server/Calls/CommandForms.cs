@@ -2,7 +2,8 @@ using Regatta.Core;
 
 namespace Regatta.Server.Calls;
 
-internal static class CommandHelpers
+/// <summary>Chooses the form of a command, plain or as a transaction, and inspects either form.</summary>
+internal static class CommandForms
 {
     /// <summary>A put that sets a lease, or keeps the key's current value or lease, has to run as a transaction.</summary>
     public static TableCommand Put(TxnOp.Put put) =>
