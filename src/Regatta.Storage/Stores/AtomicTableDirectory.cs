@@ -44,7 +44,7 @@ internal static class AtomicTableDirectory
     /// Returns the temporary path at which to build <paramref name="directory"/>, after creating its parent and deleting leftovers of
     /// earlier attempts.
     /// </summary>
-    internal static string PrepareTempPath(string directory)
+    private static string PrepareTempPath(string directory)
     {
         DurableFile.CreateDirectory(DurableFile.Parent(directory));
         string tempPath = directory + CreatingSuffix;

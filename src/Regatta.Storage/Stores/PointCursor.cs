@@ -3,27 +3,17 @@ using Regatta.Core;
 namespace Regatta.Storage.Stores;
 
 /// <summary>A cursor over one key, or over an empty range. Uses a point lookup, which Bloom filters make cheaper than a seek.</summary>
-internal sealed class PointCursor : ITableCursor
+internal sealed class PointCursor(ReadOnlyMemory<byte> key, RecordHeader header, ReadOnlyMemory<byte> value, bool found) : ITableCursor
 {
-    private readonly ReadOnlyMemory<byte> _key;
-    private readonly ReadOnlyMemory<byte> _value;
-    private bool _hasNext;
-
-    private PointCursor(ReadOnlyMemory<byte> key, RecordHeader header, ReadOnlyMemory<byte> value, bool found)
-    {
-        _key = key;
-        Header = header;
-        _value = value;
-        _hasNext = found;
-    }
+    private bool _hasNext = found;
 
     public static PointCursor Empty => new(default, default, default, found: false);
 
-    public ReadOnlySpan<byte> Key => _key.Span;
+    public ReadOnlySpan<byte> Key => key.Span;
 
-    public RecordHeader Header { get; }
+    public RecordHeader Header => header;
 
-    public ReadOnlySpan<byte> Value => _value.Span;
+    public ReadOnlySpan<byte> Value => value.Span;
 
     public static PointCursor Of(ITableView view, ReadOnlyMemory<byte> key)
     {

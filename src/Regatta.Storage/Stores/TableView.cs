@@ -57,8 +57,8 @@ internal abstract class TableView(TableDatabase database) : ITableView
     public ITableCursor Scan(KeyRange range)
     {
         if (range.IsSingle) return PointCursor.Of(this, range.Start);
+        if (range.IsEmpty) return PointCursor.Empty;
         bool bounded = range.Kind == KeyRangeKind.Interval;
-        if (bounded && range.Start.Span.SequenceCompareTo(range.End.Span) >= 0) return PointCursor.Empty;
         PinDatabase();
         _openCursorCount++;
         return new RangeCursor(this, database, range.Start.Span, bounded ? range.End.Span : default, bounded);

@@ -3,15 +3,9 @@ namespace Regatta.Tables.Snapshots;
 /// <summary>
 /// A point-in-time copy of a table's files, such as for a backup. It stays readable and unchanged until it is disposed. Thread-safe.
 /// </summary>
-internal sealed class PinnedTableSnapshot : ISnapshotFileSet
+internal sealed class PinnedTableSnapshot(SnapshotRpcClient client, SnapshotManifest manifest, IDisposable pin) : ISnapshotFileSet
 {
-    private readonly SnapshotRpcClient _client;
-    private readonly IDisposable _snapshotPin;
-
-    private PinnedTableSnapshot(SnapshotRpcClient client, SnapshotManifest manifest, IDisposable pin) =>
-        (_client, Manifest, _snapshotPin) = (client, manifest, pin);
-
-    public SnapshotManifest Manifest { get; }
+    public SnapshotManifest Manifest => manifest;
 
     /// <exception cref="IOException">The node has reached its limit on open copies, or its disk failed.</exception>
     internal static async Task<ISnapshotFileSet> OpenAsync(
@@ -37,7 +31,7 @@ internal sealed class PinnedTableSnapshot : ISnapshotFileSet
 
     public async Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken cancellationToken)
     {
-        await foreach (ReadOnlyMemory<byte>? chunk in _client.ReadAsync(
+        await foreach (ReadOnlyMemory<byte>? chunk in client.ReadAsync(
             Manifest.Id, [new SnapshotChunk(file, offset, count)], cancellationToken).ConfigureAwait(false))
         {
             if (chunk is { } bytes)
@@ -49,7 +43,7 @@ internal sealed class PinnedTableSnapshot : ISnapshotFileSet
 
     public async ValueTask DisposeAsync()
     {
-        _snapshotPin.Dispose();
-        await _client.CloseAsync(Manifest.Id, CancellationToken.None).ConfigureAwait(false);
+        pin.Dispose();
+        await client.CloseAsync(Manifest.Id, CancellationToken.None).ConfigureAwait(false);
     }
 }
