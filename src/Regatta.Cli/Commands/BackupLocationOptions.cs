@@ -1,7 +1,7 @@
 using System.CommandLine;
-using System.Globalization;
 using Regatta.Backups;
 using Regatta.Cli.Input;
+using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Commands;
@@ -20,7 +20,7 @@ internal sealed class BackupLocationOptions
     /// <summary>Formats the time up to which a backup contains all writes. Null if that time is unknown.</summary>
     public static string? FormatDataTime(StoredBackup backup) => backup.Manifest.AsOf == DateTimeOffset.UnixEpoch
         ? null
-        : backup.Manifest.AsOf.UtcDateTime.ToString("yyyy-MM-dd'T'HH:mm:ss'Z'", CultureInfo.InvariantCulture);
+        : ResultPrinter.FormatTime(backup.Manifest.AsOf);
 
     public void AddTo(Command command)
     {

@@ -1,5 +1,4 @@
 using Google.Protobuf;
-using Regatta.Core;
 
 namespace Regatta.Cli.Input;
 
@@ -13,7 +12,11 @@ internal readonly record struct KeySelection(ByteString Key, ByteString RangeEnd
 
     public static KeySelection Prefix(ByteString prefix)
     {
-        KeyRange range = KeyRange.WithPrefix(prefix.Memory);
-        return new(ByteString.CopyFrom(range.Start.Span), range.Kind == KeyRangeKind.From ? ZeroKey : ByteString.CopyFrom(range.End.Span));
+        byte[] end = prefix.ToByteArray();
+        int last = end.AsSpan().LastIndexOfAnyExcept((byte)0xff);
+        if (last < 0)
+            return prefix.IsEmpty ? All : From(prefix);
+        end[last]++;
+        return new(prefix, ByteString.CopyFrom(end, 0, last + 1));
     }
 }

@@ -34,11 +34,16 @@ internal static class RunNodeCommand
         command.Add(config);
         command.Add(print);
         NodeConfigFlags flags = new(command);
-        command.SetAction((parsed, token) =>
+        command.SetAction(async (parsed, token) =>
         {
+            EffectiveSettings settings = ReadSettings();
+            if (parsed.GetValue(print))
+                await context.PrintLineAsync(ConfigPrinter.Print(settings).TrimEnd('\n'));
+            if (ReportErrors(name, settings, context))
+                return ExitCode.Usage;
             return parsed.GetValue(print)
-                ? PrintSettingsAsync(name, ReadSettings(), context)
-                : RunAsync(name, ReadSettings, context, token);
+                ? ExitCode.Ok
+                : await NodeRunner.RunAsync([settings.Options], context, supervisor: null, ReadSettings, token);
 
             EffectiveSettings ReadSettings() => EffectiveSettings.Resolve(
                 defaults, ReadConfigFile(parsed.GetValue(config), context), EnvironmentSettings.Read(context.Environment),
@@ -51,21 +56,6 @@ internal static class RunNodeCommand
         (flag ?? context.Environment.GetValueOrDefault("REGATTA_CONFIG")) is { Length: > 0 } path
             ? NodeConfigFileReader.Read(path)
             : SettingsLayer.Empty;
-
-    private static async Task<int> PrintSettingsAsync(string name, EffectiveSettings settings, CommandContext context)
-    {
-        await context.PrintLineAsync(ConfigPrinter.Print(settings).TrimEnd('\n'));
-        return ReportErrors(name, settings, context) ? ExitCode.Usage : ExitCode.Ok;
-    }
-
-    private static async Task<int> RunAsync(
-        string name, Func<EffectiveSettings> readSettings, CommandContext context, CancellationToken token)
-    {
-        EffectiveSettings settings = readSettings();
-        return ReportErrors(name, settings, context)
-            ? ExitCode.Usage
-            : await NodeRunner.RunAsync([settings.Options], context, supervisor: null, readSettings, token);
-    }
 
     private static bool ReportErrors(string name, EffectiveSettings settings, CommandContext context)
     {

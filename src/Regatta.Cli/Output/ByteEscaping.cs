@@ -10,22 +10,12 @@ namespace Regatta.Cli.Output;
 /// </summary>
 internal static class ByteEscaping
 {
-    public static string Escape(ReadOnlySpan<byte> bytes)
-    {
-        StringBuilder text = new(bytes.Length);
-        Append(text, bytes, keepLines: false);
-        return text.ToString();
-    }
+    public static string Escape(ReadOnlySpan<byte> bytes) => Format(bytes, keepLines: false);
 
     /// <summary>
     /// Like <see cref="Escape"/>, but keeps line feeds, tabs and backslashes. The result is for display and cannot be parsed back.
     /// </summary>
-    public static string EscapeForTerminal(ReadOnlySpan<byte> bytes)
-    {
-        StringBuilder text = new(bytes.Length);
-        Append(text, bytes, keepLines: true);
-        return text.ToString();
-    }
+    public static string EscapeForTerminal(ReadOnlySpan<byte> bytes) => Format(bytes, keepLines: true);
 
     public static string EscapeAndTruncate(ReadOnlySpan<byte> bytes, int maxLength)
     {
@@ -70,8 +60,9 @@ internal static class ByteEscaping
         return null;
     }
 
-    private static void Append(StringBuilder text, ReadOnlySpan<byte> bytes, bool keepLines)
+    private static string Format(ReadOnlySpan<byte> bytes, bool keepLines)
     {
+        StringBuilder text = new(bytes.Length);
         while (!bytes.IsEmpty)
         {
             bool isValid = Rune.DecodeFromUtf8(bytes, out Rune rune, out int length) == OperationStatus.Done;
@@ -83,6 +74,7 @@ internal static class ByteEscaping
                 text.Append(rune.ToString());
             bytes = bytes[length..];
         }
+        return text.ToString();
     }
 
     private static void AppendEscaped(StringBuilder text, ReadOnlySpan<byte> bytes)

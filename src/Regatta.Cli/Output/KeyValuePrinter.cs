@@ -98,13 +98,22 @@ internal sealed class KeyValuePrinter(BufferedOutput output, OutputFormat format
         }
     }
 
-    public static void PrintLine(BufferedOutput output, KeyValue pair, bool keysOnly) =>
+    /// <summary>Prints the pairs that a write or a transaction returned, if there are any.</summary>
+    public static void PrintPairs(BufferedOutput output, IReadOnlyCollection<KeyValue> pairs, bool asTable, bool keysOnly)
+    {
+        if (asTable && pairs.Count > 0)
+        {
+            PrintRows(output, pairs.Select(pair => ToRow(pair, keysOnly)), keysOnly);
+            return;
+        }
+        foreach (KeyValue pair in pairs)
+            PrintLine(output, pair, keysOnly);
+    }
+
+    private static void PrintLine(BufferedOutput output, KeyValue pair, bool keysOnly) =>
         output.WriteLine(keysOnly
             ? ByteEscaping.Escape(pair.Key.Span)
             : $"{ByteEscaping.Escape(pair.Key.Span)}\t{ByteEscaping.Escape(pair.Value.Span)}");
-
-    public static void PrintTable(BufferedOutput output, IEnumerable<KeyValue> pairs, bool keysOnly = false) =>
-        PrintRows(output, pairs.Select(pair => ToRow(pair, keysOnly)), keysOnly);
 
     private static string[] ToRow(KeyValue pair, bool keysOnly)
     {

@@ -1,5 +1,4 @@
 using System.Buffers;
-using System.Globalization;
 using Regatta.Protocol.Mvcc;
 using Regatta.Protocol.V1;
 
@@ -14,30 +13,15 @@ internal sealed record WriteResultPrinter(ResponseHeader? Header, long? DeletedC
     public void Write(BufferedOutput output, OutputFormat format)
     {
         if (format is OutputFormat.Json or OutputFormat.JsonLines)
+        {
             WriteJson(output);
-        else if (format == OutputFormat.Table)
-            WriteTable(output);
-        else
-            WriteLines(output);
-    }
-
-    private void WriteLines(BufferedOutput output)
-    {
-        output.WriteLine(string.Create(CultureInfo.InvariantCulture, $"revision {Revision}"));
+            return;
+        }
         if (DeletedCount is { } deleted)
-            output.WriteLine(string.Create(CultureInfo.InvariantCulture, $"deleted {deleted}"));
-        foreach (KeyValue pair in PrevKvs)
-            KeyValuePrinter.PrintLine(output, pair, keysOnly: false);
-    }
-
-    private void WriteTable(BufferedOutput output)
-    {
-        if (DeletedCount is { } deleted)
-            ResultPrinter.WriteOne(output, OutputFormat.Table, ("revision", Revision), ("deleted", deleted));
+            ResultPrinter.WriteOne(output, format, ("revision", Revision), ("deleted", deleted));
         else
-            ResultPrinter.WriteOne(output, OutputFormat.Table, ("revision", Revision));
-        if (PrevKvs.Count > 0)
-            KeyValuePrinter.PrintTable(output, PrevKvs);
+            ResultPrinter.WriteOne(output, format, ("revision", Revision));
+        KeyValuePrinter.PrintPairs(output, PrevKvs, asTable: format == OutputFormat.Table, keysOnly: false);
     }
 
     private void WriteJson(BufferedOutput output)

@@ -34,11 +34,11 @@ internal sealed class TxnResponsePrinter(TxnRequest request, TxnResponse reply)
                     output.WriteLine(string.Create(CultureInfo.InvariantCulture, $"count {responseOp.ResponseRange.Count}"));
                     break;
                 case ResponseOp.ResponseOneofCase.ResponseRange:
-                    WritePairs(output, responseOp.ResponseRange.Kvs, asTable, requestOp.RequestRange.KeysOnly);
+                    KeyValuePrinter.PrintPairs(output, responseOp.ResponseRange.Kvs, asTable, requestOp.RequestRange.KeysOnly);
                     break;
                 case ResponseOp.ResponseOneofCase.ResponsePut:
                     output.WriteLine("put");
-                    WritePairs(output, responseOp.ResponsePut.PrevKv is { } pair ? new() { pair } : [], asTable, keysOnly: false);
+                    KeyValuePrinter.PrintPairs(output, responseOp.ResponsePut.PrevKv is { } pair ? [pair] : [], asTable, keysOnly: false);
                     break;
                 default:
                     WriteDeleted(output, requestOp.RequestDeleteRange, responseOp.ResponseDeleteRange, asTable);
@@ -52,18 +52,7 @@ internal sealed class TxnResponsePrinter(TxnRequest request, TxnResponse reply)
     {
         bool hasCount = requestOp.Count || requestOp.PrevKv;
         output.WriteLine(hasCount ? string.Create(CultureInfo.InvariantCulture, $"deleted {responseOp.Deleted}") : "deleted");
-        WritePairs(output, responseOp.PrevKvs, asTable, keysOnly: false);
-    }
-
-    private static void WritePairs(BufferedOutput output, RepeatedField<KeyValue> pairs, bool asTable, bool keysOnly)
-    {
-        if (asTable && pairs.Count > 0)
-        {
-            KeyValuePrinter.PrintTable(output, pairs, keysOnly);
-            return;
-        }
-        foreach (KeyValue pair in pairs)
-            KeyValuePrinter.PrintLine(output, pair, keysOnly);
+        KeyValuePrinter.PrintPairs(output, responseOp.PrevKvs, asTable, keysOnly: false);
     }
 
     private void WriteJson(BufferedOutput output)
