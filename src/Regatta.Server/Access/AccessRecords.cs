@@ -73,11 +73,8 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     public const int CurrentFormat = 1;
 
     private static readonly byte[] RulePrefix = "access/rule/"u8.ToArray();
-    private static readonly byte[] RuleRangeEnd = "access/rule0"u8.ToArray();
     private static readonly byte[] TokenPrefix = "access/token/"u8.ToArray();
-    private static readonly byte[] TokenRangeEnd = "access/token0"u8.ToArray();
     private static readonly byte[] InvitationPrefix = "access/invitation/"u8.ToArray();
-    private static readonly byte[] InvitationRangeEnd = "access/invitation0"u8.ToArray();
     private static readonly byte[] PlacementPrefix = "access/site/"u8.ToArray();
     private static readonly byte[] RevokedKeyPrefix = "access/revoked/"u8.ToArray();
 
@@ -94,12 +91,9 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     /// <param name="id">See <see cref="StoredToken.Id"/>.</param>
     public static byte[] TokenKey(string id) => [.. TokenPrefix, .. Encoding.ASCII.GetBytes(id)];
 
-    public static TxnOp.Put RevokeKeyOp(string hash) =>
-        new((byte[])
-        [
-            .. RevokedKeyPrefix,
-            .. Encoding.ASCII.GetBytes(hash),
-        ], Encode(new RevokedKeyRecord(CurrentFormat, hash)), WantPrevious: false);
+    public static TxnOp.Put RevokeKeyOp(string hash) => new(
+        (byte[])[.. RevokedKeyPrefix, .. Encoding.ASCII.GetBytes(hash)], Encode(new RevokedKeyRecord(CurrentFormat, hash)),
+        WantPrevious: false);
 
     public static string? ParseRevokedKeyHash(ReadOnlySpan<byte> key) =>
         key.StartsWith(RevokedKeyPrefix) ? Encoding.ASCII.GetString(key[RevokedKeyPrefix.Length..]) : null;
@@ -114,14 +108,8 @@ internal sealed partial class AccessRecords : JsonSerializerContext
             : throw new InvalidDataException("the hash of a revoked key is malformed");
 
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode a record.</exception>
-    public static ImmutableHashSet<string> ReadRevokedKeys(ITableView view)
-    {
-        List<string> hashes = [];
-        using ITableCursor cursor = view.Scan(KeyRange.WithPrefix(RevokedKeyPrefix));
-        while (cursor.MoveNext())
-            hashes.Add(DecodeRevokedKey(cursor.Value));
-        return [.. hashes];
-    }
+    public static ImmutableHashSet<string> ReadRevokedKeys(ITableView view) =>
+        [.. view.ReadPrefix(RevokedKeyPrefix, static cursor => DecodeRevokedKey(cursor.Value))];
 
     public static byte[] PlacementKey(string sites) => [.. PlacementPrefix, .. Encoding.UTF8.GetBytes(sites)];
 
@@ -149,14 +137,9 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     }
 
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode a record.</exception>
-    public static ImmutableDictionary<string, Placement> ReadPlacements(ITableView view)
-    {
-        List<Placement> placements = [];
-        using ITableCursor cursor = view.Scan(KeyRange.WithPrefix(PlacementPrefix));
-        while (cursor.MoveNext())
-            placements.Add(DecodePlacement(cursor.Value));
-        return placements.ToImmutableDictionary(static placement => placement.SitePattern);
-    }
+    public static ImmutableDictionary<string, Placement> ReadPlacements(ITableView view) =>
+        view.ReadPrefix(PlacementPrefix, static cursor => DecodePlacement(cursor.Value))
+            .ToImmutableDictionary(static placement => placement.SitePattern);
 
     /// <param name="secretHash">The hash of the join token's secret, as returned by <see cref="HashToken"/>.</param>
     public static byte[] InvitationKey(string secretHash) => [.. InvitationPrefix, .. Encoding.ASCII.GetBytes(secretHash)];
@@ -186,30 +169,14 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     /// </exception>
     public static AccessPolicy Read(ITableView view)
     {
-        ImmutableArray<AccessRule>.Builder rules = ImmutableArray.CreateBuilder<AccessRule>();
         ImmutableArray<string>.Builder pending = ImmutableArray.CreateBuilder<string>();
-        using (ITableCursor cursor = view.Scan(KeyRange.Interval(RulePrefix, RuleRangeEnd)))
-        {
-            while (cursor.MoveNext())
-                rules.Add(TrackPending(Decode(cursor.Value, Default.RuleRecord)).Rule);
-        }
+        List<AccessRule> rules = view.ReadPrefix(RulePrefix, cursor => TrackPending(Decode(cursor.Value, Default.RuleRecord)).Rule);
+        List<KeyValuePair<string, string>> tokens = view.ReadPrefix(TokenPrefix, cursor => KeyValuePair.Create(
+            Encoding.ASCII.GetString(cursor.Key[TokenPrefix.Length..]), TrackPending(Decode(cursor.Value, Default.TokenRecord)).Who));
+        List<(byte[] Key, InvitationRecord Record)> invitations = view.ReadPrefix(
+            InvitationPrefix, cursor => (cursor.Key.ToArray(), TrackPending(Decode(cursor.Value, Default.InvitationRecord))));
 
-        Dictionary<string, string> tokens = [];
-        using (ITableCursor cursor = view.Scan(KeyRange.Interval(TokenPrefix, TokenRangeEnd)))
-        {
-            while (cursor.MoveNext())
-                tokens[Encoding.ASCII.GetString(cursor.Key[TokenPrefix.Length..])] =
-                    TrackPending(Decode(cursor.Value, Default.TokenRecord)).Who;
-        }
-
-        List<(byte[] Key, InvitationRecord Record)> invitations = [];
-        using (ITableCursor cursor = view.Scan(KeyRange.Interval(InvitationPrefix, InvitationRangeEnd)))
-        {
-            while (cursor.MoveNext())
-                invitations.Add((cursor.Key.ToArray(), TrackPending(Decode(cursor.Value, Default.InvitationRecord))));
-        }
-
-        return new AccessPolicy(view.Revision, rules.DrainToImmutable(), tokens.ToFrozenDictionary())
+        return new AccessPolicy(view.Revision, [.. rules], tokens.ToFrozenDictionary())
         {
             Invitations = new SiteInvitations(invitations),
             RevocationsDeferredForLockout = pending.DrainToImmutable(),

@@ -33,19 +33,11 @@ internal static class CatalogueKeys
 
     public static ReadOnlyMemory<byte> TablePrefix { get; } = "table/"u8.ToArray();
 
-    public static ReadOnlyMemory<byte> TableRangeEnd { get; } = "table0"u8.ToArray();
-
     public static ReadOnlyMemory<byte> TombstonePrefix { get; } = "tombstone/"u8.ToArray();
-
-    public static ReadOnlyMemory<byte> TombstoneRangeEnd { get; } = "tombstone0"u8.ToArray();
 
     public static ReadOnlyMemory<byte> RestorePrefix { get; } = "restore/"u8.ToArray();
 
-    public static ReadOnlyMemory<byte> RestoreRangeEnd { get; } = "restore0"u8.ToArray();
-
     public static ReadOnlyMemory<byte> SiteNodePrefix { get; } = "site/"u8.ToArray();
-
-    public static ReadOnlyMemory<byte> SiteNodeRangeEnd { get; } = "site0"u8.ToArray();
 
     public static ReadOnlyMemory<byte> RecoveryKey { get; } = "recovery"u8.ToArray();
 

@@ -1,10 +1,14 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
-using System.Text.Json.Serialization.Metadata;
 using Regatta.Server.Calls;
 using Regatta.Server.Options;
 
 namespace Regatta.Server.Catalogue;
+
+internal interface ICatalogueRecord
+{
+    int Format { get; }
+}
 
 /// <summary>The catalogue record of a table, stored at the key <c>table/NAME</c>.</summary>
 /// <param name="Created">When the table was created, by the clock of the node that handled the request. For display only.</param>
@@ -19,7 +23,7 @@ internal sealed record TableRecord(
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long First = 0,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long GoShard = 0,
-    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] TableImport? Import = null);
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] TableImport? Import = null) : ICatalogueRecord;
 
 /// <summary>Where an imported table comes from, and whether its import is finished.</summary>
 /// <param name="Source">Identifies the store that the table is imported from.</param>
@@ -31,7 +35,7 @@ internal sealed record TableImport(string Source, long Finished);
 /// <c>deleted/NAME</c>.
 /// </summary>
 /// <param name="Revision">The table's last revision, as seen by the node that deleted it.</param>
-internal sealed record DeletedRecord(int Format, long Revision);
+internal sealed record DeletedRecord(int Format, long Revision) : ICatalogueRecord;
 
 /// <summary>The catalogue record of a restore in progress, stored at the key <c>restore/NAME</c>.</summary>
 /// <param name="NodeId">The node that runs the restore. If that node restarts, it aborts the restore.</param>
@@ -41,7 +45,7 @@ internal sealed record DeletedRecord(int Format, long Revision);
 internal sealed record RestoreRecord(
     int Format, string Name, long NodeId, DateTimeOffset Begun,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0, long First = 0,
-    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] TableImport? Import = null);
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] TableImport? Import = null) : ICatalogueRecord;
 
 /// <summary>The catalogue record that tells other sites how to reach a node.</summary>
 /// <param name="SiteName">The name of the node's site, for display.</param>
@@ -51,7 +55,7 @@ internal sealed record RestoreRecord(
 internal sealed record SiteNodeRecord(
     int Format, Guid Site, long NodeId, string SiteName, string Address,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] string? Who = null,
-    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] string[]? Groups = null)
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] string[]? Groups = null) : ICatalogueRecord
 {
     /// <summary>
     /// The relay that stated <see cref="Who"/> and <see cref="Groups"/> without proof, or null if they come from the node's certificate.
@@ -83,7 +87,7 @@ internal sealed record SiteNodeRecord(
 internal sealed record TombstoneRecord(
     int Format, string Name, long GroupId, DateTimeOffset Deleted,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long ReplacedBy = 0,
-    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long First = 0)
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long First = 0) : ICatalogueRecord
 {
     [JsonIgnore]
     public CatalogueTable Table =>
@@ -102,24 +106,14 @@ internal sealed partial class CatalogueRecordCodec : JsonSerializerContext
 {
     public const int CurrentFormat = 1;
 
-    public static byte[] Encode(TableRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.TableRecord);
-
-    public static byte[] Encode(TombstoneRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.TombstoneRecord);
-
-    public static byte[] Encode(RestoreRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.RestoreRecord);
-
-    public static byte[] Encode(DeletedRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.DeletedRecord);
-
-    public static byte[] Encode(RecoveryRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.RecoveryRecord);
-
-    public static byte[] Encode(SiteNodeRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.SiteNodeRecord);
+    public static byte[] Encode(ICatalogueRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, record.GetType(), Default);
 
     /// <returns>Null if the record is corrupt or has an unknown format.</returns>
     public static SiteNodeRecord? TryDecodeSiteNode(ReadOnlySpan<byte> json)
     {
         try
         {
-            return Decode(json, Default.SiteNodeRecord, static record => record.Format);
+            return Decode<SiteNodeRecord>(json);
         }
         catch (InvalidDataException)
         {
@@ -128,35 +122,15 @@ internal sealed partial class CatalogueRecordCodec : JsonSerializerContext
     }
 
     /// <exception cref="InvalidDataException">The record is corrupt or has an unknown format.</exception>
-    public static TableRecord DecodeTable(ReadOnlySpan<byte> json) => Decode(json, Default.TableRecord, static record => record.Format);
-
-    /// <exception cref="InvalidDataException">The record is corrupt or has an unknown format.</exception>
-    public static RestoreRecord DecodeRestore(ReadOnlySpan<byte> json) =>
-        Decode(json, Default.RestoreRecord, static record => record.Format);
-
-    /// <exception cref="InvalidDataException">The record is corrupt or has an unknown format.</exception>
-    public static DeletedRecord DecodeDeleted(ReadOnlySpan<byte> json) =>
-        Decode(json, Default.DeletedRecord, static record => record.Format);
-
-    /// <exception cref="InvalidDataException">The record is corrupt or has an unknown format.</exception>
-    public static RecoveryRecord DecodeRecovery(ReadOnlySpan<byte> json) =>
-        Decode(json, Default.RecoveryRecord, static record => record.Format);
-
-    /// <exception cref="InvalidDataException">The record is corrupt or has an unknown format.</exception>
-    public static TombstoneRecord DecodeTombstone(ReadOnlySpan<byte> json) =>
-        Decode(json, Default.TombstoneRecord, static record => record.Format);
-
-    private static T Decode<T>(ReadOnlySpan<byte> json, JsonTypeInfo<T> type, Func<T, int> getFormat)
-        where T : class
+    public static T Decode<T>(ReadOnlySpan<byte> json)
+        where T : class, ICatalogueRecord
     {
         try
         {
-            T? record = JsonSerializer.Deserialize(json, type);
-            int? actualFormat = record is null ? null : getFormat(record);
-            return actualFormat == CurrentFormat
-                ? record!
-                : throw new InvalidDataException(
-                    $"the catalogue has a record of format {actualFormat} instead of {CurrentFormat}");
+            T? record = (T?)JsonSerializer.Deserialize(json, typeof(T), Default);
+            return record is { Format: CurrentFormat }
+                ? record
+                : throw new InvalidDataException($"the catalogue has a record of format {record?.Format} instead of {CurrentFormat}");
         }
         catch (JsonException e)
         {

@@ -40,7 +40,7 @@ internal sealed record CatalogueTable(string Name, long IncarnationNumber, long 
 
     public static CatalogueTable Decode(string name, in RecordHeader header, ReadOnlySpan<byte> value)
     {
-        TableRecord record = CatalogueRecordCodec.DecodeTable(value);
+        TableRecord record = CatalogueRecordCodec.Decode<TableRecord>(value);
         return new CatalogueTable(
             name, record.Incarnation > 0 ? record.Incarnation : CatalogueKeys.IncarnationNumber(record.Epoch, header.CreateRevision),
             header.ModRevision, record.Created)
@@ -79,46 +79,23 @@ internal sealed record CatalogueState(
     /// This version of Regatta cannot decode a record or key. It is not skipped, because the node might then open or delete the wrong
     /// table.
     /// </exception>
-    public static CatalogueState Read(ITableView view)
-    {
-        ImmutableArray<CatalogueTable>.Builder tables = ImmutableArray.CreateBuilder<CatalogueTable>();
-        using (ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.TablePrefix, CatalogueKeys.TableRangeEnd)))
-        {
-            while (cursor.MoveNext())
-            {
-                tables.Add(CatalogueTable.Decode(CatalogueKeys.ParseTableName(cursor.Key), cursor.Header, cursor.Value));
-            }
-        }
+    public static CatalogueState Read(ITableView view) => new(
+        view.Revision,
+        [.. view.ReadPrefix(CatalogueKeys.TablePrefix, DecodeTable)],
+        [.. view.ReadPrefix(CatalogueKeys.RestorePrefix, DecodeRestore)],
+        [.. view.ReadPrefix(CatalogueKeys.TombstonePrefix, DecodeDeletedGroupId)]);
 
-        return new CatalogueState(view.Revision, tables.DrainToImmutable(), ReadRestores(view), ReadTombstones(view));
+    private static CatalogueTable DecodeTable(ITableCursor cursor) =>
+        CatalogueTable.Decode(CatalogueKeys.ParseTableName(cursor.Key), cursor.Header, cursor.Value);
+
+    private static PendingRestore DecodeRestore(ITableCursor cursor)
+    {
+        RestoreRecord record = CatalogueRecordCodec.Decode<RestoreRecord>(cursor.Value);
+        long incarnation = CatalogueKeys.IncarnationNumber(record.Epoch, cursor.Header.CreateRevision);
+        return new PendingRestore(record.Name, incarnation, record.NodeId, record.First) { Import = record.Import };
     }
 
-    private static ImmutableArray<PendingRestore> ReadRestores(ITableView view)
-    {
-        ImmutableArray<PendingRestore>.Builder restores = ImmutableArray.CreateBuilder<PendingRestore>();
-        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.RestorePrefix, CatalogueKeys.RestoreRangeEnd));
-        while (cursor.MoveNext())
-        {
-            RestoreRecord record = CatalogueRecordCodec.DecodeRestore(cursor.Value);
-            restores.Add(new PendingRestore(
-                record.Name, CatalogueKeys.IncarnationNumber(record.Epoch, cursor.Header.CreateRevision), record.NodeId, record.First)
-            { Import = record.Import });
-        }
-
-        return restores.DrainToImmutable();
-    }
-
-    private static ImmutableHashSet<long> ReadTombstones(ITableView view)
-    {
-        ImmutableHashSet<long>.Builder groupIds = ImmutableHashSet.CreateBuilder<long>();
-        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.TombstonePrefix, CatalogueKeys.TombstoneRangeEnd));
-        while (cursor.MoveNext())
-        {
-            if (!CatalogueKeys.TryParseGroupId(cursor.Key, out long groupId))
-                throw new InvalidDataException(
-                    $"the catalogue holds a tombstone that names no group: {Encoding.UTF8.GetString(cursor.Key)}");
-            groupIds.Add(groupId);
-        }
-        return groupIds.ToImmutable();
-    }
+    private static long DecodeDeletedGroupId(ITableCursor cursor) => CatalogueKeys.TryParseGroupId(cursor.Key, out long groupId)
+        ? groupId
+        : throw new InvalidDataException($"the catalogue holds a tombstone that names no group: {Encoding.UTF8.GetString(cursor.Key)}");
 }

@@ -11,7 +11,7 @@ namespace Regatta.Server.Catalogue;
 internal sealed record RecoveryRecord(
     int Format, long ClockOffset, long Bump,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] BreakFloors? Floors = null,
-    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] ForcedPromotion[]? Promotions = null)
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] ForcedPromotion[]? Promotions = null) : ICatalogueRecord
 {
     private const int MaxPromotions = 16;
 

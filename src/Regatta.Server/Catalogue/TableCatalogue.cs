@@ -110,8 +110,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     /// </summary>
     public long? FindDeletedTableRevision(string name)
     {
-        if (Group.Reader.Get(CatalogueKeys.DeletedTableKey(name), withValue: true) is { Found: true } deleted)
-            return CatalogueRecordCodec.DecodeDeleted(deleted.Value.Span).Revision;
+        if (FindRecord<DeletedRecord>(CatalogueKeys.DeletedTableKey(name)) is { } deleted)
+            return deleted.Revision;
         // No deletion is recorded. But if writes were ever lost, as in a forced promotion, a table with this name might have been lost with
         // them. Its revision is unknown, so return 0.
         return RecoveryRevision > 0 ? 0 : null;
@@ -144,9 +144,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
         Group.Reader.Get(CatalogueKeys.RecoveryKey.Span, withValue: false) is { Found: true } read ? read.Header.ModRevision : 0;
 
     /// <summary>The record of the latest recovery, or an empty one.</summary>
-    public RecoveryRecord Recovery => Group.Reader.Get(CatalogueKeys.RecoveryKey.Span, withValue: true) is { Found: true } read
-        ? CatalogueRecordCodec.DecodeRecovery(read.Value.Span)
-        : new RecoveryRecord(CatalogueRecordCodec.CurrentFormat, ClockOffset: 0, Bump: 0);
+    public RecoveryRecord Recovery => FindRecord<RecoveryRecord>(CatalogueKeys.RecoveryKey.Span)
+        ?? new RecoveryRecord(CatalogueRecordCodec.CurrentFormat, ClockOffset: 0, Bump: 0);
 
     /// <summary>
     /// Returns the revision that the latest recovery requires a table's history break to reach, or 0. Null if no recovery is newer than
@@ -255,11 +254,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
         return read.Found ? CatalogueTable.Decode(name, read.Header, read.Value.Span) : null;
     }
 
-    public TombstoneRecord? FindTombstone(long groupId)
-    {
-        PointReadResult read = Group.Reader.Get(CatalogueKeys.TombstoneKey(groupId), withValue: true);
-        return read.Found ? CatalogueRecordCodec.DecodeTombstone(read.Value.Span) : null;
-    }
+    public TombstoneRecord? FindTombstone(long groupId) => FindRecord<TombstoneRecord>(CatalogueKeys.TombstoneKey(groupId));
 
     /// <summary>This is a local read, so run a read barrier first.</summary>
     public CatalogueState Read() => Read(CatalogueState.Read);
@@ -343,19 +338,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
 
     private static bool LacksAddress(SiteNodeRecord node) => node.Address.Length == 0;
 
-    private static ImmutableArray<SiteNodeRecord> AllSiteNodes(ITableView view)
-    {
-        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.SiteNodePrefix, CatalogueKeys.SiteNodeRangeEnd));
-        ImmutableArray<SiteNodeRecord>.Builder nodes = ImmutableArray.CreateBuilder<SiteNodeRecord>();
-        while (cursor.MoveNext())
-        {
-            if (CatalogueRecordCodec.TryDecodeSiteNode(cursor.Value) is { } node
-                && (LacksAddress(node) || SiteAddress.TryParse(node.Address, out _)))
-                nodes.Add(node);
-        }
-
-        return nodes.DrainToImmutable();
-    }
+    private static ImmutableArray<SiteNodeRecord> AllSiteNodes(ITableView view) =>
+        [.. view.ReadPrefix(CatalogueKeys.SiteNodePrefix, static cursor => CatalogueRecordCodec.TryDecodeSiteNode(cursor.Value))
+            .OfType<SiteNodeRecord>().Where(static node => LacksAddress(node) || SiteAddress.TryParse(node.Address, out _))];
 
     private CachedSiteNodes GetParsedSiteNodes()
     {
@@ -379,6 +364,10 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
             [.. tombstones, new TxnOp.Put(CatalogueKeys.DeletedTableKey(table.Name), deletedRecord, WantPrevious: false), Delete(key)];
         return new TxnCommand([ModRevisionEquals(key, table.ModRevision)], changes, []);
     }
+
+    private T? FindRecord<T>(ReadOnlySpan<byte> key)
+        where T : class, ICatalogueRecord =>
+        Group.Reader.Get(key, withValue: true) is { Found: true } read ? CatalogueRecordCodec.Decode<T>(read.Value.Span) : null;
 
     private long GetModRevision(byte[] key) => Group.Reader.Get(key, withValue: false).Header.ModRevision;
 

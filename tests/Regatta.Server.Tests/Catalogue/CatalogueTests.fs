@@ -8,7 +8,7 @@ open Regatta.Server.Catalogue
 
 let private golden (name: string) = File.ReadAllText(Path.Combine(__SOURCE_DIRECTORY__, "golden", name)).TrimEnd()
 let private timestamp = DateTimeOffset(2026, 11, 23, 6, 30, 0, TimeSpan.Zero)
-let private decode (text: string) = CatalogueRecordCodec.DecodeTable(ReadOnlySpan(Encoding.UTF8.GetBytes text))
+let private decode (text: string) = CatalogueRecordCodec.Decode<TableRecord>(ReadOnlySpan(Encoding.UTF8.GetBytes text))
 
 let private refuses (text: string) (part: string) =
     let problem =

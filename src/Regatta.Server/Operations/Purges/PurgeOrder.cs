@@ -24,18 +24,8 @@ internal sealed record PurgeOrder(string Table, long Incarnation, long Through, 
     public long ModRevision { get; init; }
 
     /// <summary>Reads all purge orders from the catalogue, oldest first.</summary>
-    public static PurgeOrder[] ReadAll(ITableView catalogue)
-    {
-        List<PurgeOrder> orders = [];
-        using ITableCursor cursor = catalogue.Scan(KeyRange.WithPrefix(Encoding.UTF8.GetBytes(Prefix)));
-        while (cursor.MoveNext())
-        {
-            PurgeOrder stored = JsonSerializer.Deserialize(cursor.Value, PurgeJson.Default.PurgeOrder)!;
-            orders.Add(stored with { ModRevision = cursor.Header.ModRevision });
-        }
-
-        return [.. orders.OrderBy(static order => order.ModRevision)];
-    }
+    public static PurgeOrder[] ReadAll(ITableView catalogue) =>
+        [.. catalogue.ReadPrefix(Encoding.UTF8.GetBytes(Prefix), Decode).OrderBy(static order => order.ModRevision)];
 
     /// <summary>Whether the name refers to the purged table, its draft or one of its ring tables.</summary>
     public bool AppliesTo(string name) => name == Table || StagedTableNames.TableOf(name) == Table;
@@ -47,6 +37,9 @@ internal sealed record PurgeOrder(string Table, long Incarnation, long Through, 
         return new TxnCommand(
             [TableCatalogue.ModRevisionEquals(key, previous?.ModRevision ?? 0)], [new TxnOp.Put(key, value, WantPrevious: false)], []);
     }
+
+    private static PurgeOrder Decode(ITableCursor cursor) =>
+        JsonSerializer.Deserialize(cursor.Value, PurgeJson.Default.PurgeOrder)! with { ModRevision = cursor.Header.ModRevision };
 }
 
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase)]
