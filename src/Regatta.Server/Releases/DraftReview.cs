@@ -57,10 +57,10 @@ internal sealed class DraftReview(
             yield return $"nobody in ring '{decision.Rings[0].Name}' watches or polls {FormatKeys(unread)}";
         if (SilentSites is [_, ..] silent)
             yield return $"the release skips these silent sites, unless that leaves an early ring empty: "
-                + $"{SafeDisplayText.FormatList(silent)}";
+                + $"{NameList.FormatBriefly(silent)}";
     }
 
-    private static string FormatKeys(IEnumerable<ByteString> keys) => SafeDisplayText.FormatList([.. keys.Select(TextExcerpt.Quoted)]);
+    private static string FormatKeys(IEnumerable<ByteString> keys) => NameList.FormatBriefly([.. keys.Select(TextExcerpt.Quoted)]);
 
     private SiteReport[] SitesOf(RingTarget ring) => RingSites.GetReports(decision.Plan, ring.Name, reports, hasTable);
 

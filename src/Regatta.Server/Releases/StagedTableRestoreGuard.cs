@@ -3,7 +3,6 @@ using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Kv.Readers;
 using Regatta.Server.Releases.Guards;
 using Regatta.Server.Sites.Lifecycle;
 
@@ -111,6 +110,6 @@ internal sealed class StagedTableRestoreGuard(
         string[] keys = [.. current.Hotfixes.Where(static fix => !fix.IsLifted).Except(backup?.Hotfixes ?? [])
             .Select(static fix => TextExcerpt.Quoted(fix.Key))];
         if (keys.Length > 0)
-            yield return $"undo the hotfix of {SafeDisplayText.FormatList(keys)}";
+            yield return $"undo the hotfix of {NameList.FormatBriefly(keys)}";
     }
 }

@@ -1,4 +1,5 @@
 using Regatta.Protocol.V1Ext;
+using Regatta.Security;
 
 namespace Regatta.Server.Kv.Readers;
 
@@ -8,11 +9,11 @@ internal sealed record ReleaseAck(string Application, string? RejectionReason, s
     private const int MaxTextLength = 200;
 
     public static string SanitizeName(string application) =>
-        application.Length == 0 ? "" : SafeDisplayText.Sanitize(application, MaxTextLength);
+        application.Length == 0 ? "" : UntrustedText.SanitizeLine(application, MaxTextLength);
 
     public static ReleaseAck FromRequest(AcknowledgeRequest request, string connection, bool canReject) =>
         new(SanitizeName(request.Application), request.Rejected
-            ? SafeDisplayText.Sanitize(request.Reason, MaxTextLength)
+            ? UntrustedText.SanitizeLine(request.Reason, MaxTextLength)
             : null, connection, canReject);
 }
 

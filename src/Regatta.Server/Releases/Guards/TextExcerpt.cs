@@ -1,5 +1,5 @@
 using Google.Protobuf;
-using Regatta.Server.Kv.Readers;
+using Regatta.Security;
 
 namespace Regatta.Server.Releases.Guards;
 
@@ -14,7 +14,7 @@ internal static class TextExcerpt
 
     public static string Truncate(string text, int maxLength)
     {
-        string start = SafeDisplayText.Sanitize(text, maxLength);
+        string start = UntrustedText.SanitizeLine(text, maxLength);
         return start.Length < text.Length ? start + "..." : start;
     }
 }

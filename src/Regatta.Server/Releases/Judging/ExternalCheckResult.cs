@@ -1,7 +1,7 @@
 using System.Globalization;
 using System.Text.Json;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Kv.Readers;
+using Regatta.Security;
 using static System.FormattableString;
 
 namespace Regatta.Server.Releases.Judging;
@@ -13,7 +13,7 @@ internal sealed record ExternalCheckResult(ReleaseVerdict Verdict, string Detail
     private const int MaxDetailLength = 200;
 
     /// <summary>What the check has returned. Shortened, because it can quote the whole response.</summary>
-    public string Detail { get; } = SafeDisplayText.Sanitize(Detail, MaxDetailLength);
+    public string Detail { get; } = UntrustedText.SanitizeLine(Detail, MaxDetailLength);
 
     public static ExternalCheckResult Unusable(string detail, string remedy) => new(ReleaseVerdict.Unknown, detail, remedy);
 

@@ -2,8 +2,8 @@ using System.Globalization;
 using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
+using Regatta.Security;
 using Regatta.Security.Connections;
-using Regatta.Server.Kv.Readers;
 
 namespace Regatta.Server.Releases.Judging;
 
@@ -66,7 +66,7 @@ internal sealed class ExternalCheckRunner(HttpClient http, TimeProvider time)
     private static string Describe(ReleaseCheck check, ExternalCheckResult result)
     {
         string name = check.HasHttp ? UrlCredentials.Redact(check.Http) : $"`{check.Query}` at {UrlCredentials.Redact(check.Prometheus)}";
-        return $"{SafeDisplayText.Sanitize(name, MaxNameLength)} {result.Detail}";
+        return $"{UntrustedText.SanitizeLine(name, MaxNameLength)} {result.Detail}";
     }
 
     private async Task<ExternalCheckResult> RunCheckAsync(ReleaseCheck check, CancellationToken cancellationToken)

@@ -97,7 +97,7 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
             Kind.Sites, currentCount > 0 && currentCount * 100 >= expected.Length * percent ? Pass : Unknown,
             $"{currentCount} of {expected.Length} sites have the release{FormatList("missing", missing)}{note}");
 
-        static string FormatList(string title, string[] names) => names.Length > 0 ? $"; {title}: {SafeDisplayText.FormatList(names)}" : "";
+        static string FormatList(string title, string[] names) => names.Length > 0 ? $"; {title}: {NameList.FormatBriefly(names)}" : "";
     }
 
     /// <summary>A rejection still counts after the application's site has stopped reporting.</summary>

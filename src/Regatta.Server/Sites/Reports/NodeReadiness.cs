@@ -115,10 +115,9 @@ internal sealed class NodeReadiness(
             .Select(table => table.Name)];
         if (names.Length == 0)
             return [];
-        string more = names.Length > MaxListedNames ? $" and {names.Length - MaxListedNames} more" : "";
         return
         [
-            $"waiting for leaders of {names.Length} of {tables.Tables.Count} tables: {string.Join(", ", names.Take(MaxListedNames))}{more}",
+            $"waiting for leaders of {names.Length} of {tables.Tables.Count} tables: {NameList.FormatNames(names)}",
             .. site.UnreachableNodeDescriptions,
         ];
     }
