@@ -12,9 +12,9 @@ namespace Regatta.Api.RemoteSites;
 
 internal sealed partial class GrpcRemoteSites
 {
-    public IGoRegattaClient GoNode => new GoRegattaNodeClient(this, endpoints.Current, time);
+    public IGoRegattaClient GoNode => new GoRegattaNodeClient(this, endpoints.Current);
 
-    private sealed class GoRegattaNodeClient(GrpcRemoteSites sites, ChannelRoute route, TimeProvider time) : IGoRegattaClient
+    private sealed class GoRegattaNodeClient(GrpcRemoteSites sites, ChannelRoute route) : IGoRegattaClient
     {
         /// <summary>
         /// Go Regatta refuses <c>Log.Replicate</c> without a deadline, so use the same timeout as Go Regatta's own followers.
@@ -31,7 +31,7 @@ internal sealed partial class GrpcRemoteSites
             try
             {
                 RangeResponse reply = await new KV.KVClient(route.Invoker).RangeAsync(
-                    read, deadline: DeadlineAfter(ResponseTimeout), cancellationToken: cancellationToken);
+                    read, deadline: sites.DeadlineAfter(ResponseTimeout), cancellationToken: cancellationToken);
                 return reply.Header?.ShardId is > 0 and <= long.MaxValue and var shard
                     ? (long)shard
                     : throw new LeaderSiteException(LeaderSiteFailure.Refused, "the leader site's answer to a read has no shard ID");
@@ -44,18 +44,16 @@ internal sealed partial class GrpcRemoteSites
 
         public IAsyncEnumerable<PulledItem> StreamChangesAsync(string table, FeedPosition position, CancellationToken cancellationToken) =>
             sites.PullAsync(
-                route, ReplicationMessageMapper.ToRequest(table, position), DeadlineAfter(ReplicateCallTimeout), cancellationToken);
+                route, ReplicationMessageMapper.ToRequest(table, position), sites.DeadlineAfter(ReplicateCallTimeout), cancellationToken);
 
         public async IAsyncEnumerable<ReadOnlyMemory<byte>> StreamSnapshotAsync(
             string table, [EnumeratorCancellation] CancellationToken cancellationToken)
         {
             using AsyncServerStreamingCall<SnapshotChunk> call = new Snapshot.SnapshotClient(route.Invoker).Stream(
-                new SnapshotRequest { Table = ByteString.CopyFromUtf8(table) }, deadline: DeadlineAfter(SnapshotTimeout),
+                new SnapshotRequest { Table = ByteString.CopyFromUtf8(table) }, deadline: sites.DeadlineAfter(SnapshotTimeout),
                 cancellationToken: cancellationToken);
             while (await sites.MoveNextAsync(call, route, cancellationToken))
                 yield return call.ResponseStream.Current.Data.Memory;
         }
-
-        private DateTime DeadlineAfter(TimeSpan timeout) => (time.GetUtcNow() + timeout).UtcDateTime;
     }
 }

@@ -30,20 +30,16 @@ internal sealed partial class GrpcRemoteSites
     public async Task PreconnectUpstreamAsync(Uri node, CancellationToken cancellationToken)
     {
         // Channels connect only for a call. Its answer does not matter.
-        CallOptions options = new(deadline: (time.GetUtcNow() + ResponseTimeout).UtcDateTime, cancellationToken: cancellationToken);
+        CallOptions options = new(deadline: DeadlineAfter(ResponseTimeout), cancellationToken: cancellationToken);
         using AsyncUnaryCall<MetadataResponse> call = new Metadata.MetadataClient(endpoints.GetInvoker(node)).GetAsync(new(), options);
         await ((Task)call.ResponseAsync).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
-    public Task<OfferResponse> GetOfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken) => CallNodeAsync(
-        () => new Metadata.MetadataClient(_gossipChannels.GetOrOpen(node).Current.Invoker)
-            .OfferAsync(request, cancellationToken: cancellationToken),
-        cancellationToken);
+    public Task<OfferResponse> GetOfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken) =>
+        CallNodeAsync(() => GossipClient(node).OfferAsync(request, cancellationToken: cancellationToken), cancellationToken);
 
-    public Task<TraceResponse> TraceUpstreamsAsync(Uri node, TraceRequest request, CancellationToken cancellationToken) => CallNodeAsync(
-        () => new Metadata.MetadataClient(_gossipChannels.GetOrOpen(node).Current.Invoker)
-            .TraceAsync(request, cancellationToken: cancellationToken),
-        cancellationToken);
+    public Task<TraceResponse> TraceUpstreamsAsync(Uri node, TraceRequest request, CancellationToken cancellationToken) =>
+        CallNodeAsync(() => GossipClient(node).TraceAsync(request, cancellationToken: cancellationToken), cancellationToken);
 
     /// <summary>Makes an idempotent call to the leader site, and tries the next route whenever a node is unreachable.</summary>
     private async Task<TReply> CallLeaderSiteAsync<TReply>(

@@ -58,7 +58,7 @@ internal sealed partial class GrpcRemoteSites(
         ChannelRoute route = endpoints.Current;
         try
         {
-            CallOptions call = new(deadline: (time.GetUtcNow() + ResponseTimeout).UtcDateTime, cancellationToken: cancellationToken);
+            CallOptions call = new(deadline: DeadlineAfter(ResponseTimeout), cancellationToken: cancellationToken);
             MetadataResponse reply = await new Metadata.MetadataClient(route.Invoker).GetAsync(new MetadataRequest(), call);
             Guid? history = reply.HistoryId.Length == 16 ? new Guid(reply.HistoryId.Span, bigEndian: true) : null;
             if (history is not null
@@ -79,7 +79,7 @@ internal sealed partial class GrpcRemoteSites(
             return false;
         BreakRequest request =
             new() { Table = ByteString.CopyFromUtf8(table), HistoryId = CommandProtoMapper.Id(history), Above = (ulong)aboveRevision };
-        CallOptions call = new(deadline: (time.GetUtcNow() + ResponseTimeout).UtcDateTime, cancellationToken: cancellationToken);
+        CallOptions call = new(deadline: DeadlineAfter(ResponseTimeout), cancellationToken: cancellationToken);
         try
         {
             await CallLeaderSiteAsync(
@@ -108,10 +108,8 @@ internal sealed partial class GrpcRemoteSites(
         node => new Metadata.MetadataClient(node).RevokeAsync(request, cancellationToken: cancellationToken),
         static _ => true, cancellationToken);
 
-    public Task<Meeting> GossipAsync(Uri node, Meeting message, CancellationToken cancellationToken) => CallNodeAsync(
-        () => new Metadata.MetadataClient(_gossipChannels.GetOrOpen(node).Current.Invoker)
-            .MeetAsync(message, cancellationToken: cancellationToken),
-        cancellationToken);
+    public Task<Meeting> GossipAsync(Uri node, Meeting message, CancellationToken cancellationToken) =>
+        CallNodeAsync(() => GossipClient(node).MeetAsync(message, cancellationToken: cancellationToken), cancellationToken);
 
     public async Task<VoteResponse> RequestVoteAsync(Uri node, VoteRequest request, CancellationToken cancellationToken)
     {
@@ -158,6 +156,10 @@ internal sealed partial class GrpcRemoteSites(
         if (IsForPromotion)
             endpoints.Dispose();
     }
+
+    private Metadata.MetadataClient GossipClient(Uri node) => new(_gossipChannels.GetOrOpen(node).Current.Invoker);
+
+    private DateTime DeadlineAfter(TimeSpan timeout) => (time.GetUtcNow() + timeout).UtcDateTime;
 
     private GrpcRemoteSites GetOrCreateSourceClient(Uri node)
     {

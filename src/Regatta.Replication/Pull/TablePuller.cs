@@ -24,7 +24,7 @@ public sealed partial class TablePuller(
     Random random, TimeProvider time, ILogger logger,
     ISnapshotSource? snapshots = null)
 {
-    private volatile PullerState _state = new(PullState.CatchingUp, "", 0, 0);
+    private volatile PullStatus _state = new(PullState.CatchingUp, "", 0, 0);
     private TaskCompletionSource _retryRequested = new();
 
     /// <summary>
@@ -50,7 +50,7 @@ public sealed partial class TablePuller(
     {
         get
         {
-            PullerState current = _state;
+            PullStatus current = _state;
             bool isBehind = group.Reader.Revision < current.LeaderSiteRevision;
             return new PullStatus(
                 current.State == PullState.Following && isBehind ? PullState.CatchingUp : current.State,
@@ -198,7 +198,6 @@ public sealed partial class TablePuller(
                     await window.AddAsync(batch, cancellation.Token).ConfigureAwait(false);
                 }
 
-
                 if (item.CompactedRevision > compacted)
                     (compacted, compactTask) =
                         (item.CompactedRevision, CompactAsync(compactTask, item.CompactedRevision, cancellation.Token));
@@ -304,8 +303,8 @@ public sealed partial class TablePuller(
     /// </summary>
     private void MarkFollowing(PulledItem item)
     {
-        PullerState previous = _state;
-        _state = new PullerState(PullState.Following, "", item.LeaderSiteRevision, item.Item.BytesBehind);
+        PullStatus previous = _state;
+        _state = new PullStatus(PullState.Following, "", item.LeaderSiteRevision, item.Item.BytesBehind);
         if (previous.Reason.Length > 0)
             LogFollows(name, group.GroupId);
     }
@@ -315,18 +314,14 @@ public sealed partial class TablePuller(
     private void SetState(PullInterruption interruption, PulledItem? lastItem)
     {
         (PullState state, string reason, _) = interruption;
-        PullerState previous = _state;
+        PullStatus previous = _state;
         // Record the leader site's revision even if it is lower than before. That happens when the site is restored from an older backup.
         _state = lastItem is { LeaderSiteRevision: > 0 } item
-            ? new PullerState(state, reason, item.LeaderSiteRevision, item.Item.BytesBehind)
+            ? new PullStatus(state, reason, item.LeaderSiteRevision, item.Item.BytesBehind)
             : previous with { State = state, Reason = reason };
         if (previous.Reason != reason && reason.Length > 0)
             LogWaits(name, group.GroupId, state, reason);
     }
-
-    /// <summary>These values form one immutable record, so that other threads never see a partial update.</summary>
-    /// <param name="BehindBytes">Lag in bytes, as of the leader site's last message.</param>
-    private sealed record PullerState(PullState State, string Reason, long LeaderSiteRevision, long BehindBytes);
 
     [LoggerMessage(
         LogLevel.Information, "Table {Table} (group {GroupId}) was replaced by a snapshot of the leader site at revision {Revision}")]

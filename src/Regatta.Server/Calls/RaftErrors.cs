@@ -17,6 +17,9 @@ internal static class RaftErrors
     public static ServerException ExpiredBeforeWrite(CallDeadline deadline) =>
         deadline.ExpiredError(NotAppliedMessage, WriteOutcome.NotApplied);
 
+    public static T ResultOrThrow<T>(this ProposalOutcome outcome, CallDeadline deadline)
+        where T : CommandResult => outcome.Result as T ?? throw FromProposal(outcome, deadline);
+
     public static ServerException FromProposal(in ProposalOutcome outcome, CallDeadline deadline) => outcome switch
     {
         { Result: NotLeaderSiteResult } => ServerError.NotLeaderSite.ToException(),

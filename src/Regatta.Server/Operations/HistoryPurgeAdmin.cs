@@ -99,7 +99,7 @@ internal sealed class HistoryPurgeAdmin(
     {
         ProposalOutcome outcome =
             await gate.AwaitAndConfirmWitnessLeaseAsync(catalogue.Group.ProposeAsync(order, deadline.Token), deadline);
-        return outcome.Result is TxnResult result ? result.Succeeded : throw RaftErrors.FromProposal(outcome, deadline);
+        return outcome.ResultOrThrow<TxnResult>(deadline).Succeeded;
     }
 
     private async Task<IEnumerable<Remnant>> FindRemnantsAsync(PurgeOrder order, Guid latestOrderId, CancellationToken cancellationToken)

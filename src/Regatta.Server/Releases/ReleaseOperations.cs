@@ -246,7 +246,7 @@ internal sealed class ReleaseOperations(
         ProposalOutcome outcome =
             await gate.AwaitAndConfirmWitnessLeaseAsync(gate.GetWritable(draft).Group.ProposeAsync(write, deadline.Token), deadline);
         if (outcome.Failure != GroupFailure.DiskFull)
-            return outcome.Result is TxnResult result ? (result.Revision, false) : throw RaftErrors.FromProposal(outcome, deadline);
+            return (outcome.ResultOrThrow<TxnResult>(deadline).Revision, false);
         await draft.Group.BarrierBeforeWriteAsync(deadline);
         return (draft.Group.Reader.Revision, true);
     }

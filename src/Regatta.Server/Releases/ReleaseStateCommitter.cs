@@ -114,8 +114,7 @@ internal sealed partial class ReleaseStateCommitter(
         ProposalOutcome outcome =
             await gate.AwaitAndConfirmWitnessLeaseAsync(
                 gate.GetWritable(table).Group.ProposeAsync(next.ToCommand(), deadline.Token), deadline);
-        if (outcome.Result is not ReplicatedResult result)
-            throw RaftErrors.FromProposal(outcome, deadline);
+        ReplicatedResult result = outcome.ResultOrThrow<ReplicatedResult>(deadline);
         if (!result.IsApplied)
             return false;
         foreach (ReleaseEvent entry in next.NewEvents)

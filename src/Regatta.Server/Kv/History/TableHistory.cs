@@ -113,8 +113,7 @@ internal sealed class TableHistory(
             using IDisposable? reservation = await quotas.AdmitAsync(call, table, revert, deadline);
             ProposalOutcome outcome =
                 await gate.AwaitAndConfirmWitnessLeaseAsync(table.Group.ProposeAsync(revert, deadline.Token), deadline);
-            if (outcome.Result is not TxnResult result)
-                throw RaftErrors.FromProposal(outcome, deadline);
+            TxnResult result = outcome.ResultOrThrow<TxnResult>(deadline);
             if (result.Succeeded)
                 return Reply(table.Header(result.Revision));
             // Some keys were written after the comparison. Leave those keys alone, and retry with the rest.

@@ -83,8 +83,7 @@ internal sealed class TableAdmin(
     {
         long epoch = catalogue.Epoch.Number;
         ProposalOutcome outcome = await gate.AwaitAndConfirmWitnessLeaseAsync(catalogue.CreateAsync(name, epoch, deadline.Token), deadline);
-        if (outcome.Result is not TxnResult created)
-            throw RaftErrors.FromProposal(outcome, deadline);
+        TxnResult created = outcome.ResultOrThrow<TxnResult>(deadline);
         if (!created.Succeeded)
             throw ServerError.Invalid("table already exists").ToException();
         long incarnation = CatalogueKeys.IncarnationNumber(epoch, created.Revision);
@@ -162,8 +161,7 @@ internal sealed class TableAdmin(
             await retirement.AnnounceDeletionAsync(table, deadline.Token);
             ProposalOutcome outcome = await gate.AwaitAndConfirmWitnessLeaseAsync(
                 catalogue.DeleteAsync(table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token), deadline);
-            if (outcome.Result is not TxnResult deleted)
-                throw RaftErrors.FromProposal(outcome, deadline);
+            TxnResult deleted = outcome.ResultOrThrow<TxnResult>(deadline);
             // If the transaction failed, the table was deleted (and perhaps recreated) after the read above, so try again.
             if (deleted.Succeeded)
                 return deleted.Revision;

@@ -99,8 +99,7 @@ internal sealed partial class TableImports(
         if (groups.DiskShortage is { } shortage)
             throw new ServerException(ErrorKind.DiskFull, $"the import cannot continue until disk space is freed: {shortage}");
         ProposalOutcome outcome = await gate.AwaitAndConfirmWitnessLeaseAsync(table.Group.ProposeAsync(batch, deadline.Token), deadline);
-        if (outcome.Result is not ReplicatedResult result)
-            throw RaftErrors.FromProposal(outcome, deadline);
+        ReplicatedResult result = outcome.ResultOrThrow<ReplicatedResult>(deadline);
         status.Revision = result.Revision;
         return result.IsApplied ? status : (await FindAsync(first.Table, first.Incarnation, deadline)).Status;
     }
@@ -128,8 +127,7 @@ internal sealed partial class TableImports(
         if (request.More)
             return status;
         ProposalOutcome outcome = await catalogue.FinishImportAsync(entry, request.Revision, deadline.Token);
-        if (outcome.Result is not TxnResult finished)
-            throw RaftErrors.FromProposal(outcome, deadline);
+        TxnResult finished = outcome.ResultOrThrow<TxnResult>(deadline);
         if (!finished.Succeeded)
             throw ConflictError("was replaced, or another client finished the import first; try again to find out which");
         LogFinished(table.Name, request.Revision);

@@ -115,14 +115,13 @@ internal sealed partial class AccessWriter(
                 ThrowIfLockoutRisk(policy, ops, call);
             ThrowIfHandoverIsAtRisk(policy, ops);
             ThrowIfLeaseIsAtRisk(policy, ops);
-            Compare unchanged = new(KeyRange.Single(AccessRecords.RulesVersionKey), CompareOperator.Equal, CompareTarget.ModRevision,
-                default, version.Found ? version.Header.ModRevision : 0);
+            Compare unchanged =
+                TableCatalogue.ModRevisionEquals(AccessRecords.RulesVersionKey, version.Found ? version.Header.ModRevision : 0);
             TxnCommand transaction = new(
                 [unchanged], [new TxnOp.Put(AccessRecords.RulesVersionKey, Array.Empty<byte>(), WantPrevious: false), .. ops], []);
             ProposalOutcome outcome =
                 await gate.AwaitAndConfirmWitnessLeaseAsync(catalogue.Group.ProposeAsync(transaction, deadline.Token), deadline);
-            if (outcome.Result is not TxnResult result)
-                throw RaftErrors.FromProposal(outcome, deadline);
+            TxnResult result = outcome.ResultOrThrow<TxnResult>(deadline);
             if (result.Succeeded)
             {
                 ReloadPolicy();

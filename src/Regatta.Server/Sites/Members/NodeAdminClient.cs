@@ -42,12 +42,8 @@ internal sealed class NodeAdminClient(
     {
         if (nodeId == options.RaftNodeId)
             return LocalMember();
-        if (await TryCallAsync(nodeId, new NodeRequest { Member = new MemberRequest() }, deadline)
-            is { ResponseCase: NodeResponse.ResponseOneofCase.Member } response)
-            return response.Member;
-        Member fallback = new() { Id = FormatId(nodeId) };
-        fallback.PeerURLs.Add(link.GetAddress(nodeId));
-        return fallback;
+        return (await TryCallAsync(nodeId, new NodeRequest { Member = new() }, deadline))?.Member
+            ?? new Member { Id = FormatId(nodeId), PeerURLs = { link.GetAddress(nodeId) } };
     }
 
     public Task<Member[]> DescribeAllAsync(CancellationToken deadline) =>
@@ -66,10 +62,7 @@ internal sealed class NodeAdminClient(
     {
         if (nodeId == options.RaftNodeId)
             return options.OpenFiles.MaxTables;
-        return await TryCallAsync(nodeId, new NodeRequest { TableLimit = new TableLimitRequest() }, deadline)
-            is { ResponseCase: NodeResponse.ResponseOneofCase.TableLimit } response
-            ? response.TableLimit.Most
-            : int.MaxValue;
+        return (await TryCallAsync(nodeId, new NodeRequest { TableLimit = new() }, deadline))?.TableLimit?.Most ?? int.MaxValue;
     }
 
     /// <summary>
@@ -95,11 +88,7 @@ internal sealed class NodeAdminClient(
         if (nodeId == options.RaftNodeId)
             return RevisionTimes.RevisionAt(table.Group.Reader, time);
         RevisionAtRequest request = new() { Table = ByteString.CopyFromUtf8(table.Name), TimeMs = time.ToUnixTimeMilliseconds() };
-        return await TryCallAsync(
-            nodeId, new NodeRequest { RevisionAt = request },
-            deadline) is { ResponseCase: NodeResponse.ResponseOneofCase.RevisionAt } response
-            ? (long)response.RevisionAt.Revision
-            : 0;
+        return (long)((await TryCallAsync(nodeId, new NodeRequest { RevisionAt = request }, deadline))?.RevisionAt?.Revision ?? 0);
     }
 
     public async Task<ServerError?> MoveLeaderAsync(ServedTable table, long nodeId, CancellationToken deadline) =>
