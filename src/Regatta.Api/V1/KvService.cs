@@ -75,7 +75,7 @@ internal sealed class KvService(
     public override async Task<TxnResponse> Txn(TxnRequest request, ServerCallContext context)
     {
         RequestValidation.ThrowIfTableNameEmpty(request.Table);
-        FreshnessRequirement recency = V1RequestMapper.GetReadConsistency(request);
+        FreshnessRequirement requirement = V1RequestMapper.GetReadConsistency(request);
         TxnCommand txn = V1RequestMapper.ToCommand(request);
         if (!txn.IsReadOnly)
         {
@@ -83,7 +83,7 @@ internal sealed class KvService(
             return V1ResponseMapper.ToTxnResponse((TxnResult)result.Result, result.Header);
         }
 
-        ReadResult read = await reads.ExecuteAsync(IncomingGrpcCall.Of(context), request.Table, new Query.Transaction(txn), recency);
+        ReadResult read = await reads.ExecuteAsync(IncomingGrpcCall.Of(context), request.Table, new Query.Transaction(txn), requirement);
         trailers.Add(context, read.Origin);
         return V1ResponseMapper.ToTxnResponse(read.Txn!, read.Header);
     }

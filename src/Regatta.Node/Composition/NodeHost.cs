@@ -118,18 +118,18 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         // Bootstrap a new single-node site now. A new node of a multi-node site must first contact the other nodes.
         if (directory.Identity.State == NodeState.New && !options.HasOtherNodes)
             directory.BootstrapSingleNodeSite(await NewHistoryAsync(cancellationToken));
-        InitialSyncStore arrivals = new(directory);
+        InitialSyncStore initialSync = new(directory);
         GroupHostOptions hostOptions =
             GroupHostFactory.CreateOptions(options, certificates, NewHistoryAsync) with
             {
                 Progress = _startupProgress,
-                RecordUpstreamCatchUpNeeded = arrivals.MarkGroupsNeedResync,
+                RecordUpstreamCatchUpNeeded = initialSync.MarkGroupsNeedResync,
             };
         IGroupHost groups = await environment.OpenGroups(directory, hostOptions, loggers, time, cancellationToken);
         _closeActions.Push(_ => groups.DisposeAsync().AsTask());
         _diskFailure = groups.FatalFailure;
         if (options.Role == NodeRole.Follower && !groups.GroupsOnDisk.Contains(CatalogueKeys.CatalogueGroupId))
-            arrivals.MarkCatalogueNeedsSync();
+            initialSync.MarkCatalogueNeedsSync();
         NodeOptions upstream =
             options with { ReplicationLeaderAddress = [.. options.ReplicationLeaderAddress.Union(StoredLeaderAddresses.Read(directory))] };
         bool hasUpstream = upstream.ReplicationLeaderAddress.Length > 0 && !GoRegattaHistoryId.IsGoId(directory.Identity.HistoryId);
@@ -138,7 +138,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             hasUpstream ? calls => GroupHostFactory.WithUpstreamAsync(upstream, certificates, time, environment.OpenChannel, calls) : null,
             _startupProgress, time, loggers.CreateLogger<CatalogueStartup>()).OpenAsync(cancellationToken);
 
-        IHost host = Build(directory, certificates, groups, catalogue, arrivals);
+        IHost host = Build(directory, certificates, groups, catalogue, initialSync);
         _closeActions.Push(_ => ((IAsyncDisposable)host).DisposeAsync().AsTask());
         // Construct the services before registering StopAsync, so that there is nothing to stop if a constructor throws.
         host.Services.GetServices<IHostedService>();
@@ -163,7 +163,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
     }
 
     private IHost Build(
-        NodeDirectory directory, NodeCertificates certificates, IGroupHost groups, TableCatalogue catalogue, InitialSyncStore arrivals)
+        NodeDirectory directory, NodeCertificates certificates, IGroupHost groups, TableCatalogue catalogue, InitialSyncStore initialSync)
     {
         HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(new HostApplicationBuilderSettings());
         // Start the Prometheus exporter first, so that it records metrics from the first API call on.
@@ -176,7 +176,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             .AddSingleton<ILoggerFactory>(new QuietLoggerFactory(loggers))
             .AddSingleton(time).AddSingleton(options).AddSingleton<ServerOptions>(options).AddSingleton(_startupProgress)
             .AddSingleton(_portFactory)
-            .AddSingleton(directory).AddSingleton(certificates).AddSingleton(catalogue).AddSingleton(arrivals).AddSingleton(_joinClient)
+            .AddSingleton(directory).AddSingleton(certificates).AddSingleton(catalogue).AddSingleton(initialSync).AddSingleton(_joinClient)
             .AddSingleton(groups).AddSingleton(groups.PeerRpc).AddSingleton(groups.Membership)
             // Checks never use the proxy, because its failure would count against the release.
             .AddWithHttp<ExternalCheckRunner>(() => environment.NewHttpHandler(null, options.ReleaseHostFilter()))
@@ -186,7 +186,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             .AddLoop<NodeCertificates>(static stores => stores.CloseUntrustedLoopAsync)
             .AddNodeMetrics()
             .AddServer(options)
-            .AddLoop<AccessPolicyCache>(control => token => certificates.RevokedKeys.RunAsync(control, token))
+            .AddLoop<AccessPolicyCache>(policies => token => certificates.RevokedKeys.RunAsync(policies, token))
             .AddApi(options, catalogue.FollowsGoRegatta, environment.OpenChannel);
         return builder.Build();
     }

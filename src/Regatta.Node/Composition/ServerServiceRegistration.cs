@@ -104,7 +104,7 @@ internal static class ServerServiceRegistration
                 () => leadership.LatestEpoch, provider.Get<TimeProvider>());
         })
         .AddLoop<SiteFollower>(static follower => follower.RunAsync)
-        .AddLoop<InitialSyncTracker>(static arrivals => arrivals.RunAsync)
+        .AddLoop<InitialSyncTracker>(static initialSync => initialSync.RunAsync)
         .Add<GossipScheduler>().Add<SiteReachabilityProbe>().Add<StandbyReachabilityMonitor>().Add<SuccessorReachabilityCheck>()
         .AddLoop<StandbyReachabilityMonitor>(static monitor => monitor.RunAsync)
         .AddLoop<GossipScheduler>(static gossip => gossip.RunAsync)
@@ -123,11 +123,11 @@ internal static class ServerServiceRegistration
         .AddSingleton(static provider => provider.Create<AccessWriter>(() => provider.Get<NodeCertificates>().LocalKeyHashes))
         .Add<LeaseAuthorizer>().Add<AccessAdmin>().Add<SitePlacements>().Add<SiteAdmin>().Add<ExcludedTableEraser>()
         .AddLoop<ExcludedTableEraser>(static eraser => eraser.RunAsync)
-        .AddLoop<AccessPolicyCache>(static control => control.RunStoredTokenExpiryChecksAsync)
-        .AddLoop<AccessPolicyCache>(static control =>
+        .AddLoop<AccessPolicyCache>(static policies => policies.RunStoredTokenExpiryChecksAsync)
+        .AddLoop<AccessPolicyCache>(static policies =>
         {
-            control.Load();
-            return control.RunAsync;
+            policies.Load();
+            return policies.RunAsync;
         });
 
     private static IServiceCollection AddSignIn(this IServiceCollection services, OidcOptions[] issuers) => issuers.Length == 0
@@ -138,7 +138,7 @@ internal static class ServerServiceRegistration
             .AddSingleton(provider => new OidcIssuerRegistry(
                 issuers, issuer => provider.Create<IssuerKeyCache>(issuer, provider.Get<NodeDirectory>().OidcKeysPathOf(issuer.Name)),
                 provider.Get<TimeProvider>()))
-            .AddLoop<AccessPolicyCache>(static control => control.RunIdTokenExpiryChecksAsync);
+            .AddLoop<AccessPolicyCache>(static policies => policies.RunIdTokenExpiryChecksAsync);
 
     private static IServiceCollection AddJoining(this IServiceCollection services, NodeOptions options) => services
         .Add<SiteInviter>().Add<JoinTokenRedemption>()

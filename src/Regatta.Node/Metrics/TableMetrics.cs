@@ -29,12 +29,12 @@ internal sealed class TableMetrics(
         quotas.AddTo(meter);
         meter.CreateObservableGauge(
             "regatta_table_withheld",
-            () => _statuses.Latest.Select(static one => Measure(one.Table, one.Table.Group.UnavailableReason is null ? 0 : 1)),
+            () => _statuses.Latest.Select(static entry => Measure(entry.Table, entry.Table.Group.UnavailableReason is null ? 0 : 1)),
             null,
             "1 if this node is not serving the table because its state differs from the leader's or has not been checked since startup.");
         meter.CreateObservableGauge(
             "regatta_table_missing",
-            () => _statuses.Latest.Select(static one => Measure(one.Table, one.Table.IsInitialSyncDone ? 0 : 1)),
+            () => _statuses.Latest.Select(static entry => Measure(entry.Table, entry.Table.IsInitialSyncDone ? 0 : 1)),
             null,
             "1 if this node has not finished fetching the table, either for the first time or after a restore.");
         meter.CreateObservableGauge("regatta_tables", () => served.Snapshot.Tables.Count, null, "Tables served.");
@@ -44,7 +44,7 @@ internal sealed class TableMetrics(
             "Repairs of damaged files on this node within the last day, up to 32.");
 
         void Gauge(string name, string help, Func<GroupStatus, long> read) =>
-            meter.CreateObservableGauge(name, () => _statuses.Latest.Select(one => Measure(one.Table, read(one.Status))), null, help);
+            meter.CreateObservableGauge(name, () => _statuses.Latest.Select(entry => Measure(entry.Table, read(entry.Status))), null, help);
     }
 
     /// <inheritdoc cref="ScrapeCache{T}.Refresh"/>

@@ -79,9 +79,9 @@ public sealed partial class TablePuller
     /// <summary>
     /// Flushes the changes that the leader site lacks. A fence is only a difference of histories, so it would be lost with them.
     /// </summary>
-    private async Task FlushDivergedChangesAsync(PulledChangeProposer window, CancellationToken cancellationToken)
+    private async Task FlushDivergedChangesAsync(PulledChangeProposer proposer, CancellationToken cancellationToken)
     {
-        await window.DrainAsync().ConfigureAwait(false);
+        await proposer.DrainAsync().ConfigureAwait(false);
         await group.FlushIfSingleNodeAsync(cancellationToken).ConfigureAwait(false);
     }
 

@@ -18,12 +18,12 @@ public sealed partial class TablePuller
     /// Keeps readers from seeing an aborted release. Buffers its changes until their revert arrives, so that both are applied in one step.
     /// </summary>
     /// <returns>A request for a snapshot if the buffered changes exceed <c>MaxAbortedReleaseBytes</c>, otherwise null.</returns>
-    private PullInterruption? BufferAbortedRelease(PulledChangeProposer window, PulledItem item)
+    private PullInterruption? BufferAbortedRelease(PulledChangeProposer proposer, PulledItem item)
     {
         if (item.IsStaged && item.Item is not (FeedItem.Diverged or FeedItem.LeaderBehind))
             _releaseRevertRevision = Math.Max(_releaseRevertRevision, item.CompactedRevision);
         return group.Reader.RevisionScheme.IsRingCopy
-            && window.HoldUntilRevision(Math.Max(item.CompactedRevision, _releaseRevertRevision)) > options.MaxAbortedReleaseBytes
+            && proposer.HoldUntilRevision(Math.Max(item.CompactedRevision, _releaseRevertRevision)) > options.MaxAbortedReleaseBytes
             ? new PullInterruption(PullState.Snapshot, "an aborted release is too large to be skipped in one step; fetching a snapshot")
             : null;
     }

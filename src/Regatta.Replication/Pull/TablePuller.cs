@@ -132,7 +132,7 @@ public sealed partial class TablePuller(
 
         PulledBatchBuilder history = new(incarnation, group.Reader.Revision, options.MaxNoOpFilledGap);
         using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        PulledChangeProposer window = new(group, options.MaxBufferedBytes, cancellation, cancellationToken);
+        PulledChangeProposer proposer = new(group, options.MaxBufferedBytes, cancellation, cancellationToken);
         (long compacted, Task compactTask) = (0, Task.CompletedTask);
         long? firstResponseAt = null;
         try
@@ -143,11 +143,11 @@ public sealed partial class TablePuller(
                 firstResponseAt ??= time.GetTimestamp();
                 if (item.Item is FeedItem.Commands)
                     await WaitWhilePausedAsync(firstResponseAt.Value, cancellation.Token).ConfigureAwait(false);
-                PullInterruption? overflow = BufferAbortedRelease(window, item);
+                PullInterruption? overflow = BufferAbortedRelease(proposer, item);
                 if ((FindInterruption(item, history.LastBatchedRevision) ?? overflow) is { } interruption)
                 {
                     if (interruption.State is PullState.Fenced or PullState.LeaderBehind)
-                        await FlushDivergedChangesAsync(window, cancellationToken).ConfigureAwait(false);
+                        await FlushDivergedChangesAsync(proposer, cancellationToken).ConfigureAwait(false);
                     bool hasSurplus = HasSurplusWrites(interruption);
                     bool shouldAdopt = ShouldAdopt(interruption, history.LastBatchedRevision) && !hasSurplus;
                     if (hasSurplus)
@@ -195,7 +195,7 @@ public sealed partial class TablePuller(
                 if (batch is not null)
                 {
                     _diskBackoff.Reset();
-                    await window.AddAsync(batch, cancellation.Token).ConfigureAwait(false);
+                    await proposer.AddAsync(batch, cancellation.Token).ConfigureAwait(false);
                 }
 
                 if (item.CompactedRevision > compacted)
@@ -205,14 +205,14 @@ public sealed partial class TablePuller(
 
             return options.PollInterval;
         }
-        catch (OperationCanceledException) when (window.FailureReason is not null && !cancellationToken.IsCancellationRequested)
+        catch (OperationCanceledException) when (proposer.FailureReason is not null && !cancellationToken.IsCancellationRequested)
         {
-            SetState(PullState.CatchingUp, window.FailureReason);
+            SetState(PullState.CatchingUp, proposer.FailureReason);
             return null;
         }
         finally
         {
-            await window.DrainAsync().ConfigureAwait(false);
+            await proposer.DrainAsync().ConfigureAwait(false);
             CancelNow(cancellation);
             await compactTask.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }

@@ -13,34 +13,34 @@ namespace Regatta.Server.Access;
 /// does anything else. Thread-safe.
 /// </summary>
 /// <param name="audit">The audit log, or null if auditing is off.</param>
-internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? audit, ServerOptions options, TimeProvider time)
+internal sealed partial class Authorizer(AccessPolicyCache policies, AuditLog? audit, ServerOptions options, TimeProvider time)
 {
     // Compare hashes instead of tokens. Hashes all have the same length, so the time that a comparison takes reveals nothing about the
     // token.
     private readonly byte[]? _tablesTokenHash = options.TablesToken.Length > 0 ? Hash(options.TablesToken) : null;
 
     /// <inheritdoc cref="AccessPolicyCache.Changed"/>
-    public WakeAllSignal PolicyChanged => control.Changed;
+    public WakeAllSignal PolicyChanged => policies.Changed;
 
     /// <summary>Whether access rules are in force. Also true at a new follower site that has not received the rules yet.</summary>
-    public bool IsAccessControlEnabled => !control.Policy.IsUnrestricted;
+    public bool IsAccessControlEnabled => !policies.Policy.IsUnrestricted;
 
-    private bool CanSkipChecks => audit is null && control.Policy.AllowsAll;
+    private bool CanSkipChecks => audit is null && policies.Policy.AllowsAll;
 
     /// <summary>Returns the caller's identity, from its token or its certificate, even if no access rules exist.</summary>
     public Caller GetCaller(Call call) =>
-        !call.IsFromSite && call.BearerToken is { } token ? control.Identify(token) : control.Identify(call.Identity);
+        !call.IsFromSite && call.BearerToken is { } token ? policies.Identify(token) : policies.Identify(call.Identity);
 
     /// <summary>Returns the settings that a client needs to sign in, and the caller's current identity. Requires no rights.</summary>
-    public Protocol.V1Ext.SignInInfo GetSignInInfo(Call call) => control.GetSignInInfo(GetCaller(call));
+    public Protocol.V1Ext.SignInInfo GetSignInInfo(Call call) => policies.GetSignInInfo(GetCaller(call));
 
     /// <summary>Checks a user name and password, for etcd's clients. The password must be one of that user's tokens.</summary>
     /// <exception cref="ServerException">The password is wrong. The refusal is recorded in the audit log.</exception>
     public void Authenticate(Call call, string name, string password)
     {
-        if (control.Policy == AccessPolicy.AwaitingRules)
+        if (policies.Policy == AccessPolicy.AwaitingRules)
             throw AccessPolicy.RulesNotReceivedError.ToException();
-        if (name.Length > 0 && control.Identify(password).Name == name)
+        if (name.Length > 0 && policies.Identify(password).Name == name)
             return;
         ServerError refusal = new(
             ErrorKind.WrongPassword,
@@ -62,7 +62,7 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
     }
 
     public bool CanSiteFollow(Call call) =>
-        call.CallingSite is not { } site || control.Policy.CheckAccess(site, RequiredAccess.OfCallingSite(AccessRights.Follow)) is null;
+        call.CallingSite is not { } site || policies.Policy.CheckAccess(site, RequiredAccess.OfCallingSite(AccessRights.Follow)) is null;
 
     /// <summary>Authorizes a write. Allocates nothing while there are neither rules nor an audit log.</summary>
     public void Authorize(Call call, ByteString table, TableCommand command)
@@ -90,18 +90,18 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
 
     public void AuthorizeIdentified(Call call, string action)
     {
-        if (control.Policy.CheckAuthenticated(GetCaller(call), action) is not { } refusal)
+        if (policies.Policy.CheckAuthenticated(GetCaller(call), action) is not { } refusal)
             return;
         audit?.AddRefused(CreateAuditEntry(call, [], subject: null).WithError(refusal));
         throw refusal.ToException();
     }
 
-    public bool AllowsListing(Call call) => control.Policy.CheckListing(GetCaller(call)) is null;
+    public bool AllowsListing(Call call) => policies.Policy.CheckListing(GetCaller(call)) is null;
 
     /// <summary>Like <see cref="AuthorizeListing"/>, but for an HTTP page. Returns the error, or null if access is allowed.</summary>
     /// <param name="certificateIdentity">The identity in the client's certificate.</param>
     public ServerError? CheckListing(string? token, Caller certificateIdentity) =>
-        control.Policy.CheckListing(token is null ? control.Identify(certificateIdentity) : control.Identify(token));
+        policies.Policy.CheckListing(token is null ? policies.Identify(certificateIdentity) : policies.Identify(token));
 
     /// <summary>Authorizes a call that creates or deletes a table, or its draft and rings.</summary>
     public void AuthorizeTableChange(Call call, string table)
@@ -144,11 +144,11 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
     /// <returns>A callback to invoke before each reply. It throws if the access rules have changed and no longer allow the call.</returns>
     public Action AuthorizeStream(Call call, params IEnumerable<RequiredAccess> required)
     {
-        AccessPolicy checkedPolicy = control.Policy;
+        AccessPolicy checkedPolicy = policies.Policy;
         Authorize(call, required);
         return () =>
         {
-            AccessPolicy policy = control.Policy;
+            AccessPolicy policy = policies.Policy;
             if (!ReferenceEquals(policy, checkedPolicy))
                 Authorize(call, required);
             checkedPolicy = policy;
@@ -157,7 +157,7 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
 
     public ServerError? CheckAndAudit(Call call, IEnumerable<RequiredAccess> required, string? subject = null)
     {
-        AccessPolicy policy = control.Policy;
+        AccessPolicy policy = policies.Policy;
         if (policy.AllowsAll && policy.Invitations.CheckCertificate(call.CallingSite) is null)
             return null;
         (Caller caller, Placement? placement) = (GetCaller(call), policy.FindPlacement(call));
@@ -171,7 +171,7 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
 
     /// <summary>Returns whether the caller has the given access, without writing to the audit log.</summary>
     public bool Allows(Call call, RequiredAccess access) =>
-        control.Policy is not { AllowsAll: false } policy
+        policies.Policy is not { AllowsAll: false } policy
         || (CheckAccess(policy, call, GetCaller(call), access) ?? AccessPolicy.CheckPlacement(policy.FindPlacement(call), access)) is null;
 
     /// <summary>
@@ -180,7 +180,7 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
     /// </summary>
     public Func<string, bool> GetReplicableTableFilter(Call call)
     {
-        AccessPolicy policy = control.Policy;
+        AccessPolicy policy = policies.Policy;
         Placement[] placements =
             [.. call.ForwardingPath.SkipLast(1).Select(policy.FindPlacement).Append(policy.FindPlacement(call)).OfType<Placement>()];
         return table => placements.All(placement => placement.Covers(table));
@@ -189,7 +189,7 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
     /// <summary>The option <c>tables.token</c> applies only while there are no access rules.</summary>
     public void CheckTablesToken(Call call)
     {
-        if (_tablesTokenHash is null || !control.Policy.IsUnrestricted)
+        if (_tablesTokenHash is null || !policies.Policy.IsUnrestricted)
             return;
         if (call.BearerToken is not { } token)
             throw new ServerException(ErrorKind.TablesTokenRefused, "Request unauthenticated with bearer");
@@ -250,7 +250,7 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
     /// <remarks>A direct call of an administrator of all tables is trusted, even with a site's certificate.</remarks>
     private bool IsPrivilegedCaller(Call call, bool isSiteCall)
     {
-        AccessPolicy policy = control.Policy;
+        AccessPolicy policy = policies.Policy;
         return policy.IsUnrestricted || (call.IsFromSite
             ? call.ForwardingPath.All(CanLead) && (isSiteCall || call.Identity.IsAuthenticated)
             : GetCaller(call) is { IsAuthenticated: true } caller
@@ -277,6 +277,6 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
         };
 
         bool CanForward(Caller site) =>
-            site.IsAuthenticated && control.Policy is var policy && (policy.IsUnrestricted || policy.Grants(site, AccessRights.Forward));
+            site.IsAuthenticated && policies.Policy is var policy && (policy.IsUnrestricted || policy.Grants(site, AccessRights.Forward));
     }
 }

@@ -20,18 +20,18 @@ internal sealed class RevokedKeyStore(string path, TimeProvider time, ILogger<Re
     public bool Contains(string hash) => _hashes.Contains(hash);
 
     /// <summary>Adds the catalogue's revoked keys after each change, until cancelled. They apply even if they cannot be saved.</summary>
-    public Task RunAsync(AccessPolicyCache control, CancellationToken cancellationToken)
+    public Task RunAsync(AccessPolicyCache policies, CancellationToken cancellationToken)
     {
         int savedCount = _hashes.Count;
         return WorkLoop.RunAsync(
             _ =>
             {
-                _hashes = _hashes.Union(control.Policy.RevokedKeyHashes);
+                _hashes = _hashes.Union(policies.Policy.RevokedKeyHashes);
                 if (_hashes.Count > savedCount)
                     MirroredFile.Write(path, Encoding.ASCII.GetBytes(string.Join('\n', _hashes.Order(StringComparer.Ordinal))));
                 savedCount = _hashes.Count;
                 return Task.FromResult(FallbackRefreshInterval);
             },
-            [control.Changed], time, logger, cancellationToken);
+            [policies.Changed], time, logger, cancellationToken);
     }
 }

@@ -24,7 +24,7 @@ internal sealed class InitialSyncStore
     public InitialSyncStore(NodeDirectory directory)
     {
         _path = directory.InitialSyncTargetsPath;
-        ArrivalFile stored = MirroredFile.Read(_path) is { } content ? Decode(_path, content) : new ArrivalFile(IsNew: false, []);
+        InitialSyncFile stored = MirroredFile.Read(_path) is { } content ? Decode(_path, content) : new InitialSyncFile(IsNew: false, []);
         (_isNewNode, HadCatalogueBeforeResync) = (stored.IsNew, stored.HadCatalogue);
         _targetsByGroup = stored.Groups.ToDictionary(static group => group.Key, static group => new InitialSyncTarget(group.Value));
     }
@@ -114,11 +114,11 @@ internal sealed class InitialSyncStore
         }
     }
 
-    private static ArrivalFile Decode(string path, byte[] content)
+    private static InitialSyncFile Decode(string path, byte[] content)
     {
         try
         {
-            return JsonSerializer.Deserialize(content, ArrivalJson.Default.ArrivalFile) is { Groups: not null } file
+            return JsonSerializer.Deserialize(content, InitialSyncJson.Default.InitialSyncFile) is { Groups: not null } file
                 ? file
                 : throw new JsonException("It lists no groups.");
         }
@@ -135,13 +135,14 @@ internal sealed class InitialSyncStore
 
     private void Write(bool isNew, Dictionary<long, long> groups) => MirroredFile.Write(
         _path,
-        JsonSerializer.SerializeToUtf8Bytes(new ArrivalFile(isNew, groups, HadCatalogueBeforeResync), ArrivalJson.Default.ArrivalFile));
+        JsonSerializer.SerializeToUtf8Bytes(
+            new InitialSyncFile(isNew, groups, HadCatalogueBeforeResync), InitialSyncJson.Default.InitialSyncFile));
 }
 
 /// <summary>The content of <c>arrivals.json</c>, which tracks the initial sync of tables copied from another site.</summary>
 /// <param name="Groups">For each table, by Raft group id, the revision at which its initial sync is complete.</param>
-internal sealed record ArrivalFile(bool IsNew, Dictionary<long, long> Groups, bool HadCatalogue = false);
+internal sealed record InitialSyncFile(bool IsNew, Dictionary<long, long> Groups, bool HadCatalogue = false);
 
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true)]
-[JsonSerializable(typeof(ArrivalFile))]
-internal sealed partial class ArrivalJson : JsonSerializerContext;
+[JsonSerializable(typeof(InitialSyncFile))]
+internal sealed partial class InitialSyncJson : JsonSerializerContext;

@@ -20,7 +20,7 @@ namespace Regatta.Server.Operations;
 /// Thread-safe.
 /// </summary>
 internal sealed class HistoryPurgeAdmin(
-    Authorizer access, AccessPolicyCache control, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
+    Authorizer access, AccessPolicyCache policies, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
     WriteGate gate, SiteHealthQueries reports, RevisionPropagationCheck revisions, CallDeadlinePool deadlines)
 {
     private static readonly ServerError NotLeaderSiteError =
@@ -147,7 +147,7 @@ internal sealed class HistoryPurgeAdmin(
                 yield return new Remnant(remnant) { Site = site.Name, Table = "" };
         }
 
-        foreach (Placement forgotten in control.Policy.PlacementsBySitePattern.Values.Where(static placement => placement.IsSiteForgotten))
+        foreach (Placement forgotten in policies.Policy.PlacementsBySitePattern.Values.Where(static placement => placement.IsSiteForgotten))
             yield return new Remnant
             {
                 Site = forgotten.SitePattern,

@@ -21,9 +21,9 @@ namespace Regatta.Server.Operations;
 /// <summary>Answers the requests that the other nodes of this site send through <see cref="PeerRpcClient"/>. Thread-safe.</summary>
 internal sealed class PeerRequestHandler(
     NodeAdminClient nodes, NodeAddresses addresses, ServedTables tables, TableHashing hashing, SiteFollower follower,
-    ReplicationAdmin following, WatermarkRefresher probes, Lessor lessor, HotKeyTracker hotKeys, InitialSyncTracker arrivals,
+    ReplicationAdmin following, WatermarkRefresher probes, Lessor lessor, HotKeyTracker hotKeys, InitialSyncTracker initialSync,
     GoWriteForwarder goWrites, WitnessNodeVoter voter, TableRevisionInventory inventory,
-    NodeHealthCheck check, PeerReportSync peerReports, ReplicationCycleDetector cycles, TableDeletionFence retirement,
+    NodeHealthCheck check, PeerReportSync peerReports, ReplicationCycleDetector cycles, TableDeletionFence deletionFence,
     NodeStallDetector progress, ServerOptions options)
 {
     private readonly InFlightPeerRequests _inFlightRequests = new();
@@ -63,9 +63,9 @@ internal sealed class PeerRequestHandler(
         { Reports: { } query } => new() { Reports = peerReports.Handle(query) },
         { Health: not null } => new() { Health = check.Run() },
         { HotKeys: not null } => new() { HotKeys = hotKeys.GetReport() },
-        { Arrivals: { } groups } => new() { Arrivals = arrivals.GetSyncTargets(groups) },
+        { Arrivals: { } groups } => new() { Arrivals = initialSync.GetSyncTargets(groups) },
         { HoldWrites: { } hold } => SetGoForwardingPaused(hold.Holds),
-        { Retire: { } retire } => await retirement.HandleAsync(retire, token),
+        { Retire: { } retire } => await deletionFence.HandleAsync(retire, token),
         { Vote: { } vote } => RespondIfOpen(() => new() { Vote = voter.Vote(vote) }),
         { Inventory: not null } => RespondIfOpen(() => new() { Inventory = inventory.GetLocal() }),
         _ => throw ServerError.Invalid(

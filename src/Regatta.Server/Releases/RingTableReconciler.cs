@@ -22,7 +22,7 @@ namespace Regatta.Server.Releases;
 internal sealed partial class RingTableReconciler(
     StagedTables staged, ServedTables served, ReleaseStateCommitter decisions, TableCatalogue catalogue, PrefilledTableCreator hiddenTables,
     IGroupHost groups, HistoryBreakProposer breaks, WriteGate gate, CallDeadlinePool deadlines, ServerOptions options, TimeProvider time,
-    TableDeletionFence retirement, ILogger<RingTableReconciler> logger)
+    TableDeletionFence deletionFence, ILogger<RingTableReconciler> logger)
 {
     private static readonly TimeSpan ReconcileInterval = TimeSpan.FromSeconds(1);
 
@@ -139,7 +139,7 @@ internal sealed partial class RingTableReconciler(
     {
         if (catalogue.Find(table.Name) is not { } entry || entry.IncarnationNumber != table.Incarnation.Number)
             return;
-        await retirement.AnnounceDeletionAsync(entry, deadline.Token);
+        await deletionFence.AnnounceDeletionAsync(entry, deadline.Token);
         if (expectedRevision is not null)
         {
             // Keep the draft if a client has written to it since revision expectedRevision. A write that commits after this check is

@@ -50,11 +50,11 @@ internal sealed class KvHttpHandlers(
     public async Task<KvHttpReply> ListAsync(KvHttpRequest request)
     {
         ListCursor? cursor = request.GetString(HttpParameter.PageCursor) is { Length: > 0 } text ? ResumeTokens.ParseCursor(text) : null;
-        (KeyRange keys, FreshnessRequirement recency) =
+        (KeyRange keys, FreshnessRequirement requirement) =
             listings.PlanNextPage(request.Table, request.GetBytes(HttpParameter.Prefix), request.GetReadConsistency(), cursor);
         long limit = request.GetNumber(HttpParameter.Limit, 1, HttpParameter.MaxPageSize) ?? HttpParameter.DefaultPageSize;
         RangeQuery query = new(keys, limit, request.GetBool(HttpParameter.KeysOnly), CountOnly: false);
-        ReadResult read = await ReadAsync(request, query, recency, candidate => request.Preconditions.IsNotModified(TagOf(candidate)));
+        ReadResult read = await ReadAsync(request, query, requirement, candidate => request.Preconditions.IsNotModified(TagOf(candidate)));
         WatchResumePoint origin = listings.GetWatchOrigin(request.Table, read.Header, cursor);
         string tag = TagOf(read);
         KvHttpReply reply = request.Preconditions.IsNotModified(tag)
@@ -152,7 +152,7 @@ internal sealed class KvHttpHandlers(
     }
 
     private async Task<ReadResult> ReadAsync(
-        KvHttpRequest request, RangeQuery range, FreshnessRequirement recency, Func<ReadResult, bool> isNotModified)
+        KvHttpRequest request, RangeQuery range, FreshnessRequirement requirement, Func<ReadResult, bool> isNotModified)
     {
         Query.Paged query = new(range, AtRevision: 0);
         TimeSpan wait = request.GetBytes(HttpParameter.LongPollWait) is null
@@ -161,12 +161,12 @@ internal sealed class KvHttpHandlers(
         ReadResult read = default;
         if (wait == TimeSpan.Zero)
         {
-            read = await reads.ExecuteAsync(request.Call, request.Table, query, recency);
+            read = await reads.ExecuteAsync(request.Call, request.Table, query, requirement);
         }
         else
         {
             await streams.RunAsync(request.Context, async token => read = await blocking.ReadAsync(
-                request.Call, request.Table, query, recency, isNotModified, wait, token));
+                request.Call, request.Table, query, requirement, isNotModified, wait, token));
         }
 
         staleness.Add(request.Context, read.Origin);

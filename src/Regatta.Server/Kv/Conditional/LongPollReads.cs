@@ -15,15 +15,15 @@ internal sealed class LongPollReads(ReadPipeline reads, WatchHub watches, TimePr
     /// <param name="isUnchanged">Returns true if the client already has the given result.</param>
     /// <param name="maxWait">The maximum time to wait. The wait ends early if the table is replaced.</param>
     public async Task<ReadResult> ReadAsync(
-        Call call, ByteString table, Query.Paged query, FreshnessRequirement recency, Func<ReadResult, bool> isUnchanged, TimeSpan maxWait,
-        CancellationToken cancellationToken)
+        Call call, ByteString table, Query.Paged query, FreshnessRequirement requirement, Func<ReadResult, bool> isUnchanged,
+        TimeSpan maxWait, CancellationToken cancellationToken)
     {
         using CancellationTokenSource timeout = new(maxWait, time);
         call.IsLongPoll = true;
         bool mayWait = true;
         while (true)
         {
-            ReadResult read = await reads.ExecuteAsync(call, table, query, recency);
+            ReadResult read = await reads.ExecuteAsync(call, table, query, requirement);
             if (!mayWait || !isUnchanged(read))
                 return read;
             if (read.Page!.More)

@@ -15,7 +15,7 @@ namespace Regatta.Server.Kv.Reads;
 /// <summary>Answers reads from this node's replica, once it is as fresh as the read requires. Thread-safe.</summary>
 internal sealed class LocalReads(
     ServedTables tables, WriteGate gate, ReadFreshnessGate freshness, ReadScheduler scheduler, SortedReads sorted, TxnWorkLimiter cost,
-    InitialSyncTracker arrivals, CallDeadlinePool deadlines, ServerOptions options, TimeProvider time)
+    InitialSyncTracker initialSync, CallDeadlinePool deadlines, ServerOptions options, TimeProvider time)
 {
     // The page size of etcd's streams. It is small because Kubernetes opens one stream for each kind of resource at once.
     private const int EtcdStreamPageBytes = 256 << 10;
@@ -34,14 +34,14 @@ internal sealed class LocalReads(
     public OpenViewLimiter RangeStreamLimiter { get; } = new((int)options.MaxOpenIterations, "IterateRange");
 
     /// <summary>A serializable point read, by far the most common call, needs no snapshot, timer or thread switch.</summary>
-    public ValueTask<ReadResult> ReadAsync(Call call, ByteString name, Query query, FreshnessRequirement recency)
+    public ValueTask<ReadResult> ReadAsync(Call call, ByteString name, Query query, FreshnessRequirement requirement)
     {
         ServedTable table = tables.GetEvenIfSyncing(name);
-        if (recency.ReplacedGroupId != 0 || !table.IsInitialSyncDone)
-            return FindAndReadAsync(call, name, query, recency);
-        if (!IsPointRead(query) || !ReadFreshnessGate.CanReadImmediately(recency, table)
+        if (requirement.ReplacedGroupId != 0 || !table.IsInitialSyncDone)
+            return FindAndReadAsync(call, name, query, requirement);
+        if (!IsPointRead(query) || !ReadFreshnessGate.CanReadImmediately(requirement, table)
             || (!query.IsGoCompatible() && table.Group.Reader.Revision == 0))
-            return WaitAndReadAsync(call, table, query, recency);
+            return WaitAndReadAsync(call, table, query, requirement);
         ThrowIfOverLimits(query, table.RequestLimits);
         long timestamp = table.Freshness.FreshAsOf;
         ReadResult result = ReadPoint(table, query);
@@ -50,7 +50,7 @@ internal sealed class LocalReads(
 
     /// <param name="callerDeadline">The call's deadline if the caller has already started it, or null to start one here.</param>
     public async ValueTask<ReadResult> WaitAndReadAsync(
-        Call call, ServedTable table, Query query, FreshnessRequirement recency, CallDeadline? callerDeadline = null)
+        Call call, ServedTable table, Query query, FreshnessRequirement requirement, CallDeadline? callerDeadline = null)
     {
         ThrowIfOverLimits(query, table.RequestLimits);
         using CallDeadline? newDeadline = callerDeadline is null ? deadlines.Start(call) : null;
@@ -58,25 +58,25 @@ internal sealed class LocalReads(
         if (!query.IsGoCompatible())
             await gate.EnsureFirstRevisionAsync(table, deadline);
         (ReadResult result, TimeSpan? staleness) = await freshness.ReadAsync(
-            recency, table, deadline, () => ExecuteAsync(table, query, deadline));
+            requirement, table, deadline, () => ExecuteAsync(table, query, deadline));
         return result with { Origin = new ReadOrigin(staleness) };
     }
 
     /// <summary>Reads and sends all pages of a range from one consistent view of the table.</summary>
     public async Task<ReadOrigin> IterateAsync(
-        Call call, ByteString name, Query.Paged query, FreshnessRequirement recency, Func<ReadResult, CancellationToken, Task> send)
+        Call call, ByteString name, Query.Paged query, FreshnessRequirement requirement, Func<ReadResult, CancellationToken, Task> send)
     {
-        ServedTable table = await FindTableAsync(call, name, recency);
+        ServedTable table = await FindTableAsync(call, name, requirement);
         ThrowIfOverLimits(query, table.RequestLimits);
         long startedAt = time.GetTimestamp();
         while (true)
         {
             long timestamp;
             using (CallDeadline deadline = deadlines.Start(call))
-                timestamp = await freshness.WaitAsync(recency, table, deadline);
+                timestamp = await freshness.WaitAsync(requirement, table, deadline);
             using IDisposable slot = RangeStreamLimiter.Acquire();
             using ITableView view = OpenView(table.Group.Reader, query.Revision);
-            if (!ReadFreshnessGate.IsWithinLimit(recency, startedAt, timestamp, freshness.StalenessSince(timestamp, table)))
+            if (!ReadFreshnessGate.IsWithinLimit(requirement, startedAt, timestamp, freshness.StalenessSince(timestamp, table)))
                 continue;
             await SendPagesAsync(call, view, query.Range, _pageBytes, send, page => new(new ReadResult(table.Header(view.Revision), page)));
             return new ReadOrigin(freshness.StalenessSince(timestamp, table));
@@ -87,11 +87,12 @@ internal sealed class LocalReads(
     /// Sends the answer to an unfiltered selection in key order as pages, from one consistent view. The last page has the total count.
     /// </summary>
     public async Task StreamAsync(
-        Call call, ByteString name, EtcdRangeQuery selection, FreshnessRequirement recency, Func<ReadResult, CancellationToken, Task> send)
+        Call call, ByteString name, EtcdRangeQuery selection, FreshnessRequirement requirement,
+        Func<ReadResult, CancellationToken, Task> send)
     {
-        ServedTable table = await FindTableAsync(call, name, recency);
+        ServedTable table = await FindTableAsync(call, name, requirement);
         RequestValidation.ThrowIfOverLimits(selection.Keys, table.RequestLimits);
-        using IDisposable slot = await AdmitStreamAsync(call, table, recency);
+        using IDisposable slot = await AdmitStreamAsync(call, table, requirement);
         ITableReader reader = table.Group.Reader;
         using ITableView view = selection.Revision > 0 ? SortedReads.OpenPastView(reader, selection.Revision) : reader.OpenView();
         ReplyHeader header = table.Header(selection.Revision > 0 ? reader.Revision : view.Revision);
@@ -106,40 +107,40 @@ internal sealed class LocalReads(
         });
     }
 
-    private async ValueTask<IDisposable> AdmitStreamAsync(Call call, ServedTable table, FreshnessRequirement recency)
+    private async ValueTask<IDisposable> AdmitStreamAsync(Call call, ServedTable table, FreshnessRequirement requirement)
     {
         using CallDeadline deadline = deadlines.Start(call);
         await gate.EnsureFirstRevisionAsync(table, deadline);
-        await freshness.WaitAsync(recency, table, deadline);
+        await freshness.WaitAsync(requirement, table, deadline);
         // etcd has no such limit, and its clients do not repeat a refused stream.
         using CallDeadline queueDeadline = deadlines.Start(call, options.ApiStallTimeout);
         return await RangeStreamLimiter.AcquireAsync(queueDeadline.Token);
     }
 
-    private async ValueTask<ReadResult> FindAndReadAsync(Call call, ByteString name, Query query, FreshnessRequirement recency) =>
-        await WaitAndReadAsync(call, await FindTableAsync(call, name, recency), query, recency);
+    private async ValueTask<ReadResult> FindAndReadAsync(Call call, ByteString name, Query query, FreshnessRequirement requirement) =>
+        await WaitAndReadAsync(call, await FindTableAsync(call, name, requirement), query, requirement);
 
     /// <summary>
     /// Finds the table to read. If this node is still receiving the table's initial data, a read with a minimum revision waits for that
     /// data. Other reads wait only briefly, and only if the table was just opened.
     /// </summary>
-    private async ValueTask<ServedTable> FindTableAsync(Call call, ByteString name, FreshnessRequirement recency)
+    private async ValueTask<ServedTable> FindTableAsync(Call call, ByteString name, FreshnessRequirement requirement)
     {
         ServedTable table = tables.GetEvenIfSyncing(name);
-        if (recency.ReplacedGroupId != 0)
+        if (requirement.ReplacedGroupId != 0)
         {
-            return table.Predecessor is { } replaced && replaced.Group.GroupId == recency.ReplacedGroupId
+            return table.Predecessor is { } replaced && replaced.Group.GroupId == requirement.ReplacedGroupId
                 ? replaced
                 : throw ServerError.TableClosed.ToException();
         }
 
         if (table.IsInitialSyncDone)
             return table;
-        TimeSpan grace = arrivals.RemainingGrace(table);
-        if (recency.MinRevision > 0 || grace > TimeSpan.Zero)
+        TimeSpan grace = initialSync.RemainingGrace(table);
+        if (requirement.MinRevision > 0 || grace > TimeSpan.Zero)
         {
             using CallDeadline deadline = deadlines.Start(call);
-            using TimeLimit limit = new(recency.MinRevision > 0 ? Timeout.InfiniteTimeSpan : grace, time, deadline.Token);
+            using TimeLimit limit = new(requirement.MinRevision > 0 ? Timeout.InfiniteTimeSpan : grace, time, deadline.Token);
             await table.WaitForInitialSyncAsync(time, limit.Token);
         }
 

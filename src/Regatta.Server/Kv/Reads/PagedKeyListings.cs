@@ -26,12 +26,12 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
             "the listing cannot continue, because the table was replaced or had a history break; start again at the first page");
 
     /// <param name="cursor">The cursor from the previous page, or null for the first page.</param>
-    public (KeyRange Keys, FreshnessRequirement Recency) PlanNextPage(
-        ByteString table, ReadOnlyMemory<byte> prefix, FreshnessRequirement recency, ListCursor? cursor)
+    public (KeyRange Keys, FreshnessRequirement Requirement) PlanNextPage(
+        ByteString table, ReadOnlyMemory<byte> prefix, FreshnessRequirement requirement, ListCursor? cursor)
     {
         KeyRange keys = KeyRange.WithPrefix(prefix);
         if (cursor is null)
-            return (keys, recency);
+            return (keys, requirement);
         if (!keys.Contains(cursor.LastKey.Span))
             throw ServerError.Invalid(
                 "the cursor does not match the requested prefix; send the same prefix with every page").ToException();
@@ -46,9 +46,9 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
         ReadOnlyMemory<byte> successor = cursor.LastKey.Length == options.LimitsOf(table.ToStringUtf8()).MaxKeyBytes
             ? KeyRange.WithPrefix(cursor.LastKey).End
             : (byte[])[.. cursor.LastKey.Span, 0];
-        return (keys.StartingAt(successor), recency with
+        return (keys.StartingAt(successor), requirement with
         {
-            MinRevision = Math.Max(recency.MinRevision, cursor.WatchOrigin.Start.Revision - 1),
+            MinRevision = Math.Max(requirement.MinRevision, cursor.WatchOrigin.Start.Revision - 1),
         });
     }
 

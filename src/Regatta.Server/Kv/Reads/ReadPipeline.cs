@@ -32,7 +32,7 @@ internal sealed class ReadPipeline(
 
     /// <summary>For a paged query, returns the first page. A local read of one key completes on the caller's thread.</summary>
     /// <exception cref="ServerException">The read was refused, or could not be answered before the deadline.</exception>
-    public async ValueTask<ReadResult> ExecuteAsync(Call call, ByteString table, Query query, FreshnessRequirement recency)
+    public async ValueTask<ReadResult> ExecuteAsync(Call call, ByteString table, Query query, FreshnessRequirement requirement)
     {
         access.Authorize(call, table, query);
         RecordRead(table, query);
@@ -42,7 +42,7 @@ internal sealed class ReadPipeline(
             while (true)
             {
                 ServedTableSet snapshot = tables.Snapshot;
-                (StagedReadSource? choice, FreshnessRequirement effective) = await ChooseSourceAsync(call, table, query, recency);
+                (StagedReadSource? choice, FreshnessRequirement effective) = await ChooseSourceAsync(call, table, query, requirement);
                 Task confirmation = Task.CompletedTask;
                 try
                 {
@@ -68,7 +68,7 @@ internal sealed class ReadPipeline(
                     && call.Deadline == DateTime.MaxValue && call.DefaultDeadline is null)
                 {
                     // If a single key can be read in time, only the counting was slow. It continues where it stopped.
-                    await ExecuteAsync(call, table, query.ToBarrierQuery(), recency);
+                    await ExecuteAsync(call, table, query.ToBarrierQuery(), requirement);
                     call.DefaultDeadline = LongCountTimeout;
                 }
                 finally
@@ -87,7 +87,7 @@ internal sealed class ReadPipeline(
     /// <param name="query">A paged or a sorted range.</param>
     /// <param name="send">Sends a page. The call's session token is updated before the first page is sent.</param>
     public async Task<ReadOrigin> IterateAsync(
-        Call call, ByteString table, Query query, FreshnessRequirement recency, Func<ReadResult, CancellationToken, Task> send)
+        Call call, ByteString table, Query query, FreshnessRequirement requirement, Func<ReadResult, CancellationToken, Task> send)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.For(table.ToStringUtf8(), query));
         if (query is Query.Sorted { EtcdRange: { IsInKeyOrder: false } or { HasFilters: true } })
@@ -98,7 +98,7 @@ internal sealed class ReadPipeline(
         while (true)
         {
             ServedTableSet snapshot = tables.Snapshot;
-            (StagedReadSource? choice, FreshnessRequirement effective) = await ChooseSourceAsync(call, table, query, recency);
+            (StagedReadSource? choice, FreshnessRequirement effective) = await ChooseSourceAsync(call, table, query, requirement);
             try
             {
                 ByteString source = choice?.RingTable is null ? table : choice.RingTableName;
@@ -143,15 +143,15 @@ internal sealed class ReadPipeline(
     /// enough once it has the revision of that reply.
     /// </summary>
     private async Task StreamAsync(
-        Call call, ByteString table, Query.Sorted query, FreshnessRequirement recency, Func<ReadResult, CancellationToken, Task> send)
+        Call call, ByteString table, Query.Sorted query, FreshnessRequirement requirement, Func<ReadResult, CancellationToken, Task> send)
     {
-        if (recency.Consistency == ReadConsistency.Global)
+        if (requirement.Consistency == ReadConsistency.Global)
         {
-            long newest = (await RouteAsync(call, table, query.ToBarrierQuery(), recency)).Header.Revision;
-            recency = recency with { Consistency = ReadConsistency.Local, MinRevision = Math.Max(recency.MinRevision, newest) };
+            long newest = (await RouteAsync(call, table, query.ToBarrierQuery(), requirement)).Header.Revision;
+            requirement = requirement with { Consistency = ReadConsistency.Local, MinRevision = Math.Max(requirement.MinRevision, newest) };
         }
 
-        await local.StreamAsync(call, table, query.EtcdRange, recency, send);
+        await local.StreamAsync(call, table, query.EtcdRange, requirement, send);
     }
 
     private void RecordRead(ByteString table, Query query)
@@ -182,16 +182,16 @@ internal sealed class ReadPipeline(
 
     /// <returns>The ring to read from (null unless staged), and the freshness that the request and its session need.</returns>
     private async ValueTask<(StagedReadSource?, FreshnessRequirement)> ChooseSourceAsync(
-        Call call, ByteString table, Query query, FreshnessRequirement recency)
+        Call call, ByteString table, Query query, FreshnessRequirement requirement)
     {
-        if (recency.Consistency == ReadConsistency.Site)
+        if (requirement.Consistency == ReadConsistency.Site)
             router.ThrowIfStalled(table);
         ServedTable? served = tables.Find(table);
         // A table that is missing here might just not have been replicated yet. Only the leader site knows whether it exists.
-        if (served is null && (recency.MaxStalenessMs > 0 || (recency.MinRevision > 0 && call.AllowsForwarding)))
-            recency = recency with { Consistency = ReadConsistency.Global };
-        if (served is null && recency.Consistency != ReadConsistency.Local
-            && (gate.IsLeaderSite || recency.Consistency == ReadConsistency.Site))
+        if (served is null && (requirement.MaxStalenessMs > 0 || (requirement.MinRevision > 0 && call.AllowsForwarding)))
+            requirement = requirement with { Consistency = ReadConsistency.Global };
+        if (served is null && requirement.Consistency != ReadConsistency.Local
+            && (gate.IsLeaderSite || requirement.Consistency == ReadConsistency.Site))
         {
             using CallDeadline deadline = deadlines.Start(call);
             served = await router.CatchUpAndFindAsync(table, deadline);
@@ -200,7 +200,7 @@ internal sealed class ReadPipeline(
         if (served?.Predecessor is not null && tables.FindReplaced(table) is { } replaced
             && rings.Choose(call, replaced) is var replacedChoice && !call.IsFromSite && sessions.CanReadReplaced(call, table, replaced)
             && await replacedReads.AdmitOldTableReadAsync(
-                call, served, replacedChoice?.RingTable ?? replaced, query, recency) is { } remaining)
+                call, served, replacedChoice?.RingTable ?? replaced, query, requirement) is { } remaining)
         {
             if (query is Query.Paged range)
                 RequestValidation.ThrowIfMalformed(table, range.Range);
@@ -211,9 +211,9 @@ internal sealed class ReadPipeline(
 
         if (served is { Group.Reader.RevisionScheme.IsStaged: true })
             await rings.ConfirmStagedAsync(
-                call, served, sessions.GetTokenRevision(call, table), Math.Max(recency.MinRevision, query.Revision));
+                call, served, sessions.GetTokenRevision(call, table), Math.Max(requirement.MinRevision, query.Revision));
         long sessionRevision = await sessions.WaitForSessionTableAsync(call, table);
-        long minRevision = Math.Max(recency.MinRevision, sessionRevision);
+        long minRevision = Math.Max(requirement.MinRevision, sessionRevision);
         if (query is Query.Paged paged)
         {
             RequestValidation.ThrowIfMalformed(table, paged.Range);
@@ -223,14 +223,14 @@ internal sealed class ReadPipeline(
         // Look the table up again: the session check might have waited for a newer table of the same name.
         if (call.Session is not null)
             served = tables.Find(table);
-        if (served is null && minRevision > 0 && recency.Consistency != ReadConsistency.Global
+        if (served is null && minRevision > 0 && requirement.Consistency != ReadConsistency.Global
             && tables.Snapshot.FindFault(table.Span) is null)
             served = await router.RunAsync(
                 call, table, _ => new(tables.Find(table)), deadline => WaitForTableAsync(call, table, query, deadline));
-        return (rings.Choose(call, served), recency with
+        return (rings.Choose(call, served), requirement with
         {
             MinRevision = minRevision,
-            RequestedMinRevision = recency.MinRevision,
+            RequestedMinRevision = requirement.MinRevision,
             SessionRevision = sessionRevision,
         });
     }
@@ -263,35 +263,35 @@ internal sealed class ReadPipeline(
     /// <summary>Decides whether this site can answer a read itself. May wait for the local copy of the table to catch up.</summary>
     /// <returns>The read is forwarded to the leader site only if the returned consistency is Global.</returns>
     private async ValueTask<FreshnessRequirement> PrepareAsync(
-        Call call, ByteString table, StagedReadSource? choice, Query query, FreshnessRequirement recency)
+        Call call, ByteString table, StagedReadSource? choice, Query query, FreshnessRequirement requirement)
     {
         if (choice is not null)
         {
-            RingReadRouter.ValidateSourceBeforeRead(call, choice, query, recency);
+            RingReadRouter.ValidateSourceBeforeRead(call, choice, query, requirement);
             // Fail now if the session's revision is from another ring, because this ring's table would never reach it.
-            sessions.ThrowIfDiscarded(call, table, recency);
+            sessions.ThrowIfDiscarded(call, table, requirement);
             table = choice.RingTable is null ? table : choice.RingTableName;
         }
 
-        if (recency.ReplacedGroupId != 0)
-            return recency;
+        if (requirement.ReplacedGroupId != 0)
+            return requirement;
         // A read at a specific revision gives the same result at every site, so there is no need to ask the leader site.
         if (query.Revision > 0 && query is Query.Paged)
-            return gate.IsLeaderSite ? recency : recency with { Consistency = ReadConsistency.Local };
-        if (query.Revision > 0 && recency.Consistency == ReadConsistency.Global
+            return gate.IsLeaderSite ? requirement : requirement with { Consistency = ReadConsistency.Local };
+        if (query.Revision > 0 && requirement.Consistency == ReadConsistency.Global
             && query.Revision <= tables.Find(table)?.Group.Reader.Revision)
-            return recency with { Consistency = ReadConsistency.Site };
+            return requirement with { Consistency = ReadConsistency.Site };
 
-        bool isLagging = recency.Consistency != ReadConsistency.Global && !gate.IsLeaderSite && call.AllowsForwarding
-            && !await TryCatchUpAsync(table, recency, call.Cancellation);
-        return isLagging ? recency with { Consistency = ReadConsistency.Global } : recency;
+        bool isLagging = requirement.Consistency != ReadConsistency.Global && !gate.IsLeaderSite && call.AllowsForwarding
+            && !await TryCatchUpAsync(table, requirement, call.Cancellation);
+        return isLagging ? requirement with { Consistency = ReadConsistency.Global } : requirement;
     }
 
-    private ValueTask<ReadResult> RouteAsync(Call call, ByteString table, Query query, FreshnessRequirement recency) => router.RunAsync(
+    private ValueTask<ReadResult> RouteAsync(Call call, ByteString table, Query query, FreshnessRequirement requirement) => router.RunAsync(
         call,
         table,
-        deadline => local.WaitAndReadAsync(call, tables.Get(table), query, recency, deadline),
-        deadline => ForwardAsync(call, table, query, recency, deadline));
+        deadline => local.WaitAndReadAsync(call, tables.Get(table), query, requirement, deadline),
+        deadline => ForwardAsync(call, table, query, requirement, deadline));
 
     /// <remarks>
     /// etcd clients have no session token, so their reads take two extra steps. First, this site's history is compared with the leader
@@ -299,11 +299,11 @@ internal sealed class ReadPipeline(
     /// cannot return older data.
     /// </remarks>
     private async Task<ReadResult> ForwardAsync(
-        Call call, ByteString table, Query query, FreshnessRequirement recency, CallDeadline deadline)
+        Call call, ByteString table, Query query, FreshnessRequirement requirement, CallDeadline deadline)
     {
         ForwardedCall forwarded =
-            CreateForwardedCall(call, table, query, recency).ThrowIfComparesUnsupported((query as Query.Transaction)?.Command);
-        ReadResult result = await leaderSite.ReadAsync(forwarded, query, recency.RequestedMinRevision, deadline);
+            CreateForwardedCall(call, table, query, requirement).ThrowIfComparesUnsupported((query as Query.Transaction)?.Command);
+        ReadResult result = await leaderSite.ReadAsync(forwarded, query, requirement.RequestedMinRevision, deadline);
         try
         {
             if (call.HasEtcdSemantics && !forwarded.IsToGoRegatta)
@@ -316,32 +316,32 @@ internal sealed class ReadPipeline(
         }
     }
 
-    private ForwardedCall CreateForwardedCall(Call call, ByteString table, Query query, in FreshnessRequirement recency) =>
-        router.PrepareForwardedCall(call, table, recency.ChecksDivergence || !query.IsGoCompatible()) with
+    private ForwardedCall CreateForwardedCall(Call call, ByteString table, Query query, in FreshnessRequirement requirement) =>
+        router.PrepareForwardedCall(call, table, requirement.ChecksDivergence || !query.IsGoCompatible()) with
         {
-            SeenRevision = recency.SessionRevision,
+            SeenRevision = requirement.SessionRevision,
         };
 
     /// <summary>
     /// Waits briefly for this node to reach the read's minimum revision, and returns whether the node is fresh enough for the read. Returns
     /// false at once if the staleness bound is not met, because waiting for that would take as long as forwarding the read.
     /// </summary>
-    private async ValueTask<bool> TryCatchUpAsync(ByteString name, FreshnessRequirement recency, CancellationToken cancellationToken)
+    private async ValueTask<bool> TryCatchUpAsync(ByteString name, FreshnessRequirement requirement, CancellationToken cancellationToken)
     {
         // If the table is unknown or damaged here, the read itself reports that.
         if (tables.Find(name) is not { } table)
             return true;
         if (!table.IsInitialSyncDone)
             return false;
-        if (recency.MaxStalenessMs > 0 && !freshness.IsFreshEnough(recency.MaxStalenessMs, table))
+        if (requirement.MaxStalenessMs > 0 && !freshness.IsFreshEnough(requirement.MaxStalenessMs, table))
             return false;
-        if (recency.MinRevision <= table.Group.Reader.Revision)
+        if (requirement.MinRevision <= table.Group.Reader.Revision)
             return true;
 
         using TimeLimit limit = new(WaitBeforeForwarding, time, cancellationToken);
         try
         {
-            await table.Group.WaitForRevisionAsync(recency.MinRevision, limit.Token);
+            await table.Group.WaitForRevisionAsync(requirement.MinRevision, limit.Token);
             return true;
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)

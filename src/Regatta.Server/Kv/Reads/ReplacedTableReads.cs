@@ -19,31 +19,31 @@ internal sealed class ReplacedTableReads(
     /// <param name="source">The old table, or its ring's copy if it is staged.</param>
     /// <returns>What the read still needs from <c>source</c>, or null if it needs the replacement.</returns>
     public async ValueTask<FreshnessRequirement?> AdmitOldTableReadAsync(
-        Call call, ServedTable replacement, ServedTable source, Query query, FreshnessRequirement recency)
+        Call call, ServedTable replacement, ServedTable source, Query query, FreshnessRequirement requirement)
     {
         // Waiting for a revision or a watermark would not help, because the old table receives no more changes.
         bool isStaged = source.Group.Reader.RevisionScheme.IsStaged;
-        if (Math.Max(recency.MinRevision, query.Revision) > source.Group.Reader.Revision
-            || (recency.MaxStalenessMs > 0 && (isStaged || !freshness.IsFreshEnough(recency.MaxStalenessMs, source))))
+        if (Math.Max(requirement.MinRevision, query.Revision) > source.Group.Reader.Revision
+            || (requirement.MaxStalenessMs > 0 && (isStaged || !freshness.IsFreshEnough(requirement.MaxStalenessMs, source))))
             return null;
-        return recency.Consistency switch
+        return requirement.Consistency switch
         {
-            ReadConsistency.Local => recency,
+            ReadConsistency.Local => requirement,
             ReadConsistency.Site when !isStaged && await IsLatestAtSiteAsync(call, replacement, source) =>
-                recency with { Consistency = ReadConsistency.Local },
+                requirement with { Consistency = ReadConsistency.Local },
             _ => null,
         };
     }
 
     /// <summary>Whether a read failed because its table was replaced while it ran.</summary>
     /// <param name="snapshot">The tables that this node served when the read began.</param>
-    public bool ShouldRetry(ServedTableSet snapshot, ByteString name, in FreshnessRequirement recency, Exception failure)
+    public bool ShouldRetry(ServedTableSet snapshot, ByteString name, in FreshnessRequirement requirement, Exception failure)
     {
         bool isTransient = failure is TableClosedException or ServerException { Error.Kind: ErrorKind.Unavailable or ErrorKind.NoLeader };
         if (!isTransient || tables.CloseError is not null)
             return false;
-        return recency.ReplacedGroupId != 0
-            ? tables.FindReplaced(name)?.Group.GroupId != recency.ReplacedGroupId
+        return requirement.ReplacedGroupId != 0
+            ? tables.FindReplaced(name)?.Group.GroupId != requirement.ReplacedGroupId
             : snapshot.TryGet(name.Span, out ServedTable? table) && catalogue.FindTombstone(table.Group.GroupId) is { ReplacedBy: > 0 };
     }
 

@@ -53,15 +53,15 @@ internal sealed class RingReadRouter(
     /// <exception cref="ServerException">
     /// The client asked for another ring's revision, or the staged table itself was chosen although the read needs a ring's copy of it.
     /// </exception>
-    public static void ValidateSourceBeforeRead(Call call, StagedReadSource choice, Query query, in FreshnessRequirement recency)
+    public static void ValidateSourceBeforeRead(Call call, StagedReadSource choice, Query query, in FreshnessRequirement requirement)
     {
         if (choice.IsFromOtherRing(query.Revision) && !call.IsFromSite)
             throw ServerError.OtherRing(query.Revision).ToException();
         if (choice.RingTable is not null)
             return;
-        long minRevision = Math.Max(recency.MinRevision, query.Revision);
+        long minRevision = Math.Max(requirement.MinRevision, query.Revision);
         bool isAhead = choice.IsAwaitingRing(minRevision) || (call.IsFromSite && choice.IsFromOtherRing(minRevision));
-        if (isAhead || (NeedsLatest(query, recency) && choice.Table.Group.Reader.Revision != choice.StagedSinceRevision))
+        if (isAhead || (NeedsLatest(query, requirement) && choice.Table.Group.Reader.Revision != choice.StagedSinceRevision))
             throw RingNotReadyError.ToException();
     }
 
@@ -69,10 +69,10 @@ internal sealed class RingReadRouter(
     /// Waits until this node's release plan, or other state that <c>Choose</c> relied on, is as fresh as the read requires.
     /// <c>VerifySourceAfterRead</c> can then tell whether the right table was chosen. This method can run concurrently with the read.
     /// </summary>
-    public Task WaitForFreshRoutingAsync(Call call, StagedReadSource? choice, Query query, in FreshnessRequirement recency) =>
-        choice is null || !NeedsLatest(query, recency) ? Task.CompletedTask
-        : choice.RingTable is not null ? ConfirmPlanAsync(call, choice.Table, recency)
-        : recency.Consistency == ReadConsistency.Site && !gate.CanWrite(choice.Table) ? ConfirmRingMissingAsync(call, choice)
+    public Task WaitForFreshRoutingAsync(Call call, StagedReadSource? choice, Query query, in FreshnessRequirement requirement) =>
+        choice is null || !NeedsLatest(query, requirement) ? Task.CompletedTask
+        : choice.RingTable is not null ? ConfirmPlanAsync(call, choice.Table, requirement)
+        : requirement.Consistency == ReadConsistency.Site && !gate.CanWrite(choice.Table) ? ConfirmRingMissingAsync(call, choice)
         : Task.CompletedTask;
 
     /// <summary>
@@ -82,14 +82,14 @@ internal sealed class RingReadRouter(
     /// </summary>
     /// <exception cref="ServerException">The choice was out of date, so the read must be retried.</exception>
     public void VerifySourceAfterRead(
-        Call call, ByteString name, StagedReadSource? choice, Query query, in FreshnessRequirement recency, in ReplyHeader header)
+        Call call, ByteString name, StagedReadSource? choice, Query query, in FreshnessRequirement requirement, in ReplyHeader header)
     {
         // Fast path for a table that was not staged when the read began. A staged table uses only revisions that are multiples of
         // StagedRevisionScheme.RevisionStride, so an answer with any other revision was read while the table was still not staged.
-        if (choice is null && (header.Revision % StagedRevisionScheme.RevisionStride != 0 || recency.ReplacedGroupId != 0))
+        if (choice is null && (header.Revision % StagedRevisionScheme.RevisionStride != 0 || requirement.ReplacedGroupId != 0))
             return;
         if (HasSourceChanged(call, name, choice) || (choice is not null && header.GroupId != choice.Source.Group.GroupId)
-            || (choice is { RingTable: null } && NeedsLatest(query, recency) && header.Revision != choice.StagedSinceRevision))
+            || (choice is { RingTable: null } && NeedsLatest(query, requirement) && header.Revision != choice.StagedSinceRevision))
             throw RingNotReadyError.ToException();
     }
 
@@ -133,8 +133,8 @@ internal sealed class RingReadRouter(
             throw deadline.NotArrivedError(RingNotReadyError.Message);
     }
 
-    private static bool NeedsLatest(Query query, in FreshnessRequirement recency) =>
-        query.Revision == 0 && (recency.Consistency != ReadConsistency.Local || recency.MaxStalenessMs > 0);
+    private static bool NeedsLatest(Query query, in FreshnessRequirement requirement) =>
+        query.Revision == 0 && (requirement.Consistency != ReadConsistency.Local || requirement.MaxStalenessMs > 0);
 
     private bool HasSourceChanged(Call call, ByteString name, StagedReadSource? choice) =>
         Choose(call, choice?.Table ?? tables.Find(name))?.Source != choice?.Source;

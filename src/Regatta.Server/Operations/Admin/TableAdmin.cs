@@ -19,7 +19,7 @@ namespace Regatta.Server.Operations.Admin;
 /// </summary>
 internal sealed class TableAdmin(
     Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, TableCapacityCheck admission, ServedTables served,
-    TableDeletionFence retirement, WriteGate gate, LeaderSiteRouter router, SessionConsistency sessions, ForwardedTableChanges forwarded,
+    TableDeletionFence deletionFence, WriteGate gate, LeaderSiteRouter router, SessionConsistency sessions, ForwardedTableChanges forwarded,
     CallDeadlinePool deadlines)
 {
     /// <returns>The id of the table's Raft group.</returns>
@@ -158,7 +158,7 @@ internal sealed class TableAdmin(
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
             CatalogueTable table = catalogue.Find(name) ?? throw ServerError.Invalid("table not found").ToException();
             await ThrowIfStagedAsync(name, deadline);
-            await retirement.AnnounceDeletionAsync(table, deadline.Token);
+            await deletionFence.AnnounceDeletionAsync(table, deadline.Token);
             ProposalOutcome outcome = await gate.AwaitAndConfirmWitnessLeaseAsync(
                 catalogue.DeleteAsync(table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token), deadline);
             TxnResult deleted = outcome.ResultOrThrow<TxnResult>(deadline);

@@ -20,7 +20,7 @@ namespace Regatta.Server.Operations.Backups;
 
 /// <summary>Restores tables at the leader site. Clients do not see a table until it is fully restored. Thread-safe.</summary>
 internal sealed partial class TableRestores(
-    PrefilledTableCreator hidden, TableCatalogue catalogue, IGroupHost groups, Authorizer access, WriteGate gate, ServedTables served,
+    PrefilledTableCreator creator, TableCatalogue catalogue, IGroupHost groups, Authorizer access, WriteGate gate, ServedTables served,
     HistoryBreakProposer breaks, NodeDirectory directory, ServerOptions options, StagedTableRestoreGuard staged,
     ILogger<TableRestores> logger)
 {
@@ -118,7 +118,7 @@ internal sealed partial class TableRestores(
     {
         (string name, bool replaces, SnapshotManifest manifest) = (table.Name, table.Replace, files.Manifest);
         breaks.ThrowIfClockIsWrong(table.BumpRevision);
-        long incarnation = await hidden.CreateAsync(PlanAsync, preemptedName: null, cancellationToken);
+        long incarnation = await creator.CreateAsync(PlanAsync, preemptedName: null, cancellationToken);
         if (!table.DryRun)
             LogRestored(name, CatalogueKeys.ToGroupId(incarnation), manifest.Applied.Revision);
         return incarnation;
@@ -136,7 +136,7 @@ internal sealed partial class TableRestores(
                 name, firstRevision, Import: null,
                 async (restore, group) =>
                 {
-                    await hidden.InstallFilesAsync(group, files, cancellationToken);
+                    await creator.InstallFilesAsync(group, files, cancellationToken);
                     reauthorize();
                     using (StagedView view = new(group.Reader, manifest.Applied.Incarnation))
                         backupDecision = view.ReadDecision();

@@ -26,7 +26,7 @@ namespace Regatta.Server.Operations.Health;
 /// <summary>Serves the operators' status calls about this node and its tables. Thread-safe.</summary>
 internal sealed class NodeStatusHandler(
     Authorizer access, NodeDirectory directory, IGroupHost groups, ServedTables served, SiteLeadership leadership,
-    ReplicationAdmin following, NodeReadiness readiness, HotKeyTracker hotKeys, EpochGossip gossip, AccessPolicyCache control,
+    ReplicationAdmin following, NodeReadiness readiness, HotKeyTracker hotKeys, EpochGossip gossip, AccessPolicyCache policies,
     PeerRpcClient rpc, ServerOptions options, TimeProvider time)
 {
     /// <summary>
@@ -75,12 +75,12 @@ internal sealed class NodeStatusHandler(
     }
 
     /// <summary>Show these only to callers who can read all tables.</summary>
-    public IEnumerable<string> PendingRevocationWarnings() => control.Policy.RevocationsDeferredForLockout.Select(static record =>
+    public IEnumerable<string> PendingRevocationWarnings() => policies.Policy.RevocationsDeferredForLockout.Select(static record =>
         $"{record} was revoked at a former leader site, but is still valid here, because no administrator would remain without it; "
             + "add an administrator and revoke it again, or grant it again to keep it");
 
     /// <param name="owner">Whose tokens to include, or null for all.</param>
-    public IEnumerable<string> TokenExpiryWarnings(string? owner) => control.Policy.ExpiringTokens(time.GetUtcNow())
+    public IEnumerable<string> TokenExpiryWarnings(string? owner) => policies.Policy.ExpiringTokens(time.GetUtcNow())
         .Where(token => owner is null || token.Owner.Name == owner)
         .Select(static token => $"{token.Owner} at {token.ExpiresAt:u}").ToArray() is [_, ..] tokens
         ? [$"tokens expire soon: {NameList.FormatNames(tokens)}; create new ones with `regatta access token create`"]
@@ -88,7 +88,7 @@ internal sealed class NodeStatusHandler(
 
     /// <summary>At the leader site, names the joined sites that are still refused after a restore.</summary>
     public IEnumerable<string> UnadmittedSiteWarnings() =>
-        leadership.IsLeaderSite && control.Policy.Invitations.SitesAwaitingAdmission.ToArray() is [_, ..] sites
+        leadership.IsLeaderSite && policies.Policy.Invitations.SitesAwaitingAdmission.ToArray() is [_, ..] sites
             ? [$"joined sites wait to be admitted after a restore: {NameList.FormatNames(sites)}"]
             : [];
 

@@ -20,7 +20,7 @@ namespace Regatta.Server.Operations.Health;
 /// </remarks>
 internal sealed class RevisionPropagationCheck(
     Authorizer access, ServedTables served, SiteHealthQueries reports, TablePositionTracker positions, SiteLeadership leadership,
-    RingAlias alias, StagedTables staged, AccessPolicyCache control, EpochGossip gossip, WitnessLease lease, ReadFreshnessGate freshness,
+    RingAlias alias, StagedTables staged, AccessPolicyCache policies, EpochGossip gossip, WitnessLease lease, ReadFreshnessGate freshness,
     CallDeadlinePool deadlines, ServerOptions options, TimeProvider time)
 {
     private const uint MaxWaitMs = 60_000;
@@ -142,7 +142,7 @@ internal sealed class RevisionPropagationCheck(
         IEnumerable<Caller> identities = nodes.Where(static node => node.Who is not null)
             .Select(SitePlacements.IdentityOf).DefaultIfEmpty(Caller.FromSiteName(site.Name));
         bool hasTable = site.Leads || site.Positions.Any(position => position.Table == table && position.Incarnation != 0);
-        return hasTable || identities.Any(identity => control.Policy.CanReplicate(identity, table))
+        return hasTable || identities.Any(identity => policies.Policy.CanReplicate(identity, table))
             ? null
             : new RevisionAtSite
             {

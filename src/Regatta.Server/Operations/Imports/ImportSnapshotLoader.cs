@@ -20,7 +20,7 @@ namespace Regatta.Server.Operations.Imports;
 /// snapshot's revision, so that revision numbers match the source's. Thread-safe.
 /// </summary>
 internal sealed partial class ImportSnapshotLoader(
-    TableImports imports, PrefilledTableCreator hidden, TableCatalogue catalogue, IGroupHost groups, CallDeadlinePool deadlines,
+    TableImports imports, PrefilledTableCreator creator, TableCatalogue catalogue, IGroupHost groups, CallDeadlinePool deadlines,
     ServerOptions options, ILogger<ImportSnapshotLoader> logger)
 {
     private const int MaxSourceIdLength = 128;
@@ -54,7 +54,7 @@ internal sealed partial class ImportSnapshotLoader(
             first.Table, first.Revision, new TableImport(first.Source, Finished: 0),
             (restore, group) => FillAsync(restore, group, ReadPagesAsync(first, receive, cancellationToken), cancellationToken),
             existing => CheckReplaceableAsync(existing, first.Restarts, cancellationToken));
-        long incarnation = await hidden.CreateAsync(table, cancellationToken);
+        long incarnation = await creator.CreateAsync(table, cancellationToken);
         LogLoaded(first.Table, first.Source, first.Revision);
         return new ImportStatus { Incarnation = incarnation, Revision = first.Revision, Source = first.Source };
     }

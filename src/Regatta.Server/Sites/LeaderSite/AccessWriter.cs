@@ -16,7 +16,7 @@ namespace Regatta.Server.Sites.LeaderSite;
 /// </summary>
 /// <param name="getLocalKeyHashes">Returns the hashes of the keys in this node's certificates.</param>
 internal sealed partial class AccessWriter(
-    TableCatalogue catalogue, AccessPolicyCache control, Authorizer access, SiteLeadership leadership, WriteGate gate,
+    TableCatalogue catalogue, AccessPolicyCache policies, Authorizer access, SiteLeadership leadership, WriteGate gate,
     CallDeadlinePool deadlines, ServedTables served, WitnessLease lease, WitnessLeaseRenewer renewal,
     Func<IEnumerable<string>> getLocalKeyHashes)
 {
@@ -135,7 +135,7 @@ internal sealed partial class AccessWriter(
     {
         try
         {
-            control.Load();
+            policies.Load();
         }
         catch (TableClosedException)
         {

@@ -24,7 +24,7 @@ namespace Regatta.Server.Sites.LeaderSite;
 /// </remarks>
 internal sealed class SiteRequestHandler(
     Authorizer access, SessionConsistency sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership,
-    WriteGate gate, EpochGossip gossip, HandoverHandler appointment, TableRevisionInventory inventory, HistoryBreakProposer breaks,
+    WriteGate gate, EpochGossip gossip, HandoverHandler handover, TableRevisionInventory inventory, HistoryBreakProposer breaks,
     AccessWriter rules, SitePlacements placements, UpstreamOfferExchange offers, ReplicationCycleDetector cycles, WitnessNodeVoter voter,
     HealthReportCache latestReports, DownstreamReportHandler reports, WatermarkMessages messages, CallDeadlinePool deadlines,
     TimeProvider time)
@@ -138,7 +138,7 @@ internal sealed class SiteRequestHandler(
         return await MapInvalidDataAsync(async () =>
         {
             ThrowIfOtherDeployment(request.HistoryId);
-            await appointment.HandOverAsync(
+            await handover.HandOverAsync(
                 request.Node ?? throw ServerError.Invalid("the field 'node' must be set to a node of the site to promote").ToException(),
                 call.CallingSite, deadline);
             return new AppointResponse();

@@ -20,7 +20,7 @@ namespace Regatta.Server.Sites.Lifecycle;
 /// </remarks>
 internal sealed partial class PrefilledTableCreator(
     TableCatalogue catalogue, TableReconciler reconciler, TableCapacityCheck admission, IGroupHost groups, ServerOptions options,
-    TableDeletionFence retirement, PeerRpcClient rpc, TimeProvider time, ILogger<PrefilledTableCreator> logger)
+    TableDeletionFence deletionFence, PeerRpcClient rpc, TimeProvider time, ILogger<PrefilledTableCreator> logger)
 {
     private static readonly TimeSpan AbortTimeout = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan PingTimeout = TimeSpan.FromSeconds(5);
@@ -242,7 +242,7 @@ internal sealed partial class PrefilledTableCreator(
                     throw ConcurrentChangeError.ToException(WriteOutcome.NotApplied);
                 if (existing is not null && existing.IncarnationNumber != retiredNumber)
                 {
-                    await retirement.AnnounceDeletionAsync(existing, cancellationToken);
+                    await deletionFence.AnnounceDeletionAsync(existing, cancellationToken);
                     retiredNumber = existing.IncarnationNumber;
                     // Repeat the checks. The catalogue might have changed while we marked the old table as about to be replaced.
                     continue;

@@ -31,8 +31,8 @@ internal sealed partial class TableReconciler
         foreach (ServedTable table in tables)
             table.Predecessor = null;
         long[] arrived = [.. tables.Select(static table => table.Group.GroupId)
-            .Where(id => arrivals.Get(id).TargetRevision != InitialSyncTarget.UnknownRevision)];
+            .Where(id => initialSync.Get(id).TargetRevision != InitialSyncTarget.UnknownRevision)];
         if (arrived.Length > 0)
-            arrivals.ExpectGroups(arrived, host.GroupsOnDisk);
+            initialSync.ExpectGroups(arrived, host.GroupsOnDisk);
     }
 }

@@ -23,7 +23,7 @@ namespace Regatta.Server.Sites.Lifecycle;
 /// group's id.
 /// </remarks>
 internal sealed partial class TableReconciler(
-    IGroupHost host, TableCatalogue catalogue, ServerOptions options, ServedTables served, InitialSyncStore arrivals,
+    IGroupHost host, TableCatalogue catalogue, ServerOptions options, ServedTables served, InitialSyncStore initialSync,
     SiteLeadership leadership, SitePlacements placements, TimeProvider time, ILogger<TableReconciler> logger)
 {
     // Tables are opened in parallel, because opening one mostly waits for disk I/O.
@@ -216,7 +216,7 @@ internal sealed partial class TableReconciler(
             return true;
         bool isCurrent = true;
         HashSet<long> onDisk = [.. host.GroupsOnDisk];
-        arrivals.ExpectGroups(
+        initialSync.ExpectGroups(
             [.. missing.Where(table => !onDisk.Contains(table.GroupId) && !leadership.HasCreatedTable(table.IncarnationNumber))
                 .Select(static table => table.GroupId)],
             onDisk);
@@ -287,7 +287,7 @@ internal sealed partial class TableReconciler(
             FirstRevision = table.FirstRevision,
             GoShardId = table.GoShardId,
             RequestLimits = options.LimitsOf(table.Name),
-            InitialSync = arrivals.Get(table.GroupId),
+            InitialSync = initialSync.Get(table.GroupId),
             FindDamage = () => host.Repairs.GetDamage(table.GroupId),
             OpenedAt = time.GetTimestamp(),
         };

@@ -167,8 +167,8 @@ internal sealed class HealthReportCache(TimeProvider time, long maxBytes)
         if (!report.HasAgeMs || report.AgeMs > MaxValidAgeMs)
             return;
         TimeSpan createdAt = asOf - TimeSpan.FromMilliseconds(report.AgeMs);
-        TimestampedReport dated =
+        TimestampedReport timestamped =
             new(_duplicateDetector.RecordAndFlagClones(report, createdAt, Uptime), createdAt, shouldForward) { Source = source };
-        _store.Add(site, dated, isLocal, Uptime);
+        _store.Add(site, timestamped, isLocal, Uptime);
     }
 }

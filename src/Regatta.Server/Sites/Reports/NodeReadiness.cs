@@ -12,7 +12,7 @@ namespace Regatta.Server.Sites.Reports;
 /// Reports, per table, whether this node can serve reads and writes. Thread-safe; cheap enough to be called several times a second.
 /// </summary>
 internal sealed class NodeReadiness(
-    ServedTables served, IGroupHost groups, SiteFollower follower, InitialSyncTracker arrivals, StartupStatus progress,
+    ServedTables served, IGroupHost groups, SiteFollower follower, InitialSyncTracker initialSync, StartupStatus progress,
     SiteLeadership leadership, WriteGate gate, TableReconciler reconciler, NodeStallDetector node)
 {
     private const int MaxListedNames = 10;
@@ -45,7 +45,7 @@ internal sealed class NodeReadiness(
             : [];
         return
         [
-            .. disk, .. arrivals.GetNotReadyReasons(), .. DescribeWriteBlock(tables) is { } reason ? [reason] : Array.Empty<string>(),
+            .. disk, .. initialSync.GetNotReadyReasons(), .. DescribeWriteBlock(tables) is { } reason ? [reason] : Array.Empty<string>(),
             .. tables.Faults.Values.Select(static fault => fault.Message), .. tables.Tables.Select(DescribeFault).OfType<string>(),
             .. DescribeLeaderless(tables, groups.PeerRpc), .. follower.HasUpstream ? [] : CycleWarnings(),
         ];
@@ -73,8 +73,8 @@ internal sealed class NodeReadiness(
             + (disk.Level == DiskLevel.Full ? "; its disk counts as full, so its tables do not change" : ""));
 
     /// <summary>Returns a warning for each table whose initial fetch is still unfinished after the grace period.</summary>
-    public IEnumerable<string> MissingTableWarnings() => arrivals.SyncingTables
-        .Where(table => arrivals.RemainingGrace(table) <= TimeSpan.Zero).Take(MaxListedNames)
+    public IEnumerable<string> MissingTableWarnings() => initialSync.SyncingTables
+        .Where(table => initialSync.RemainingGrace(table) <= TimeSpan.Zero).Take(MaxListedNames)
         .Select(static table =>
             table.StillSyncingMessage + (table.Predecessor is null ? "" : "; stale reads get the table from before the restore"));
 

@@ -32,15 +32,15 @@ internal static class ReportDeltas
     /// <summary>Adds a health report to the delta, either in full or as an update of only its age, staleness, backup age and lag.</summary>
     /// <param name="isKnown">Whether the receiver already has the rest of the report, so that the update is enough.</param>
     /// <returns>The number of bytes added.</returns>
-    public static int Add(this ReportDelta delta, TimestampedReport dated, bool isKnown, TimeSpan now)
+    public static int Add(this ReportDelta delta, TimestampedReport timestamped, bool isKnown, TimeSpan now)
     {
-        if (isKnown && dated.Report.Edition != 0)
+        if (isKnown && timestamped.Report.Edition != 0)
         {
-            delta.Renewals.Add(RenewalOf(dated.Report, now - dated.CreatedAt));
+            delta.Renewals.Add(RenewalOf(timestamped.Report, now - timestamped.CreatedAt));
             return delta.Renewals[^1].CalculateSize();
         }
 
-        SiteReport full = HealthReportCache.WithAge(dated.Report, now - dated.CreatedAt);
+        SiteReport full = HealthReportCache.WithAge(timestamped.Report, now - timestamped.CreatedAt);
         while (full.Stalest.Count > MaxListedStaleTables)
             full.Stalest.RemoveAt(full.Stalest.Count - 1);
         delta.Reports.Add(full);

@@ -46,9 +46,9 @@ internal sealed class ReadFreshnessGate(
     /// Whether a read can be answered immediately: it is a local read with no staleness limit, and the table has reached the requested
     /// minimum revision.
     /// </summary>
-    public static bool CanReadImmediately(in FreshnessRequirement recency, ServedTable table) =>
-        recency is { Consistency: ReadConsistency.Local, MaxStalenessMs: 0 }
-            && (recency.MinRevision == 0 || recency.MinRevision <= table.Group.Reader.Revision);
+    public static bool CanReadImmediately(in FreshnessRequirement requirement, ServedTable table) =>
+        requirement is { Consistency: ReadConsistency.Local, MaxStalenessMs: 0 }
+            && (requirement.MinRevision == 0 || requirement.MinRevision <= table.Group.Reader.Revision);
 
     /// <summary>Rounds up, so that the reported staleness is never too low.</summary>
     public static long CeilingMs(TimeSpan staleness) =>
@@ -90,15 +90,15 @@ internal sealed class ReadFreshnessGate(
     /// </summary>
     /// <exception cref="ServerException">The required freshness was not reached before the deadline.</exception>
     public async ValueTask<(T Result, TimeSpan? Staleness)> ReadAsync<T>(
-        FreshnessRequirement recency, ServedTable table, CallDeadline deadline, Func<ValueTask<T>> read)
+        FreshnessRequirement requirement, ServedTable table, CallDeadline deadline, Func<ValueTask<T>> read)
     {
         long arrivedAt = time.GetTimestamp();
         while (true)
         {
-            long timestamp = await WaitAsync(recency, table, deadline);
+            long timestamp = await WaitAsync(requirement, table, deadline);
             T result = await read();
             TimeSpan? staleness = StalenessSince(timestamp, table);
-            if (IsWithinLimit(recency, arrivedAt, timestamp, staleness))
+            if (IsWithinLimit(requirement, arrivedAt, timestamp, staleness))
                 return (result, staleness);
         }
     }
@@ -107,25 +107,25 @@ internal sealed class ReadFreshnessGate(
     /// Whether a read meets the call's staleness limit, given the watermark <paramref name="timestamp"/> taken before that read.
     /// </summary>
     /// <param name="arrivedAt">When the call arrived. A read that sees all writes committed before this time meets any limit.</param>
-    public static bool IsWithinLimit(in FreshnessRequirement recency, long arrivedAt, long timestamp, TimeSpan? staleness) =>
-        recency.MaxStalenessMs == 0
+    public static bool IsWithinLimit(in FreshnessRequirement requirement, long arrivedAt, long timestamp, TimeSpan? staleness) =>
+        requirement.MaxStalenessMs == 0
         || (timestamp >= arrivedAt && staleness is not null)
-        || staleness?.TotalMilliseconds <= recency.MaxStalenessMs;
+        || staleness?.TotalMilliseconds <= requirement.MaxStalenessMs;
 
     /// <returns>The table's watermark timestamp. From now on, reads see every write that was committed before that time.</returns>
     /// <exception cref="ServerException">The required freshness was not reached before the deadline.</exception>
-    public async ValueTask<long> WaitAsync(FreshnessRequirement recency, ServedTable table, CallDeadline deadline)
+    public async ValueTask<long> WaitAsync(FreshnessRequirement requirement, ServedTable table, CallDeadline deadline)
     {
-        if (recency.Consistency != ReadConsistency.Local)
+        if (requirement.Consistency != ReadConsistency.Local)
             await SiteBarrierAsync(table, deadline);
         // Only the leader site can serve a global read. Check this after the read barrier, because a handover to another site might have
         // been applied during the wait.
-        if (recency.Consistency == ReadConsistency.Global && !acceptsWrites(table))
+        if (requirement.Consistency == ReadConsistency.Global && !acceptsWrites(table))
             throw ServerError.NotLeaderSite.ToException();
-        if (recency.MinRevision > table.Group.Reader.Revision)
-            await WaitForRevisionAsync(recency.MinRevision, table.Group, deadline);
-        if (recency.MaxStalenessMs > 0)
-            await WaitForFreshnessAsync(recency.MaxStalenessMs, table, deadline);
+        if (requirement.MinRevision > table.Group.Reader.Revision)
+            await WaitForRevisionAsync(requirement.MinRevision, table.Group, deadline);
+        if (requirement.MaxStalenessMs > 0)
+            await WaitForFreshnessAsync(requirement.MaxStalenessMs, table, deadline);
         return GetFreshAsOf(table);
     }
 
