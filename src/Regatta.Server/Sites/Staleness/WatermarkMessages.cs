@@ -22,15 +22,12 @@ internal sealed class WatermarkMessages(ServedTables tables, Guid history, TimeP
     /// When the request was received. The reply gives each watermark's age at this time. The requester treats that as the age when it sent
     /// the request, which was earlier, so it never underestimates the staleness.
     /// </param>
-    public ProbeResponse EncodeLatest(long receivedAt) => EncodeLatest(receivedAt, static _ => true);
-
-    /// <summary>Returns the freshness watermarks of only those tables that the requesting site is allowed to store.</summary>
-    public ProbeResponse EncodeLatest(long receivedAt, Func<string, bool> isAllowed)
+    public ProbeResponse EncodeLatest(long receivedAt)
     {
         List<(ServedTable, FreshnessWatermark)> watermarks = [];
         foreach (ServedTable table in tables.Snapshot.Tables)
         {
-            if (table.Freshness.Latest is { } latest && isAllowed(table.Name))
+            if (table.Freshness.Latest is { } latest)
                 watermarks.Add((table, latest));
         }
 
