@@ -49,7 +49,7 @@ let private leaveBehind (context: FaultContext) =
 
                         return
                             if isBehind then
-                                Injected "it needs a whole state"
+                                Injected "it needs a snapshot"
                             else
                                 NotInjected "after 40 s a node of the leader site still had the history, or did not answer"
                     } }

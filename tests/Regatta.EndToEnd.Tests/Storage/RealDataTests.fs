@@ -235,18 +235,18 @@ let private byLog =
         "the Debian archive's package records reach a follower site started later, by the log: equal hashes on all nodes of both sites"
         (fun () ->
             task {
-                let! oldest, states = followerTest "by the log" []
-                Expect.equal (oldest, states) (1UL, 0) "the leader site's oldest revision, and whole states"
+                let! oldest, snapshots = followerTest "by the log" []
+                Expect.equal (oldest, snapshots) (1UL, 0) "the leader site's oldest revision, and snapshots"
             })
 
-let private byState =
+let private bySnapshot =
     Case.ofTask
         "the Debian archive's package records reach a follower site started later, by snapshots: equal hashes on all nodes of both sites"
         (fun () ->
             task {
-                let! oldest, states = followerTest "by a whole state" [ "--changelog.max-count"; "1000" ]
+                let! oldest, snapshots = followerTest "by a snapshot" [ "--changelog.max-count"; "1000" ]
                 Expect.isGreaterThan oldest 1UL "the leader site's oldest revision"
-                Expect.equal states 3 "whole states, one on each node"
+                Expect.equal snapshots 3 "snapshots, one on each node"
             })
 
-let tests = testList "real data" [ roundTrip; Tier.long wiped; byLog; Tier.long byState ]
+let tests = testList "real data" [ roundTrip; Tier.long wiped; byLog; Tier.long bySnapshot ]

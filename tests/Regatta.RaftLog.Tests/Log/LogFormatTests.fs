@@ -35,7 +35,7 @@ let private formats =
           testCase "a record under the key of another one is refused"
           <| fun () ->
               let record = sealedRecord 10001L 42L 7L [| 1uy; 2uy; 3uy |]
-              Expect.isNull (LogRecord.FindDamage(ReadOnlySpan record, 10001L, 42L)) "sound in its place"
+              Expect.isNull (LogRecord.FindDamage(ReadOnlySpan record, 10001L, 42L)) "its own group and index"
               Expect.isNotNull (LogRecord.FindDamage(ReadOnlySpan record, 10001L, 43L)) "another index"
               Expect.isNotNull (LogRecord.FindDamage(ReadOnlySpan record, 10002L, 42L)) "another group"
 
