@@ -39,8 +39,9 @@ let private staysLive () =
     Expect.equal (traces (seeds 3 1 (plan "liveness/hung-disk"))) [ List.last (traces output) ] "the trace in another process"
 
 let private passAll (folder: string) () =
-    for file in Directory.GetFiles(Path.Combine(scenarios, folder)) do
-        seeds 1 2 [ "--plan"; file ] |> ignore
+    let path = Path.Combine(scenarios, folder)
+    let files = Directory.GetFiles path
+    Expect.hasLength (traces (seeds 1 2 [ "--plans"; path ])) (2 * files.Length) "runs"
 
 let private repairsTables () =
     let output = simulate ("--logs" :: plan "repairs/both-sources")
@@ -93,6 +94,7 @@ let tests =
     testList
         "simulator"
         [ testCase "random seeds have no findings, and the same traces in another process" repeats
+          Tier.medium (testCase "plans that once broke a recovery have no findings" (passAll "recoveries"))
           testCase "each kind of exemption cites an entry of the known limits" citesKnownLimits
           Tier.medium (testCase "the answers of a replaced leader site are exempt only without witnesses" exemptsOnlyWithoutWitnesses)
           Tier.medium (testCase "a batch that was killed continues with the next seed" resumes)
@@ -100,6 +102,5 @@ let tests =
           Tier.medium (testCase "with permanent faults, plans that once stopped a site make progress" (passAll "liveness"))
           Tier.medium (testCase "damaged tables are repaired from a peer and from the upstream" repairsTables)
           Tier.medium (testCase "plans that once broke a repair have no findings" (passAll "repairs"))
-          Tier.medium (testCase "plans that once broke a recovery have no findings" (passAll "recoveries"))
           Tier.medium (testCase "a run is shrunk to a few steps, and shown in a report" shrinks)
           Tier.medium (testCase "the changes of roles are a behaviour of tla/SiteEpochs" followsSpecification) ]

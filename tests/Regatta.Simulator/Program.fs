@@ -19,6 +19,8 @@ let private seeds = option "--seeds" "How many seeds to run. A single one is shr
 let private fixedPlan =
     option "--plan" "A file with a plan, or the seed of one. The seeds then decide only the order of work." ""
 
+let private planFolder = option "--plans" "A folder of plans. Runs each with --seeds, and shrinks none." ""
+
 let private having =
     option "--having" "With --seeds: only the plans with one of these words, such as Witnesses,RestoreDisks." ""
 
@@ -46,11 +48,11 @@ let private verbosity parsed =
     elif logs parsed then Run.Logs
     else Run.Quiet
 
-let private plans parsed =
+let private plans parsed (source: string) =
     let draw seed = if liveness parsed then Swarm(seed).LivenessPlan() else Swarm(seed).SafetyPlan()
 
     let shared =
-        match fixedPlan parsed with
+        match source with
         | "" -> None
         | number when Seq.forall Char.IsDigit number -> Some(draw (int number))
         | path -> Some(PlanFile.read path)
@@ -98,6 +100,22 @@ let private runMany parsed (plans: Plan list) =
     if epochs parsed <> "" then EpochTrace.Write(epochs parsed, events)
     Batch.report plans progress
 
+/// One process runs all plans, because its start costs more than several seeds.
+let private runFolder parsed =
+    let fails (file: string) =
+        printfn $"plan {file}"
+        not (runMany parsed (plans parsed file))
+
+    // These files have the results of one plan.
+    if progressFile parsed <> "" || epochs parsed <> "" then
+        eprintfn "--progress and --epochs do not work with --plans; use --plan"
+        false
+    else
+        let files = Directory.GetFiles(planFolder parsed) |> Array.sort
+        let failed = Array.filter fails files
+        failed |> Array.iter (printfn "FAILED: plan %s")
+        files.Length > 0 && failed.Length = 0
+
 let private execute parsed =
     if limits parsed then
         for case in FSharpType.GetUnionCases typeof<KnownLimit> do
@@ -107,10 +125,12 @@ let private execute parsed =
     elif tree parsed > 0 then
         Scale.run (tree parsed)
         true
+    elif planFolder parsed <> "" then
+        runFolder parsed
     elif seeds parsed > 1 then
-        runMany parsed (plans parsed)
+        runMany parsed (plans parsed (fixedPlan parsed))
     else
-        List.forall (runOne parsed) (plans parsed)
+        List.forall (runOne parsed) (plans parsed (fixedPlan parsed))
 
 [<EntryPoint>]
 let main arguments =
