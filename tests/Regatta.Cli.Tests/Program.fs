@@ -36,7 +36,6 @@ let private tests =
       BackupTests.all
       HistoryTests.all
       LeaseTests.all
-      EveryCommandTests.all
       HttpCacheTests.all ]
 
 // From the files that `dotnet test` does not compile.
@@ -44,7 +43,8 @@ let private tests =
 let private slowTests: Test list = []
 #else
 let private slowTests =
-    [ BulkTests.all
+    [ EveryCommandTests.all
+      BulkTests.all
       DevTests.all
       NodeTests.all
       ImportTests.tests

@@ -6,8 +6,7 @@ open Regatta.Testing
 open Regatta.EndToEnd.Tests
 
 let private tests =
-    [ SystemRootsTests.tests
-      HistoryTests.tests
+    [ HistoryTests.tests
       KillTests.tests
       DocumentTests.tests
       MonitoringTests.tests
@@ -26,7 +25,8 @@ let private tests =
 let private slowTests: Test list = []
 #else
 let private slowTests =
-    [ SignalTests.tests
+    [ SystemRootsTests.tests
+      SignalTests.tests
       StopTests.tests
       FileLimitTests.tests
       SyncFailureTests.tests

@@ -85,4 +85,4 @@ let private console =
 
         Expect.equal (each (List.map fst formats) "syntax.indented(text)") formats "formatting")
 
-let all = testList "file syntax" [ commands; guard; Tier.medium console ]
+let all = testList "file syntax" [ commands; Tier.medium guard; Tier.medium console ]

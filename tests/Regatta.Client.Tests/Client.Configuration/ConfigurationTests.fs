@@ -245,4 +245,4 @@ let private sample =
             do! run false
         })
 
-let tests = testList "configuration" [ follows; mistakes; certificates; starts; Builds.exclusive sample ]
+let tests = testList "configuration" [ Tier.medium follows; mistakes; certificates; starts; Builds.exclusive sample ]

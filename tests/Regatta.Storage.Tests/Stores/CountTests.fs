@@ -198,7 +198,7 @@ let private replaced =
 let tests =
     testList
         "counting keys"
-        [ exact
+        [ Tier.medium exact
           paging "at one revision" (fun store revision -> nonNull (store.OpenViewAt revision))
           paging "at the newest revision" (fun store _ -> store.OpenView())
           resumed

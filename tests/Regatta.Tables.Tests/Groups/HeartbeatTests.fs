@@ -414,4 +414,4 @@ let private keepsItsLeader =
             Expect.sequenceEqual (HeartbeatReply.Decode(answer, 1)) [ HeartbeatReply(terms[0], true) ] "what another node answers"
         }
 
-let tests = testList "heartbeats" [ leaders; members; messages; testSequenced keepsItsLeader ]
+let tests = testList "heartbeats" [ leaders; members; messages; Regatta.Testing.Tier.medium (testSequenced keepsItsLeader) ]

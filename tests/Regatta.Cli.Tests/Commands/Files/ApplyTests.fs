@@ -228,10 +228,10 @@ let all =
           pruning
           badInput
           conflicts
-          racingPrunes
+          Tier.medium racingPrunes
           racingRevert
           racingDelete
-          large
+          Tier.medium large
           Tier.medium raisedLimit
           limitOfLeaderSite
           atFollower

@@ -124,4 +124,4 @@ let private free =
             do! (nonNull heldLock).DisposeAsync()
         })
 
-let tests = testList "locks of the .NET client" [ repeated; lost; renewed; free ]
+let tests = testList "locks of the .NET client" [ repeated; lost; Tier.medium renewed; free ]

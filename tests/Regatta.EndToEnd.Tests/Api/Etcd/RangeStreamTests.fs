@@ -147,4 +147,4 @@ let private longCount =
         })
 
 let tests =
-    testList "large ranges" [ longCount; testList "RangeStream" [ merged; refusals; atFollower; Tier.medium slowReaders ] ]
+    testList "large ranges" [ Tier.medium longCount; testList "RangeStream" [ merged; refusals; atFollower; Tier.medium slowReaders ] ]

@@ -543,7 +543,7 @@ let tests =
           twoBreaks
           Tier.medium recoveredUnnoticed
           Tier.medium unsetClock
-          forcedPromotion
-          surplusOfPurged
+          Tier.medium forcedPromotion
+          Tier.medium surplusOfPurged
           Tier.medium surplusOfRestored
           yield! List.map Tier.medium [ restore; library; twoLeaders; restoredUnnoticed; copied; waiter; fencing; planned ] ]
