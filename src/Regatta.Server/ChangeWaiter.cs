@@ -79,7 +79,7 @@ internal sealed class ChangeWaiter
             Task.Delay(timeout, time, cancellation.Token),
             .. _signals,
             .. _groups.Take(MaxSubscribedGroups)
-                .Select(async entry => await entry.Group.WaitForRevisionAsync(entry.Revision, cancellation.Token)),
+                .Select(entry => entry.Group.WaitForRevisionAsync(entry.Revision, cancellation.Token).AsTask()),
         ];
         // WaitForRevisionAsync fails if its Raft group has stopped. That is not a change, so keep waiting for the other tasks.
         while (await Task.WhenAny(changes) is { Exception: not null } stopped)

@@ -16,7 +16,8 @@ internal sealed class LeaderSiteRouter(
     SiteLeadership leadership, WriteGate gate, ServedTables tables, TableCatalogue catalogue, FollowerHistoryCheck historyCheck,
     Authorizer access, TableReconciler reconciler, NodeStallDetector progress, CallDeadlinePool deadlines, TimeProvider time)
 {
-    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
+    private static readonly TimeSpan MinRetryDelay = TimeSpan.FromMilliseconds(20);
+    private static readonly TimeSpan MaxRetryDelay = TimeSpan.FromSeconds(1);
 
     /// <summary>Whether the call must be forwarded to the leader site.</summary>
     /// <exception cref="ServerException">
@@ -30,6 +31,7 @@ internal sealed class LeaderSiteRouter(
         Call call, ByteString table, Func<CallDeadline, ValueTask<T>> runLocally, Func<CallDeadline, Task<T>> forward)
     {
         using CallDeadline deadline = deadlines.Start(call);
+        long? firstRefusedAt = null;
         while (true)
         {
             try
@@ -55,7 +57,8 @@ internal sealed class LeaderSiteRouter(
             {
                 // A stalled node would wait in vain for the new epoch.
                 ThrowIfStalled(table);
-                await WaitBeforeRetryAsync(table, deadline);
+                firstRefusedAt ??= time.GetTimestamp();
+                await WaitBeforeRetryAsync(table, time.GetElapsedTime(firstRefusedAt.Value), deadline);
                 if (deadline.Token.IsCancellationRequested)
                     throw;
             }
@@ -107,14 +110,17 @@ internal sealed class LeaderSiteRouter(
         };
 
     /// <summary>
-    /// Waits before a retry, normally for a short delay. A newly promoted site waits instead until the table has entered the new epoch.
+    /// The delay grows with the time since the first refusal, so that waiting calls do not flood a leader site that holds writes. It ends
+    /// early on a change of the site's role, or of a table that lacks its marker.
     /// </summary>
-    private Task WaitBeforeRetryAsync(ByteString name, CallDeadline deadline)
+    private Task WaitBeforeRetryAsync(ByteString name, TimeSpan elapsed, CallDeadline deadline)
     {
         ChangeWaiter next = new();
         next.Register(leadership.Changed, tables.TablesPublished);
-        bool awaitsTable = leadership.IsLeaderSite && tables.Find(name) is { } table && !leadership.HasEnteredEpoch(table, next);
-        return next.WaitAsync(awaitsTable ? ChangeWaiter.FallbackPollInterval : RetryDelay, time, deadline.Token);
+        if (tables.Find(name) is { } table && !(leadership.IsLeaderSite ? gate.CanWrite(table) : leadership.IsInLatestEpoch(table)))
+            table.SubscribeToInitialSync(next);
+        TimeSpan delay = TimeSpan.FromTicks(Math.Clamp(elapsed.Ticks, MinRetryDelay.Ticks, MaxRetryDelay.Ticks));
+        return next.WaitAsync(delay, time, deadline.Token);
     }
 
     private static ServerError OldEpochError(ServedTable table) => table.IsInitialSyncDone
