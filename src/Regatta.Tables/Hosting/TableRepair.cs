@@ -75,9 +75,9 @@ internal sealed class TableRepair(
         {
             UnflushedLog? unflushed = slot.Group is null ? new(context.Log, _spec.GroupId, localState) : null;
             AppliedState last = unflushed?.PredictStateAfterReplay() ?? copy.Applied!.Value;
-            FetchedSnapshot fetched =
-                await FetchAsync(peer, new SnapshotOpenRequest(0, Math.Max(minRevision, last.Revision)), cancellationToken)
-                    .ConfigureAwait(false);
+            HandoverPosition? handover = unflushed?.FindHandover();
+            SnapshotOpenRequest request = new(0, Math.Max(minRevision, handover?.Revision ?? last.Revision));
+            FetchedSnapshot fetched = await FetchAsync(peer, request, cancellationToken).ConfigureAwait(false);
             bool isContained = SnapshotContains(copy.Applied) && last.Revision == copy.Applied?.Revision;
             if (!isContained && unflushed is not null && ReadSnapshot(unflushed.HasConflict))
             {
@@ -86,6 +86,8 @@ internal sealed class TableRepair(
             }
 
             AppliedState state = TableStore.ReadFlushed(paths.CompleteFilesDirectory);
+            if (state.Epoch < handover?.Epoch)
+                throw RejectSnapshot("it lacks this site's last writes before the handover");
             if (!context.Members.IsSingleNode && (unflushed is not null || !IsSameState(last, state)))
                 throw new IOException("a site of several nodes needs a copy at exactly its own revision, and without leases");
             // Replication handles a change of the leader site: it hands over revocations first, and records the writes that it gives up.

@@ -27,6 +27,17 @@ internal sealed class UnflushedLog(RaftLogStore log, long group, AppliedState fl
         return state;
     }
 
+    public HandoverPosition? FindHandover()
+    {
+        HandoverPosition? position = null;
+        Scan((_, record) =>
+        {
+            position = HandoverPosition.After(position, ReadCommands(record), flushed);
+            return true;
+        });
+        return position;
+    }
+
     /// <summary>
     /// Whether a table has other changes than those that were replicated to the log, as far as its changelog shows. Their history hash
     /// cannot be computed without the damaged table, so this compares the keys and values.

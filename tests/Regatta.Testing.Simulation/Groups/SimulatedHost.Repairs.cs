@@ -108,13 +108,17 @@ internal sealed partial class SimulatedHost : IGroupRepairs
             Term = entry.Term,
             Revision = new EntryReader(entry.Payload).GetMaxRevisionAfter(state.Incarnation, state.Revision),
         });
-        MemoryState snapshot = await Snapshots.FetchAsync(files, Math.Max(min, last.Revision), machine, token);
+        HandoverPosition? handover = unflushed.Aggregate(
+            default(HandoverPosition?), (position, entry) => HandoverPosition.After(position, new EntryReader(entry.Payload), own));
+        MemoryState snapshot = await Snapshots.FetchAsync(files, Math.Max(min, handover?.Revision ?? last.Revision), machine, token);
         AppliedState state = snapshot.Position;
         if (state.Incarnation != spec.Incarnation)
             throw new InvalidDataException($"The snapshot is of the incarnation {state.Incarnation}.");
         bool isContained = Contains(snapshot, own) && last.Revision == own.Revision;
         if (!isContained && unflushed.Any(entry => UnflushedLog.HasConflict(new EntryReader(entry.Payload), last, Open(snapshot))))
             throw new IOException(OtherHistory);
+        if (state.Epoch < handover?.Epoch)
+            throw new IOException("it lacks this site's last writes before the handover");
         if (!isContained && state.Epoch != last.Epoch && group is not null)
             throw new IOException("the table must first follow the new leader site");
         if (await upstream.VerifyHistory(state, token) is not { } valid || valid > state.Revision)
