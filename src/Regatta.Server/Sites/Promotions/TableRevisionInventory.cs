@@ -128,7 +128,10 @@ internal sealed class TableRevisionInventory(
         site = trust.GetNameIfUntrusted(address) ?? site;
         if (skipped.Contains(site))
             return new InventoryResult(address, site, null, Skipped);
-        TimeSpan timeout = trips.GetTimeout(address, RequestTimeout, trips: 4);
+        TimeSpan timeout = trips.HasTried(address) || trust.GetNameIfUntrusted(address) is not null
+            ? trips.GetTimeout(address, RequestTimeout, trips: 4)
+            : RoundTripTracker.MaxTimeout;
+        long startedAt = time.GetTimestamp();
         using TimeLimit limit = new(timeout, time, cancellationToken);
         try
         {
@@ -158,6 +161,7 @@ internal sealed class TableRevisionInventory(
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
         {
             cancellationToken.ThrowIfCancellationRequested();
+            trips.Record(address, time.GetElapsedTime(startedAt), hasAnswered: false);
             string cause = e is OperationCanceledException ? $"no answer within {timeout.TotalSeconds:0} s" : e.Message;
             return new InventoryResult(address, site, null, $"it does not answer at {address.Authority} ({cause})");
         }
