@@ -28,6 +28,7 @@ internal sealed class TableMaintenance(
 
     // How often to resend a request to replace a table with the leader site's copy. The request is lost if the table's Raft leader changes.
     private static readonly TimeSpan AdoptRetryInterval = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan AdoptStallTimeout = TimeSpan.FromSeconds(10);
 
     // Serializes reads of quarantined table data, which only one reader can open at a time.
     private SemaphoreSlim QuarantineReadLock { get; } = new(1);
@@ -147,12 +148,21 @@ internal sealed class TableMaintenance(
             ServerError? error = await following.AdoptLeaderCopyAsync(table, deadline.Token);
             if (error is not null)
                 throw error.ToException();
-            while (waitForCompletion && table.Group.Reader.Revision == revision)
+            for (int failedChecks = 0; waitForCompletion && table.Group.Reader.Revision == revision;)
             {
                 await Task.Delay(AdoptRetryInterval, time, deadline.Token);
                 await table.Group.ReadBarrierOrThrowAsync(deadline);
-                if (table.Group.Reader.Revision == revision)
-                    await following.RetryAdoptAsync(table, deadline.Token);
+                if (table.Group.Reader.Revision != revision)
+                    break;
+                string? obstacle = await following.RetryAdoptAsync(table, deadline.Token);
+                // Each new attempt looks like progress for a moment, so one good check does not reset the count.
+                failedChecks = Math.Max(0, failedChecks + (obstacle is null ? -1 : 1));
+                if (failedChecks * AdoptRetryInterval > AdoptStallTimeout)
+                {
+                    throw ServerError.FailedPrecondition(
+                        $"table '{table.Name}' cannot be fetched now ({obstacle}). It may still be adopted; check with `regatta status`")
+                        .ToException();
+                }
             }
 
             return table.Header(revision);

@@ -90,14 +90,17 @@ internal sealed class ReplicationAdmin(
     /// Asks the table's Raft leader again to replace the diverged table with the leader site's copy (<c>regatta table adopt</c>). Even an
     /// accepted request must be repeated, because it is lost if another node takes over the table's replication.
     /// </summary>
+    /// <returns>Why the upstream does not supply the table at the moment, or null.</returns>
     /// <exception cref="ServerException">The table can no longer be replaced.</exception>
-    public async Task RetryAdoptAsync(ServedTable table, CancellationToken deadline)
+    public async Task<string?> RetryAdoptAsync(ServedTable table, CancellationToken deadline)
     {
         if ((leadership.IsLeaderSite ? StartAdoptingLeaderSiteCopy(table) : follower.PauseGate.PauseError) is { } refusal)
             throw refusal.ToException();
         // Ignore the error, which can be temporary. A node that has just taken over the table's replication refuses the request until it
         // too has detected that the table has diverged.
         _ = await AdoptLeaderCopyAsync(table, deadline);
+        Following? status = (await GetSiteStatusAsync(deadline)).Tables.FirstOrDefault(row => row.Name == table.Name)?.Following;
+        return status?.State is Following.Types.State.LeaderUnreachable or Following.Types.State.Refused ? status.Reason : null;
     }
 
     /// <summary>Works only on the table's Raft leader, which is the node that pulls its changes.</summary>
