@@ -20,6 +20,9 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     /// <inheritdoc cref="CatalogueTable.FirstRevision"/>
     public long FirstRevision { get; init; }
 
+    /// <summary>Below this revision, the Raft group holds the keys of a lost table that had the same id. Normally 0.</summary>
+    public long MinRevision { get; init; }
+
     /// <inheritdoc cref="CatalogueTable.GoShardId"/>
     public long GoShardId { get; init; }
 
@@ -60,7 +63,7 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
             ? $"the node is at revision {Group.Reader.Revision} of {InitialSyncRevision}"
             : "the node is waiting for the leader site to answer");
 
-    private long InitialSyncRevision => Math.Max(FirstRevision, InitialSync.TargetRevision);
+    private long InitialSyncRevision => Math.Max(Math.Max(FirstRevision, MinRevision), InitialSync.TargetRevision);
 
     public Task WaitForInitialSyncAsync(TimeProvider time, CancellationToken cancellationToken) =>
         IsInitialSyncDone

@@ -50,6 +50,23 @@ internal sealed partial class TableReconciler
         }
     }
 
+    /// <summary>
+    /// Forgets each open table whose Raft group the catalogue now lists under a different name. This can happen after the catalogue was
+    /// replaced by a snapshot with a different history.
+    /// </summary>
+    private void ForgetRenamed(CatalogueState state)
+    {
+        foreach (CatalogueTable table in state.TablesIncludingRestores)
+        {
+            if (!_runningTables.TryGetValue(table.GroupId, out ServedTable? running) || running.Name == table.Name)
+                continue;
+            _runningTables.Remove(table.GroupId);
+            // Unless a restore has completed, the group holds another table's keys, which must not be served under this name.
+            if ((table with { Name = running.Name }).FinalName != table.FinalName && running.Group.Reader.Revision is > 0 and var foreign)
+                _minRevisions[table.GroupId] = foreign + 1;
+        }
+    }
+
     private ServedTable? ReplacementOf(TombstoneRecord? tombstone)
     {
         // The replacement might have been replaced too, so follow the chain to a running table. Group ids increase along the chain, so the

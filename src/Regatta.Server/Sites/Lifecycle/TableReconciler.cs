@@ -32,6 +32,7 @@ internal sealed partial class TableReconciler(
     private const int MaxLoggedNames = 10;
 
     private readonly Dictionary<long, ServedTable> _runningTables = [];
+    private readonly Dictionary<long, long> _minRevisions = [];
     private readonly ConcurrentDictionary<string, (long GroupId, ServerError Reason)> _faults = new(StringComparer.Ordinal);
     private ImmutableArray<CatalogueTable> _tablesOverLimit = [];
     private ImmutableHashSet<long> _droppedGroups = [];
@@ -135,7 +136,11 @@ internal sealed partial class TableReconciler(
                 .DistinctBy(static table => table.Group.GroupId).ToDictionary(static table => table.Group.GroupId);
         ImmutableArray<long> removedGroups = [.. _runningTables.Keys.Except(state.TablesIncludingRestores.Select(table => table.GroupId))];
         foreach (long groupId in removedGroups)
+        {
             _runningTables.Remove(groupId);
+            _minRevisions.Remove(groupId);
+        }
+
         await KeepReplacedAsync(state, openBefore, cancellationToken);
         // Stop serving deleted tables before stopping their Raft groups.
         Publish(state, unavailable: []);
@@ -190,19 +195,6 @@ internal sealed partial class TableReconciler(
             // A table was deleted or replaced while being opened. Reread the catalogue, so that a replacement is not reported as missing.
             while (!(await catalogue.Group.ReadBarrierAsync(cancellationToken)).Succeeded)
                 cancellationToken.ThrowIfCancellationRequested();
-        }
-    }
-
-    /// <summary>
-    /// Forgets each open table whose Raft group the catalogue now lists under a different name. This can happen after the catalogue was
-    /// replaced by a snapshot with a different history.
-    /// </summary>
-    private void ForgetRenamed(CatalogueState state)
-    {
-        foreach (CatalogueTable table in state.TablesIncludingRestores)
-        {
-            if (_runningTables.TryGetValue(table.GroupId, out ServedTable? running) && running.Name != table.Name)
-                _runningTables.Remove(table.GroupId);
         }
     }
 
@@ -285,6 +277,7 @@ internal sealed partial class TableReconciler(
         return new ServedTable(table.Name, incarnation, new DeletionAwareGroup(group, catalogue), options.RaftNodeId)
         {
             FirstRevision = table.FirstRevision,
+            MinRevision = _minRevisions.GetValueOrDefault(table.GroupId),
             GoShardId = table.GoShardId,
             RequestLimits = options.LimitsOf(table.Name),
             InitialSync = initialSync.Get(table.GroupId),
