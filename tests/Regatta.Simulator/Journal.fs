@@ -57,11 +57,12 @@ type Journal(world: World, isVerbose: bool) =
     member val Epochs = List<string>()
 
     member _.Seconds = seconds ()
+    member _.IsVerbose = isVerbose
 
     /// The first one of each check.
     member _.Findings = List.ofSeq findings
 
-    /// The names of the log's events, and what `ReachabilityChanged` has added.
+    /// The names of the log's events, and what `Reach` has added.
     member _.Reached: IReadOnlySet<string> = reached
 
     member _.Exemptions = exemptions

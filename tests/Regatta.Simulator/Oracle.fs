@@ -14,6 +14,8 @@ type Incident =
     | SiteRebuilt
     | DisksRestored
     | RightsRevoked
+    /// A site has handed over, and has then lost the only copy of its last writes.
+    | HandoverDamaged
 
 /// Knows what no client or operator could: which site has the latest epoch, and which sites can reach each other.
 type Oracle(fleet: Fleet, lineage: Lineage) =

@@ -27,7 +27,9 @@ let private having =
 let private liveness = option "--liveness" "Heal only a core of nodes, keep all other faults, and check G12 and G13." false
 let private logs = option "--logs" "Print the plan, the commands, the nodes' logs and the exemptions." false
 let private trace = option "--trace" "Also print every call and every applied entry." false
-let private output = option "--output" "The directory for reports." "chaos-report/sim"
+
+let private output =
+    option "--output" "The directory for reports, and with --progress for the logs of failed seeds." "chaos-report/sim"
 
 let private until =
     option "--until" "A check or a state. Stop at the first seed that fails or reaches it, or shrink one seed to that." ""
@@ -82,6 +84,15 @@ let private runOne parsed (plan: Plan) =
 
     findings.IsEmpty
 
+/// Repeats a run, to write its logs to a file.
+let private saveLogs parsed ({ Plan = plan } as run: Run.Result) =
+    let console = Console.Out
+    use file = File.CreateText(Path.Combine(Directory.CreateDirectory(output parsed).FullName, $"seed-{plan.Seed}.log"))
+    Console.SetOut file
+    let replay = Run.play Run.Logs plan
+    Console.SetOut console
+    if replay.Fingerprint <> run.Fingerprint then printfn $"seed {plan.Seed}: FAILED: its replay has another trace"
+
 let private runMany parsed (plans: Plan list) =
     let progress, events = Batch.Progress(Some(progressFile parsed) |> Option.filter ((<>) "")), ResizeArray<string>()
 
@@ -93,6 +104,7 @@ let private runMany parsed (plans: Plan list) =
     let play plan =
         let run = Run.play (verbosity parsed) plan
         progress.Add(Batch.summarize run)
+        if progressFile parsed <> "" && not run.Journal.Findings.IsEmpty then saveLogs parsed run
         if epochs parsed <> "" then events.AddRange run.Journal.Epochs
         run
 

@@ -91,6 +91,15 @@ let private timeForSnapshots (fleet: Fleet) (leader: Site) =
     let tables = fleet.Sites |> List.map (fun site -> Seq.length site.Nodes[0].Tables) |> List.max
     2.0 * farthest.TotalSeconds * float tables
 
+/// A new site can begin only when its relay is ready. It needs twelve round trips to connect, and for three snapshots.
+let private timeForFirstStarts (fleet: Fleet) =
+    let viaRelay (site: Site) =
+        match fleet.UpstreamsOf site with
+        | relay :: _ when relay <> fleet.Sites.Head -> 12.0 * fleet.World.Network.RoundTrip(site.Name, relay.Name).TotalSeconds
+        | _ -> 0.0
+
+    if fleet.Journal.Steps.Count = 0 then List.sumBy viaRelay fleet.Sites else 0.0
+
 /// An operator's repair would hide a recovery that does not end by itself. So the advice must have a cause.
 let checkAdvice (fleet: Fleet) (oracle: Oracle) (advice: Advice, outcome: CommandOutcome) =
     let isWitnessLost = oracle.HasIncident [ SiteRecovered; SiteRebuilt; DisksRestored; RightsRevoked ]
@@ -102,7 +111,8 @@ let checkAdvice (fleet: Fleet) (oracle: Oracle) (advice: Advice, outcome: Comman
 
     if
         not isWitnessLost
-        && (advice.Command.Contains "--without-witnesses" || not (mayHavePromised || oracle.HasIncident [ RivalEpochs ]))
+        && (advice.Command.Contains "--without-witnesses"
+            || not (mayHavePromised || oracle.HasIncident [ RivalEpochs; HandoverDamaged ]))
     then
         fleet.Journal.Fail("advice", $"no site has lost a disk or a right, but {advice.At} is told to run `regatta {advice.Command}`")
 
@@ -125,17 +135,17 @@ let settle (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) (operator: Operato
             if operator.Undo.Count > 0 then do! operator.Repair()
             let! problem = disagreement fleet oracle
 
-            let! hasAdvice =
-                if problem.IsNone && journal.Steps.Count > 0 then operator.HasAdvice oracle.Leader.Name else Task.FromResult false
+            let! unfinished =
+                if problem.IsNone && journal.Steps.Count > 0 then operator.FindUnfinished oracle.Leader.Name else Task.FromResult None
 
-            if (problem.IsSome || hasAdvice) && operator.Undo.Count = 0 then do! operator.Repair()
-            return if hasAdvice then Some(oracle.Leader, "`status` still advises a repair") else problem
+            if (problem.IsSome || unfinished.IsSome) && operator.Undo.Count = 0 then do! operator.Repair()
+            return unfinished |> Option.map (fun message -> oracle.Leader, $"`status` still says: {message}") |> Option.orElse problem
         }
 
     task {
         do! nemesis.Heal()
 
-        match! fleet.Await(convergenceTimeout + timeForSnapshots fleet oracle.Leader, attempt) with
+        match! fleet.Await(convergenceTimeout + timeForSnapshots fleet oracle.Leader + timeForFirstStarts fleet, attempt) with
         | None ->
             journal.Log "AGREED"
             journal.Steps.ForEach(fun step -> step.Until <- min step.Until journal.Seconds)

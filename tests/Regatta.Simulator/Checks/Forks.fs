@@ -13,16 +13,18 @@ type Forks(fleet: Fleet, oracle: Oracle) =
     /// The promotions of sites that the others have forgotten or distrust.
     let unrecognized = HashSet<Commit>()
 
-    /// The error of the clock that has chosen each break's revision is within these seconds.
-    let skews = Dictionary<Commit, float list>()
+    /// When each break's revision was chosen, and the errors of its site's clocks, in seconds. A crash can delay the commit.
+    let choices = Dictionary<Commit, float * float list>()
 
     let sampled () =
         for node in fleet.Nodes do
             if node.Epoch.HasValue then followedUntil[node.Epoch.Value] <- journal.Seconds + 0.5
 
-    let committed (_, _, commit: Commit) =
+    let committed (_, entry: Regatta.Testing.Simulation.Groups.AppliedEntry, commit: Commit) =
         if commit.Epoch <> commit.ParentEpoch && oracle.IsRefused commit.Origin then unrecognized.Add commit |> ignore
-        if commit.IsBreak then skews[commit] <- [ for node in commit.Origin.Nodes -> node.Machine.Skew.TotalSeconds ]
+
+        if commit.IsBreak then
+            choices[commit] <- entry.Proposed.TotalSeconds, [ for node in commit.Origin.Nodes -> node.Machine.Skew.TotalSeconds ]
 
     /// A leader site that is replaced without a handover continues its history until it hears of that.
     let exemptReplaced ({ First = first; Last = last }: Segment) =
@@ -50,9 +52,11 @@ type Forks(fleet: Fleet, oracle: Oracle) =
 
         match breakOf winner, breakOf loser with
         | Some lower, Some higher when lower.Revision < higher.Revision ->
-            if higher.At + 1.0 > lower.At && higher.Epoch <> lower.Epoch && not (oracle.HadWitnesses from) then
+            let (lowerAt, lowerSkews), (higherAt, higherSkews) = choices[lower], choices[higher]
+
+            if higherAt + 1.0 > lowerAt && higher.Epoch <> lower.Epoch && not (oracle.HadWitnesses from) then
                 journal.Exemptions.Grant(TwoLeaderSites, lower.Table, revisions, (from, oracle.AgreementAfter from))
-            elif higher.At + List.max skews[higher] > lower.At + List.min skews[lower] then
+            elif higherAt + List.max higherSkews > lowerAt + List.min lowerSkews then
                 journal.Exemptions.Grant(ClockBehind, lower.Table, revisions, (from, oracle.AgreementAfter winner.Last.At))
         | _ -> ()
 

@@ -11,10 +11,14 @@ open Regatta.Testing.Simulation.Networking
 /// A reservation or a promise that a witness's node has granted.
 [<ReferenceEquality>]
 type private Vote =
-    { Voter: ByteString
-      Candidate: Site
-      Request: VoteRequest
-      At: float }
+    {
+        Voter: ByteString
+        Candidate: Site
+        /// That of the candidate's slowest node. A recovery can remove this node later.
+        ClockRate: float
+        Request: VoteRequest
+        At: float
+    }
 
     member vote.Epoch: SiteEpoch = CommandProtoMapper.FromProto vote.Request.Epoch
     member vote.IsPromise = vote.Request.Kind = VoteRequest.Types.Kind.Promise
@@ -74,7 +78,14 @@ type Votes(fleet: Fleet, oracle: Oracle) =
     let answered (caller: Site, node: Node, call: AnsweredCall) =
         match call.Request, call.Reply with
         | (:? VoteRequest as request), (:? VoteResponse as reply) when request.Kind <> VoteRequest.Types.Kind.Query ->
-            let vote = { Voter = reply.Voter.Id; Candidate = caller; Request = request; At = journal.Seconds }
+            let rate = caller.Nodes |> Seq.map _.Machine.ClockRate |> Seq.min
+
+            let vote =
+                { Voter = reply.Voter.Id
+                  Candidate = caller
+                  ClockRate = rate
+                  Request = request
+                  At = journal.Seconds }
 
             if not (sets.Contains request.Set) then
                 if oracle.HadWitnesses vote.At then checkNewSet request.Set
@@ -107,8 +118,7 @@ type Votes(fleet: Fleet, oracle: Oracle) =
 
         let counts (vote: Vote) =
             vote.At <= answer.Ended
-            && (from - vote.At) * fleet.MinClockRate < leaseDuration
-            && (from - vote.At) * (vote.Candidate.Nodes |> Seq.map _.Machine.ClockRate |> Seq.min) < leaseDuration
+            && (from - vote.At) * vote.ClockRate < leaseDuration
             && vote.IsPromise
             && (vote.Candidate = commit.Origin || vote.Epoch = commit.Epoch)
 

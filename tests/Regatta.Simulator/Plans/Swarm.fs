@@ -25,7 +25,7 @@ type Swarm(seed: int) =
     let paced (steps: Step list) = [ for step in steps -> step, pause () ]
     let single (choices: Step list) = paced [ oneOf choices ]
 
-    let sites (hasWitnesses: bool) =
+    let drawSites (hasWitnesses: bool) =
         let names = List.take (oneOf [ 3; 3; 3; 3; 4; 4; 5 ]) [ "home"; "east"; "west"; "north"; "south" ]
         let isTree, isChain, areMutual, hasClusters = chance 50, chance 15, chance 15, chance 50
 
@@ -43,6 +43,12 @@ type Swarm(seed: int) =
                 MayLead = mayLead
                 HasAddress = mayLead || index < names.Length - 1 || chance 50
                 Distance = if chance 5 then random.Next(300, 1000) else random.Next(1, 60) } ]
+
+    /// A site that may lead must not follow one that may not: `status` reports that as a mistake in the configuration.
+    let sites (hasWitnesses: bool) =
+        let drawn = drawSites hasWitnesses
+        let mayLead name = drawn |> List.exists (fun site -> site.Name = name && site.MayLead)
+        [ for site in drawn -> { site with MayLead = site.MayLead && List.forall mayLead site.Upstreams } ]
 
     let damage target =
         let table = oneOf [ Layout.permanentTable; Layout.permanentTable; Layout.recreatedTable; Catalogue.name ]
@@ -120,9 +126,13 @@ type Swarm(seed: int) =
         let promotion = oneOf [ Promote(standby ()); Force(standby ()) ]
         let restore = RestoreDisks(oneOf [ Directories; Images ])
 
+        let hindrances =
+            [ FillDisks(Leader, DiskSpace.Full, 3); When(InventoryAnswered, random.Next 4, Partition(Actor, state (), 8)) ]
+
         [ CopyDisks, 2500; if chance 50 then change, 1500 ]
         @ oneOf
             [ paced [ restore ]
+              [ restore, 2000; oneOf hindrances, 0; Force Leader, 6000 ]
               [ restore, 1000; Partition(Leader, state (), 13), 0; CrashSite(Leader, 0), 12_000 ]
               [ Partition(Leader, state (), 13), 1000; RestoreDisks Directories, 12_000 ]
               [ promotion, 500; Settle, 0; restore, pause () ] ]

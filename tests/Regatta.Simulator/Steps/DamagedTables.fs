@@ -58,6 +58,13 @@ type DamagedTables(fleet: Fleet, oracle: Oracle) =
             && if isAlone node then node.Site <> oracle.Leader || mayFailToOpen else Seq.exists hasGoodCopy peers
 
         if isAllowed then
+            let isAwaited = oracle.Lineage.At(oracle.Leader, table) |> Option.forall (fun commit -> commit.Epoch <> oracle.LatestEpoch)
+
+            let hasHandedOver = oracle.LatestEpoch.PromotedBy = node.Site.Id && not oracle.LatestEpoch.IsForced
+
+            if isAlone node && isAwaited && hasHandedOver && damage = TableDamage.Closed then
+                oracle.Incidents.Add((node.Site, HandoverDamaged))
+
             remaining <- remaining - 1
             node.Damage(fleet.Table(node, table).Value.Applied.Incarnation, damage)
             journal.Reach(if damage = TableDamage.Open then "damaged open table" else "damaged closed table")

@@ -93,9 +93,11 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
 
         lineage.Committed.Add(fun (_, entry, commit) ->
             let isOwn = commit.Origin = site && entry.Proposed.TotalSeconds > restoredAt
-            let isSameRestore = lastRestoreAt = restoredAt
+            // A table that a later epoch creates as a copy begins in epoch 0.
+            let createdInEpoch = commit.State.Incarnation.Number >>> 32
+            let mustHold = lastRestoreAt = restoredAt && createdInEpoch <= epoch.Number
 
-            if isOwn && isSameRestore && commit.Epoch = epoch && (hasAsked.Value || not (answering ()).IsEmpty) then
+            if isOwn && mustHold && commit.Epoch = epoch && (hasAsked.Value || not (answering ()).IsEmpty) then
                 journal.Fail(
                     "old disks",
                     $"{site.Name} writes revision {commit.Revision} of {commit.Table}, although {ahead.Head.Name} has newer data"

@@ -231,7 +231,7 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
         let site, work = resolve (siteOf sites) step
         let record = { Step = step; Site = site.Name; From = journal.Seconds; Until = infinity }
         journal.Steps.Add record
-        journal.Log $"STEP %0A{step} at {site.Name}"
+        if journal.IsVerbose then journal.Log $"STEP %0A{step} at {site.Name}"
         let running = work ()
         oracle.Sample()
 

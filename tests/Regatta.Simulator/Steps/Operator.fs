@@ -25,6 +25,7 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
     static let confirmationTime, lossTimeout = 3.0, 16.0
 
     static let repairCommand = Regex @"`regatta (?<command>(site promote --force|table adopt )[^`]*)`( at (?<place>[\w -]+))?"
+    static let witnessChange = Regex "a change of witnesses waits|its vote does not count yet"
     static let extraOption = Regex @"(add|with) (?<option>--(skip-sites|give-up-tables) [\w,@-]+)"
 
     let advisedSince = Dictionary<Advice, float>()
@@ -90,11 +91,11 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
 
     member _.Followed = followed.Publish
 
-    /// Whether `status` at a site advises a repair.
-    member _.HasAdvice(site: string) =
+    /// What `status` at a site says about a repair that it advises, or about witnesses whose votes do not count yet.
+    member _.FindUnfinished(site: string) =
         task {
             let! own = status site
-            return own.Messages |> List.exists repairCommand.IsMatch
+            return own.Messages |> List.tryFind (fun message -> repairCommand.IsMatch message || witnessChange.IsMatch message)
         }
 
     /// Asks all sites, and follows one piece of advice that has lasted. All machines and links must work. Repeat it until all is well.

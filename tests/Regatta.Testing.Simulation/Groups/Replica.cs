@@ -25,7 +25,7 @@ internal sealed class Replica : ICommandResultSink
         _machine = new TableStateMachine(Store, host.SiteId);
     }
 
-    public GroupSpec Spec { get; }
+    public GroupSpec Spec { get; set; }
 
     public MemoryTableStore Store { get; }
 

@@ -83,7 +83,12 @@ internal sealed partial class SimulatedHost(
     {
         await UseDiskAsync(cancellationToken);
         if (_groups.TryGetValue(spec.GroupId, out SimulatedGroup? running))
+        {
+            // Older disks at the leader site can give a group's id to another table.
+            running.Replica.Spec = spec;
             return running;
+        }
+
         _specs[spec.GroupId] = spec;
         if (GetDamage(spec.GroupId) is { } damage && Disk.Damage[spec.GroupId] == TableDamage.Closed)
             throw new InvalidDataException(damage, new StorageCorruptionException(damage));

@@ -59,13 +59,9 @@ public sealed class Machine(Scheduler scheduler, string name, string site, strin
         return timer;
     }
 
-    internal void After(TimeSpan delay, Action action) => scheduler.After(delay, () =>
-    {
-        if (IsPaused)
-            _deferred.Enqueue(action);
-        else
-            action();
-    });
+    internal void After(TimeSpan delay, Action action) => scheduler.After(delay, action, this);
+
+    internal void Defer(Action action) => _deferred.Enqueue(action);
 
     private sealed class VirtualTimer(Machine machine, TimerCallback callback, object? state) : ITimer
     {

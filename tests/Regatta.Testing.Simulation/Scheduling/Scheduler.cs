@@ -11,7 +11,7 @@ public sealed class Scheduler
     // Two readings of a clock differ if other work ran between them.
     private static readonly TimeSpan ItemTime = TimeSpan.FromTicks(1);
 
-    private readonly PriorityQueue<Action, Turn> _events = new();
+    private readonly PriorityQueue<(Action Action, Machine? Machine), Turn> _events = new();
     private readonly List<object> _ready = [];
     private readonly int _thread = Environment.CurrentManagedThreadId;
     private long _scheduled;
@@ -35,11 +35,14 @@ public sealed class Scheduler
     public Action<string>? Tracer { get; set; }
 
     /// <summary>Events of the same time run in the order of these calls.</summary>
-    public void After(TimeSpan delay, Action action)
+    public void After(TimeSpan delay, Action action) => After(delay, action, machine: null);
+
+    /// <param name="machine">Defers the action while it is paused.</param>
+    internal void After(TimeSpan delay, Action action, Machine? machine)
     {
         if (Environment.CurrentManagedThreadId != _thread)
             Environment.FailFast("another thread has entered the simulation");
-        _events.Enqueue(action, new Turn((Now + delay).Ticks, _scheduled++));
+        _events.Enqueue((action, machine), new Turn((Now + delay).Ticks, _scheduled++));
     }
 
     /// <summary>A random duration.</summary>
@@ -74,10 +77,13 @@ public sealed class Scheduler
             RunReady();
             if (task.IsCompleted)
                 break;
-            if (Now > end || !_events.TryDequeue(out Action? next, out Turn turn))
+            if (Now > end || !_events.TryDequeue(out var next, out Turn turn))
                 throw new TimeoutException($"the simulation has not ended after {Now.TotalSeconds:F0} virtual seconds");
             Now = TimeSpan.FromTicks(Math.Max(Now.Ticks, turn.Due));
-            next();
+            if (next.Machine is { IsPaused: true } paused)
+                paused.Defer(next.Action);
+            else
+                next.Action();
             if (turn.Order % 64 == 0 && Timer.ActiveCount > 0)
                 throw new InvalidOperationException($"at {Now.TotalSeconds:F3} s a timer uses the real clock: pass it a TimeProvider");
         }

@@ -189,7 +189,8 @@ internal sealed class WatchHub(
 
     public async ValueTask DisposeAsync()
     {
-        foreach (TableWatches watches in _watchesByGroup.Values)
+        // In a fixed order, so that the simulator can repeat a run.
+        foreach ((_, TableWatches watches) in _watchesByGroup.ToArray().OrderBy(static pair => pair.Key.GroupId))
             await watches.DisposeAsync();
     }
 
