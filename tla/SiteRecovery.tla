@@ -4,8 +4,7 @@
 
    Assumptions. For each, tla/models has a model "promises-..." that shows what fails without it.
    1. Clocks are right: the time of day is above all revisions and epoch numbers so far.
-   2. Old disks that are not recognized as a copy are of the site's current epoch, and a site with newer data answers at the start.
-   3. If a site starts from a copy after it has handed over, the other sites answer at the start. *)
+   2. If old disks are not recognized as a copy, a site that knows their epoch answers at the start, and then still has newer data. *)
 EXTENDS SiteEpochs, Integers, TLC
 
 CONSTANTS
@@ -99,10 +98,13 @@ ClientWrite(s) ==
     /\ UNCHANGED <<node, fleetVars, promised, clock, count>>
 
 MustEnterEpoch(s) == AppliedEpoch(s).by = s /\ Outranks(AppliedEpoch(s), EpochOf(table[s]))
+IsEnteringOwnEpoch(s) == LatestEpoch(s).by = s /\ (AppliedEpoch(s) # LatestEpoch(s) \/ MustEnterEpoch(s))
+MightLackWrites(s) == IsForced(AppliedEpoch(s)) \/ node[s].isCopy
 MarkerFor(s) ==
-    IF node[s].startupBlock # "None" /\ node[s].phase # "CommitFloors" /\ Broken # "marks-before-the-startup-check" THEN "None"
+    IF node[s].startupBlock # "None" /\ ~(node[s].phase = "CommitFloors" /\ IsLeaderSite(s))
+       /\ Broken # "marks-before-the-startup-check" THEN "None"
     ELSE IF MustEnterEpoch(s)
-    THEN IF IsForced(AppliedEpoch(s)) /\ Broken # "enters-the-epoch-without-a-break" THEN "EpochAndBreak" ELSE "Epoch"
+    THEN IF MightLackWrites(s) /\ Broken # "enters-the-epoch-without-a-break" THEN "EpochAndBreak" ELSE "Epoch"
     ELSE IF TableBlock(s) = "AwaitingBreak" /\ IsLeaderSite(s) THEN "Break" ELSE "None"
 
 (* A proposal that fails changes nothing, so it is a stuttering step. *)
@@ -126,11 +128,13 @@ IsStarting(s) == node[s].startupBlock # "None" /\ node[s].phase = "Idle"
 ResponseOf(s, other) == LET r == node[s].responses[other] IN IF r = "Refusal" \/ node[s].surveyEpoch = AppliedEpoch(s) THEN r ELSE "Silent"
 SitesWith(s, response) == {other \in Peers(s) : ResponseOf(s, other) = response}
 HasNewerTable(other, s, local) == EpochOf(table[other]) = AppliedEpoch(s) /\ Revision(table[other]) > Revision(local)
-                                  /\ (EpochOf(local) = AppliedEpoch(s) \/ IsForced(AppliedEpoch(s)))
+AwaitsHandover(s) == ~HasEnteredEpoch(s) /\ ~IsForced(AppliedEpoch(s))
 
 (* A later epoch that cannot be verified is a refusal. One that can is the step EpochAnnounced. *)
 Responses(s, other) ==
     IF Outranks(LatestEpoch(other), LatestEpoch(s)) THEN {"Refusal"}
+    ELSE IF ~IsAhead(catalogue[other], catalogue[s]) /\ HasNewerTable(other, s, table[s]) /\ AwaitsHandover(s)
+         THEN (IF Broken = "compares-before-the-handover" THEN {"Consent"} ELSE {})
     ELSE {IF IsAhead(catalogue[other], catalogue[s]) \/ HasNewerTable(other, s, table[s]) THEN "Ahead" ELSE "Consent"}
          \union (IF HasRefusals THEN {"Refusal"} ELSE {})
 
@@ -161,9 +165,8 @@ ReasonToWait(s, hasTimedOut) ==
 
 MightWrite(s) ==
     \/ LatestEpoch(s).site = s
-    \/ node[s].isCopy /\ Broken # "trusts-a-copy-of-a-follower" /\ ~\E other \in running \ {s} : IsLeaderSite(other)
-    \/ /\ node[s].isCopy /\ Broken # "hands-over-from-a-copy"
-       /\ LatestEpoch(s).by = s /\ (AppliedEpoch(s) # LatestEpoch(s) \/ MustEnterEpoch(s))
+    \/ IsEnteringOwnEpoch(s) /\ node[s].isCopy /\ Broken # "hands-over-from-a-copy"
+    \/ ~IsEnteringOwnEpoch(s) /\ Broken # "trusts-the-disks-of-a-follower" /\ ~\E other \in running \ {s} : IsLeaderSite(other)
 
 DecideStartup(s, hasTimedOut) ==
     IF ~ClaimsLeadership(s) THEN (IF MightWrite(s) THEN node[s] ELSE ReadyNode)
@@ -173,7 +176,7 @@ DecideStartup(s, hasTimedOut) ==
     ELSE IF node[s].isCopy \/ SitesWith(s, "Ahead") # {} THEN BeginAutomatic(node[s], "OldData")
     ELSE ReadyNode
 
-MayTimeOut(s) == s \notin ghost.needsResponse \/ Broken = "promises-to-need-no-response" \* assumptions 2 and 3
+MayTimeOut(s) == s \notin ghost.needsResponse \/ Broken = "promises-to-need-no-response" \* assumption 2
 
 StartupChecked(s) ==
     /\ IsStarting(s)
@@ -183,6 +186,12 @@ StartupChecked(s) ==
         /\ ghost' = [ghost EXCEPT !.informed[s] = IF hasTimedOut THEN @ \ SitesWith(s, "Silent") ELSE @,
                                   !.mayDiscard = @ \/ (HasWitnesses /\ node'[s].cause = "OldData")]
     /\ UNCHANGED <<vars, fleetVars, promised, clock, count>>
+
+ForgetCopy(s) ==
+    /\ node[s].isCopy /\ node[s].startupBlock = "None"
+    /\ Broken = "forgets-the-copy-before-the-break" \/ (LastBreak(table[s]) >= BreakFloor(s) /\ ~IsEnteringOwnEpoch(s))
+    /\ node' = [node EXCEPT ![s].isCopy = FALSE]
+    /\ UNCHANGED <<vars, fleetVars, promised, clock, count, ghost>>
 
 (* regatta site promote, at any site and time. This includes both choices after NewerDataElsewhere: at the site that is ahead to keep
    its writes, or at the leader site, with a catch-up that skips that site, to discard them. *)
@@ -210,13 +219,16 @@ NextPhase(phase, cause) ==
 
 PhaseCompleted(state) ==
     LET next == NextPhase(state.phase, state.cause) IN
-    IF state.phase \in {"CommitEpoch", "CommitFloors", "Announce"} THEN [ReadyNode EXCEPT !.phase = next] ELSE [state EXCEPT !.phase = next]
+    IF state.phase \in {"CommitEpoch", "CommitFloors", "Announce"}
+    THEN [ReadyNode EXCEPT !.phase = next, !.isCopy = state.isCopy]
+    ELSE [state EXCEPT !.phase = next]
 PhaseFailed(state) == [state EXCEPT !.phase = "Idle", !.cause = "None", !.votedEpoch = FirstEpoch]
 
 MustYield(s, rival) ==
     \/ node[s].cause = "Repromotion" /\ ~IsLeaderSite(s)
     \/ node[s].cause = "RebuiltSite" /\ ~IsRecovered(s) /\ Broken # "does-not-yield"
-    \/ node[s].cause = "RebuiltSite" /\ Outranks(rival, LatestEpoch(s)) /\ rival.site # s /\ Broken # "ignores-a-rival"
+    \/ /\ node[s].cause \in {"RebuiltSite", "Repromotion"} /\ Broken # "ignores-a-rival"
+       /\ Outranks(rival, LatestEpoch(s)) /\ rival.site # s
 
 HighestEpoch(s) == LaterEpoch(EpochOf(table[s]), promised)
 ChooseEpoch(s) ==
@@ -309,12 +321,13 @@ Crash(s) ==
     /\ ghost' = [ghost EXCEPT !.informed[s] = InformedSites(s, LatestEpoch(s))]
     /\ UNCHANGED <<catalogue, table, surplus, acknowledged, promotions, fleetVars, promised, clock>>
 
+HasOwnWrite(other, s) == IsForced(AppliedEpoch(s)) \/ ~IsEpoch(table[other][Len(table[other])])
 IsAssumed(loss, s, oldCatalogue, oldTable) ==
     CASE loss = "rebuild" -> EpochOf(oldCatalogue).site = s /\ RebuiltId \notin running
       [] loss = "copy" -> s \in {AppliedEpoch(s).site, AppliedEpoch(s).by}
       [] loss = "old-disks" -> \* assumption 2
-            /\ IsLeaderSite(s) /\ \E other \in Peers(s) : HasNewerTable(other, s, oldTable)
-            /\ EpochOf(oldCatalogue) = AppliedEpoch(s) \/ Broken = "promises-to-notice-an-earlier-epoch"
+            /\ IsLeaderSite(s) /\ \E other \in Peers(s) : HasNewerTable(other, s, oldTable) /\ HasOwnWrite(other, s)
+                                                        /\ AppliedEpoch(other) = AppliedEpoch(s)
 
 (* The site starts with an earlier state of its catalogue and of its table. *)
 LoseData(s) ==
@@ -334,7 +347,7 @@ LoseData(s) ==
                 !.objections = {objection \in @ : objection.to # s},
                 !.announced[s] = FirstEpoch,
                 !.informed = [other \in Sites |-> IF other = id THEN InformedSites(s, epoch) ELSE @[other] \ {s}],
-                !.needsResponse = IF loss = "old-disks" \/ (loss = "copy" /\ AppliedEpoch(s).site # s) THEN @ \union {s} ELSE @ \ {s}]
+                !.needsResponse = IF loss = "old-disks" THEN @ \union {s} ELSE @ \ {s}]
     /\ UNCHANGED <<surplus, acknowledged, promotions, promised, clock>>
 
 -----------------------------------------------------------------------------
@@ -355,12 +368,14 @@ Gossip(s, other) ==
 Replicate(s, other) ==
     /\ \/ catalogue[s] # catalogue[other] /\ ~IsLeaderSite(s) /\ PullCatalogue(s, other)
        \/ table[s] # table[other] /\ ~(IsLeaderSite(s) /\ HasEnteredEpoch(s)) /\ PullTable(s, other)
+          /\ (s \in ghost.needsResponse => table'[s] # table[other]) \* assumption 2
     /\ UNCHANGED recoveryVars
 
 RecoveryNext ==
     \/ \E s \in running : ClientWrite(s)
     \/ \E s \in RegattaSites :
-        \/ StartupChecked(s) \/ Requested(s) \/ PerformPhase(s) \/ ApplyMarker(s) \/ FailPhase(s) \/ Crash(s) \/ LoseData(s)
+        \/ StartupChecked(s) \/ ForgetCopy(s) \/ Requested(s) \/ PerformPhase(s) \/ ApplyMarker(s)
+        \/ FailPhase(s) \/ Crash(s) \/ LoseData(s)
         \/ \E other \in Peers(s) : Survey(s, other) \/ CatchUp(s, other) \/ HandOver(s, other) \/ Gossip(s, other)
         \/ \E other \in running \ {s} : Replicate(s, other)
 
@@ -373,6 +388,9 @@ MarkerBeforeWrite ==
         LastBreak(table[s]) <= recovery.time /\ s \in running /\ AppliedEpoch(s) = recovery.epoch => ~CanWrite(s)
 
 NoRevisionReuse == Cardinality(ghost.revisions) = Cardinality(acknowledged)
+
+(* Only a recovery that has committed its record breaks a history. A handover alone never gives up writes. *)
+RecordBeforeBreak == \A s \in running : BreakIndex(table[s]) > 0 => \E recovery \in ghost.recoveries : recovery.time > 0
 
 (* An automatic recovery outranks no later promotion of another site: it yields to a known one, and loses to an unknown one. *)
 OperatorWins ==

@@ -23,7 +23,7 @@ internal sealed class HealthAdvisor(SuggestedConnectionFlags hints)
             return (
                 "If the leader site has lost its disks, stop it and promote another site. "
                     + "If it was rebuilt from a backup, empty this site's data directories except for join/. "
-                    + "If it was restored from older copies, and all sites are to take its state, run this there",
+                    + "If it was restored from older copies, run this there to see which writes can be kept",
                 $"regatta site promote --force --dry-run{leaderOptions}");
         }
 

@@ -62,7 +62,9 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             // A disk failure also closes the Raft groups, so the exception might only say that a table is closed. Report the disk failure
             // instead, because it is the root cause.
             string? diskError =
-                e is TableClosedException or NodeStartException && _diskFailure is { IsCompleted: true } ? await _diskFailure : null;
+                e is TableClosedException or NodeStartException or IOException && _diskFailure is { IsCompleted: true }
+                    ? await _diskFailure
+                    : null;
             await CloseAsync(new CancellationToken(canceled: true));
             if (diskError is not null || e is JoinException
                 || e is StorageException or InvalidDataException or IOException or UnauthorizedAccessException or CertificateException)

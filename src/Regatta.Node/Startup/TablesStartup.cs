@@ -21,9 +21,13 @@ namespace Regatta.Node.Startup;
 /// </summary>
 internal sealed partial class TablesStartup(
     NodeDirectory directory, IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
-    SiteLeadership leadership, GossipScheduler gossip, PrefilledTableCreator hidden, NodeOptions options, StartupStatus progress,
-    StartupCheck check, ILogger<TablesStartup> logger)
+    SiteLeadership leadership, GossipScheduler gossip, PrefilledTableCreator creator, NodeOptions options, StartupStatus progress,
+    StartupCheck check, WriteGate gate, TimeProvider time, ILogger<TablesStartup> logger)
 {
+    // `regatta release init` creates the draft tables of staged releases (NAME@draft).
+    private IEnumerable<string> ConfiguredTables => options.TablesNames.Union(
+        options.Etcd.Ports.Select(static port => port.Table).Where(static name => !StagedTableNames.IsDraft(name)));
+
     /// <summary>
     /// Opens the tables. A table that cannot be opened is recorded as a fault and does not fail the startup. Without a quorum, the node
     /// serves its local data if that is safe, and <see cref="RunAsync"/> finishes the startup later.
@@ -59,7 +63,7 @@ internal sealed partial class TablesStartup(
                 served.IsServingBeforeQuorum = false;
             }
 
-            await WorkLoop.RunAllAsync([reconciler.RunAsync, check.RunAsync], cancellationToken);
+            await WorkLoop.RunAllAsync([reconciler.RunAsync, check.RunAsync, ChangeCatalogueAfterSurveyAsync], cancellationToken);
         }
         finally
         {
@@ -77,17 +81,42 @@ internal sealed partial class TablesStartup(
         // same id as one of those groups.
         await reconciler.ReconcileAsync(cancellationToken);
         progress.Report(DescribeQuorumWait);
-        if (leadership.IsLeaderSite)
-            await CreateConfiguredTablesAsync(cancellationToken);
+        CatalogueState state = catalogue.Read();
+        served.HasPendingStartupChanges = leadership.IsLeaderSite && !(ConfiguredTables.All(state.HasTable) && state.Restores.IsEmpty);
+        if (served.HasPendingStartupChanges && !check.NeedsSurvey)
+        {
+            await ChangeCatalogueAsync(cancellationToken);
+            served.HasPendingStartupChanges = false;
+        }
+
         progress.Report("opening the tables");
         await reconciler.ReconcileAsync(cancellationToken);
         // If this node is recovering from a lost disk, make it a full member again once all tables are open. By then it has fetched
         // everything that it acknowledged before the loss.
         if (served.Snapshot.Faults.Count == 0)
             directory.CompleteRecovery();
-        if (options.TablesEnabled && leadership.IsLeaderSite)
-            await hidden.CleanUpAtStartupAsync(cancellationToken);
         await check.FinishIfNoSurveyNeededAsync(cancellationToken);
+    }
+
+    private Task ChangeCatalogueAfterSurveyAsync(CancellationToken stopping) => WorkLoop.RunAsync(
+        async token =>
+        {
+            if (served.HasPendingStartupChanges && gate.StartupBlock is null)
+            {
+                await ChangeCatalogueAsync(token);
+                await reconciler.Reconciled.WaitUntilAsync(() => reconciler.IsReconciled, time, token);
+                served.HasPendingStartupChanges = false;
+            }
+
+            return Timeout.InfiniteTimeSpan;
+        },
+        [leadership.Changed], time, logger, stopping);
+
+    private async Task ChangeCatalogueAsync(CancellationToken cancellationToken)
+    {
+        await CreateConfiguredTablesAsync(cancellationToken);
+        if (options.TablesEnabled && leadership.IsLeaderSite)
+            await creator.CleanUpAtStartupAsync(cancellationToken);
     }
 
     /// <summary>
@@ -122,10 +151,7 @@ internal sealed partial class TablesStartup(
 
     private async Task CreateConfiguredTablesAsync(CancellationToken cancellationToken)
     {
-        // Skip the draft tables of staged releases (NAME@draft), because `regatta release init` creates those.
-        IEnumerable<string> etcdTables =
-            options.Etcd.Ports.Select(static port => port.Table).Where(static name => !StagedTableNames.IsDraft(name));
-        foreach (string name in options.TablesNames.Union(etcdTables))
+        foreach (string name in ConfiguredTables)
         {
             CatalogueState state = catalogue.Read();
             if (!state.HasTable(name) && state.Tables.Length >= options.OpenFiles.MaxTables)
@@ -141,8 +167,7 @@ internal sealed partial class TablesStartup(
                 ProposalOutcome outcome = await catalogue.CreateAsync(name, catalogue.Epoch.Number, cancellationToken);
                 cancellationToken.ThrowIfCancellationRequested();
                 if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
-                    throw new NodeStartException(
-                        $"table '{name}' (listed in tables.names or etcd.listen) could not be created: {outcome.Reason}");
+                    throw new IOException($"table '{name}' (listed in tables.names or etcd.listen) could not be created: {outcome.Reason}");
                 await BarrierAsync(catalogue.Group, cancellationToken);
             }
         }

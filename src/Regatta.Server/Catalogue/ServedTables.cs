@@ -35,6 +35,9 @@ internal sealed class ServedTables
     /// </summary>
     public bool IsServingBeforeQuorum { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
+    /// <summary>Whether this node has yet to create its configured tables, or to cancel the restores that its restart has ended.</summary>
+    public bool HasPendingStartupChanges { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+
     /// <summary>Raised when a new set of tables is published, which happens after every change of the catalogue.</summary>
     public WakeAllSignal TablesPublished { get; } = new();
 

@@ -26,7 +26,7 @@ namespace Regatta.Server.Sites;
 internal sealed partial class EpochGossip(
     SiteLeadership leadership, TableCatalogue catalogue, IRemoteSiteClient sites, NodeAddresses localAddresses, ServerOptions options,
     TimeProvider time, PromotionRights rights, EpochAnnouncementStore announcements, RoundTripTracker trips, WitnessLease lease,
-    EpochConflictTracker conflicts, ILogger<EpochGossip> logger)
+    EpochConflictTracker conflicts, WriteGate gate, ILogger<EpochGossip> logger)
 {
     // This node asks the leader site to record its address in the catalogue. If the record is still missing after this many answered
     // requests, the node assumes a refusal and retries less often.
@@ -104,6 +104,7 @@ internal sealed partial class EpochGossip(
         {
             yield return "the leader site has not recorded this node's address: check that its certificate names the site, that no other "
                 + "site has the address, that no second machine runs as this node, that site-name is printable, "
+                + "that the leader site does not hold writes, "
                 + "and that each relay on the way has all tables and the right 'forward' ('promote' for a standby)";
         }
 
@@ -296,7 +297,8 @@ internal sealed partial class EpochGossip(
 
     private Task StoreAsync(SiteNode node, Caller? identity, string? claimedBy, CancellationToken cancellationToken)
     {
-        if (!SiteAddress.TryParse(node.Address, out Uri? address) && node.Address.Length > 0)
+        // On old disks, this write would fork the catalogue.
+        if (!gate.HasPassedStartup || (!SiteAddress.TryParse(node.Address, out Uri? address) && node.Address.Length > 0))
             return Task.CompletedTask;
         SiteNodeRecord record = new(
             CatalogueRecordCodec.CurrentFormat, CommandProtoMapper.Id(node.Site), (long)node.NodeId, node.SiteName,

@@ -39,5 +39,5 @@ internal sealed record StartupFacts(SiteState Site)
 
     public bool PeerAcceptsWrites { get; init; }
 
-    public bool SiblingNodeKnowsNewerData { get; init; }
+    public bool PeerKnowsNewerData { get; init; }
 }

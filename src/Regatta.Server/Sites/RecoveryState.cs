@@ -6,15 +6,20 @@ namespace Regatta.Server.Sites;
 // What happens between a disaster and the next write
 //
 // One site, the leader site, accepts writes. Its term of office is an epoch, which is stored in the catalogue: the replicated list of
-// tables. Optionally, a majority of several sites, the witnesses, must also grant it a short lease. A trusted site is one that may be
-// promoted, and a peer is another node of this site.
+// tables. A node knows the AppliedEpoch from its catalogue, and might have heard of a LatestEpoch from other sites. A trusted site is one
+// that may be promoted, and a peer is another node of this site. Go Regatta is this program's predecessor.
 //
-// After a disaster, the leader site might lack writes that clients have seen. Their revisions must never be used again, so every table
-// first makes a history break: it ends its watches and locks, and jumps to the current time, counted in revisions. No table ever outruns
-// that clock, so the jump also clears revisions that nobody here has seen. If the clock is wrong, --bump-revision adds to the jump.
+// A disaster is the loss of the leader site, or of its newest data. No other site takes over by itself: an operator promotes one. A former
+// leader site that is cut off accepts writes until it hears of that, unless there are witnesses: sites, most of which must confirm it.
+//
+// Afterwards, the leader site might lack writes that clients have seen. Their revisions must never be used again, so every table first
+// makes a history break: it ends its watches and locks, and jumps to the current time, at 100,000 revisions for each second since 2026.
+// Writes are slowed so that no table outruns that clock, so the jump also clears revisions that nobody here has seen. If the clock is
+// wrong, --bump-revision adds to the jump.
 //
 //   1. A recovery begins. An operator asks for it (CauseOfRequest), or a starting node finds that it is needed (DecideStartup).
-//      If a trusted site refuses that node or has newer data, the node holds writes until an operator decides (ReasonToWait).
+//      A starting node first asks the trusted sites. If one distrusts it or has newer data, it holds writes (ReasonToWait), until an
+//      operator promotes that site to keep the data, or this one to give it up.
 //   2. It runs the phases of its cause (NextPhase). Those in brackets are for witnesses, and stop the former leader site.
 //        ForcedPromotion, RebuiltSite   Validate, CatchUp, [ReserveLease, FinalCatchUp, RequestVotes], CommitEpoch, Announce
 //        Repromotion                    Validate, [ReserveLease, RequestVotes], CommitEpoch, Announce
@@ -22,11 +27,14 @@ namespace Regatta.Server.Sites;
 //        OldData                        CommitFloors
 //   3. The commit writes one RecoveryRecord to the catalogue, together with the new epoch, if any (ChooseEpoch).
 //   4. Each table applies its part of that record as an entry of its own Raft log (MarkerFor).
-//   5. A table accepts writes only once it has done so (SiteBlock, GetTableWriteBlock).
+//   5. A table accepts writes only once it has done so (SiteBlock, GetTableWriteBlock). Until then, a write waits for its
+//      deadline, and local reads go on.
 //
 // Before the commit, a crash loses only time: the operator repeats the command, or the node finds the same cause at its next start.
-// After it, any node finishes the recovery from the record. Other sites hear of a new epoch, quarantine the writes that its leader site
-// lacks, and follow it. RecoveryDriver and TableMarkerProposer do the I/O. The model is tla/SiteRecovery.tla.
+// After it, any node finishes the recovery from the record. Other sites hear of a new epoch, set aside the writes that its leader site
+// lacks (`regatta site surplus` shows them), and follow it.
+//
+// RecoveryDriver and TableMarkerProposer do the I/O. The model is tla/SiteRecovery.tla.
 
 internal enum RecoveryCause
 {
@@ -43,7 +51,8 @@ internal enum RecoveryCause
     RebuiltSite,
 
     /// <summary>
-    /// Automatic: the leader site has started from a copied directory or old disks. The epoch stays, so no other site discards data.
+    /// Automatic: the leader site has started from a directory whose files are copies, or another site has writes that it lacks. The epoch
+    /// stays, so no other site discards data.
     /// </summary>
     OldData,
 }
@@ -77,7 +86,7 @@ internal enum RecoveryPhase
     /// <summary>Commit the record alone. It has each table's floor: the revision that its break must reach.</summary>
     CommitFloors,
 
-    /// <summary>Tell the former leader site, so that it stops writing before the operator sees success.</summary>
+    /// <summary>Tell the former leader site to stop writing. If it does not confirm, the command succeeds and says so.</summary>
     Announce,
 }
 
@@ -122,7 +131,7 @@ internal sealed record RecoveryState
         RecoveryEvent.PhaseCompleted(var needsVotes) => this with
         {
             Phase = NextPhase(needsVotes),
-            // Once it is committed, the record holds the writes, on all nodes.
+            // Once it is committed, the record blocks writes, on all nodes.
             StartupBlock = Phase is RecoveryPhase.CommitEpoch or RecoveryPhase.CommitFloors ? null : StartupBlock,
         },
         // The block stays, so the next startup check begins an automatic recovery again.
@@ -140,8 +149,8 @@ internal sealed record RecoveryState
         if (!site.ClaimsLeadership)
         {
             // Disks from before this site's own promotion or handover look like a follower site's, until it pulls that epoch again.
-            bool mightWrite = site.LatestEpoch.Site == site.SiteId
-                || (facts.IsCopy && (!facts.HasLiveLeaderSite || facts.IsEnteringOwnEpoch));
+            // Another site that leads now rules that out. A handover that a crash has interrupted must go on, unless this is a copy.
+            bool mightWrite = site.LatestEpoch.Site == site.SiteId || (facts.IsEnteringOwnEpoch ? facts.IsCopy : !facts.HasLiveLeaderSite);
             return mightWrite ? this : this with { StartupBlock = null };
         }
 
@@ -160,7 +169,7 @@ internal sealed record RecoveryState
         { SilentSites.Count: > 0, HasTimedOut: false } => new AskingSites(facts.SilentSites),
         // A rebuilt site expects to lack writes, and catches up.
         { SitesAhead.Count: > 0, Site.IsLeaderSite: true } => new NewerDataElsewhere(facts.SitesAhead),
-        { SiblingNodeKnowsNewerData: true } => new PeerHoldsWrites(),
+        { PeerKnowsNewerData: true } => new PeerHoldsWrites(),
         _ => null,
     };
 
@@ -184,13 +193,17 @@ internal sealed record RecoveryState
 
     /// <summary>Whether the running recovery must stop. An automatic one never outranks an operator's promotion.</summary>
     /// <param name="rival">The highest epoch that a witness or a table has seen.</param>
-    public bool MustYield(SiteState site, SiteEpoch rival) => Cause switch
+    public bool MustYield(SiteState site, SiteEpoch rival)
     {
-        RecoveryCause.RebuiltSite => site.Role != SiteRole.Recovered || (rival > site.LatestEpoch && rival.Site != site.SiteId),
-        // It has not caught up, because this site was thought to lead.
-        RecoveryCause.Repromotion => !site.IsLeaderSite,
-        _ => false,
-    };
+        bool hasRival = rival > site.LatestEpoch && rival.Site != site.SiteId;
+        return Cause switch
+        {
+            RecoveryCause.RebuiltSite => hasRival || site.Role != SiteRole.Recovered,
+            // It has not caught up, because this site was thought to lead.
+            RecoveryCause.Repromotion => hasRival || !site.IsLeaderSite,
+            _ => false,
+        };
+    }
 
     /// <param name="maxUsed">The highest epoch number that a table, a witness or a conflicting site might have.</param>
     public SiteEpoch ChooseEpoch(SiteState site, long maxUsed, DateTimeOffset now)
@@ -206,20 +219,22 @@ internal sealed record RecoveryState
         return new SiteEpoch(number, site.SiteId, PromotedBy: site.SiteId);
     }
 
-    public TableMarker MarkerFor(SiteState site, TableEpochState table)
+    /// <param name="isCopy">Whether the data directory is a copy in which a table still lacks its break.</param>
+    public TableMarker MarkerFor(SiteState site, TableEpochState table, bool isCopy)
     {
         // On old disks, a marker would fork a history that has one already, and hide that other sites are ahead.
-        if (StartupBlock is not null && Phase != RecoveryPhase.CommitFloors)
+        if (StartupBlock is not null && !(Phase == RecoveryPhase.CommitFloors && site.IsLeaderSite))
             return TableMarker.None;
         if (!site.MustEnterEpoch(table))
             return site.IsLeaderSite && GetTableWriteBlock(site, table) is AwaitingBreak ? TableMarker.Break : TableMarker.None;
-        // A new table might look unused only because its writes were lost.
-        bool mightLackWrites = site.IsNewInEpoch(table) ? table.IsCreatedBeforeRecovery : site.AppliedEpoch.IsForced;
+        // A new table might look unused only because its writes were lost. A copy might repeat a handover that it has forgotten.
+        bool mightLackWrites = site.IsNewInEpoch(table) ? table.IsCreatedBeforeRecovery : site.AppliedEpoch.IsForced || isCopy;
         return mightLackWrites ? TableMarker.EpochAndBreak : TableMarker.Epoch;
     }
 
     /// <summary>Why this node accepts no writes at all, or null.</summary>
     /// <param name="hasLease">Whether the witnesses currently confirm this site's epoch. True if there are none.</param>
+    /// <param name="hasMissedWitnesses">Whether a trusted site knows of witnesses that this site's catalogue lacks.</param>
     public WriteBlockReason? SiteBlock(SiteState site, bool hasLease, bool hasMissedWitnesses) =>
         !site.IsLeaderSite ? new NotLeaderSite()
         : StartupBlock ?? (hasMissedWitnesses ? new MissedWitnessSetup() : hasLease ? null : new NoLease());
@@ -227,6 +242,6 @@ internal sealed record RecoveryState
     /// <summary>Why one table of the leader site accepts no writes, or null. It checks its epoch again when it applies a write.</summary>
     public static WriteBlockReason? GetTableWriteBlock(SiteState site, TableEpochState table) =>
         !site.HasEnteredEpoch(table) ? new AwaitingEpoch(site.IsNewInEpoch(table))
-        : table.LastBreakRevision < table.BreakFloor ? new AwaitingBreak()
+        : table.AwaitsBreak ? new AwaitingBreak()
         : null;
 }

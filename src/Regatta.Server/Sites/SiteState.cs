@@ -171,4 +171,6 @@ internal readonly record struct TableEpochState(SiteEpoch Epoch, bool IsInitialS
 
     /// <summary>The revision of the table's latest history break, or 0.</summary>
     public long LastBreakRevision { get; init; }
+
+    public bool AwaitsBreak => LastBreakRevision < BreakFloor;
 }

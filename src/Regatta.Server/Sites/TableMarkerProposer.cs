@@ -2,6 +2,7 @@ using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
+using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
 
 namespace Regatta.Server.Sites;
@@ -12,7 +13,7 @@ namespace Regatta.Server.Sites;
 /// </summary>
 internal sealed partial class TableMarkerProposer(
     SiteLeadership leadership, WriteGate gate, TableCatalogue catalogue, ServedTables served, HistoryBreakProposer breaks,
-    LeaderChangeNotifier leaders, ServerOptions options, TimeProvider time, ILogger<TableMarkerProposer> logger)
+    LeaderChangeNotifier leaders, NodeDirectory directory, ServerOptions options, TimeProvider time, ILogger<TableMarkerProposer> logger)
 {
     private const int Parallelism = 8;
 
@@ -39,11 +40,12 @@ internal sealed partial class TableMarkerProposer(
     }
 
     // Any node proposes a plain break, because the table's Raft leader might run 1.0.0-rc.1, which knows no floors.
-    private TableMarker MarkerToPropose(SiteState site, ServedTable table) => gate.Recovery.MarkerFor(site, gate.EpochStateOf(table)) switch
-    {
-        TableMarker.Break when table.Group.LeaderNodeId != 0 => TableMarker.Break,
-        var marker => table.Group.LeaderNodeId == options.RaftNodeId ? marker : TableMarker.None,
-    };
+    private TableMarker MarkerToPropose(SiteState site, ServedTable table) =>
+        gate.Recovery.MarkerFor(site, gate.EpochStateOf(table), !leadership.HasEnteredEpoch(table) && directory.MayLackWrites) switch
+        {
+            TableMarker.Break when table.Group.LeaderNodeId != 0 => TableMarker.Break,
+            var marker => table.Group.LeaderNodeId == options.RaftNodeId ? marker : TableMarker.None,
+        };
 
     private async ValueTask ProposeAsync(SiteState site, ServedTable table, CancellationToken cancellationToken)
     {

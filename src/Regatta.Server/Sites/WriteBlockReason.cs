@@ -39,7 +39,7 @@ internal abstract record WriteBlockReason
             + $"To keep those writes, run `regatta site promote --force` at site {sites[0]}. "
             + $"To discard them, run {ForcePromoteCommand(sites)} at this site",
         PeerHoldsWrites => "holding writes, because another of its nodes has found newer data elsewhere. "
-            + "To catch up and accept writes, run `regatta site promote --force`",
+            + "`regatta status` names the site. Once that answers, catch up and accept writes with `regatta site promote --force`",
         Recovering(RecoveryCause.RebuiltSite, var error) => "being promoted, because this site was recovered" + FormatErrorSuffix(error),
         Recovering(_, var error) => "holding writes until it has recorded a history break, because it has started from older data"
             + FormatErrorSuffix(error),

@@ -31,7 +31,9 @@ let private startups =
     let us, refusal = [| "us" |], WriteBlockReason.RefusedBySite("us", "it refuses")
 
     [ "nobody objects", StartupFacts(leader), "none"
-      "its site follows", StartupFacts(follower, Refusal = refusal), "none"
+      "its site follows", StartupFacts(follower, Refusal = refusal, HasLiveLeaderSite = true), "none"
+      "its site follows, but hears no leader site", StartupFacts(follower), "AskingSites"
+      "a crash has interrupted its handover", StartupFacts(follower, IsEnteringOwnEpoch = true), "none"
       "its disks lack the site's own promotion", StartupFacts(told forced leader, HasLiveLeaderSite = true), "AskingSites"
       "it follows on a copy, and hears no leader site", StartupFacts(follower, IsCopy = true), "AskingSites"
       "it follows on a copy, and hears the leader site", StartupFacts(follower, IsCopy = true, HasLiveLeaderSite = true), "none"
@@ -40,7 +42,7 @@ let private startups =
       "a site refuses", StartupFacts(leader, Refusal = refusal, HasTimedOut = true), "RefusedBySite"
       "a site is ahead", StartupFacts(leader, SitesAhead = us, HasTimedOut = true), "NewerDataElsewhere"
       "a site is ahead of its copy", StartupFacts(leader, SitesAhead = us, IsCopy = true), "NewerDataElsewhere"
-      "a peer has found newer data", StartupFacts(leader, SiblingNodeKnowsNewerData = true, HasTimedOut = true), "PeerHoldsWrites"
+      "a peer has found newer data", StartupFacts(leader, PeerKnowsNewerData = true, HasTimedOut = true), "PeerHoldsWrites"
       "it has pulled its own promotion onto a copy", StartupFacts(siteIn forced, IsCopy = true), "Recovering OldData"
       "its copy lacks a handover", StartupFacts(follower, IsCopy = true, HasLiveLeaderSite = true, IsEnteringOwnEpoch = true), "AskingSites"
       "a peer accepts writes", StartupFacts(leader, SilentSites = us, PeerAcceptsWrites = true), "none"
@@ -103,7 +105,8 @@ let private rivals =
         Expect.isFalse (automatic.MustYield(rebuilt, forced)) "its own earlier attempt"
         Expect.isTrue (automatic.MustYield(rebuilt, foreign)) "a witness knows of one"
         Expect.isTrue (automatic.MustYield(told foreign rebuilt, first)) "the site has heard of one"
-        Expect.isFalse ((request RecoveryCause.Repromotion).MustYield(leader, foreign)) "a leader site"
+        Expect.isFalse ((request RecoveryCause.Repromotion).MustYield(leader, first)) "a leader site"
+        Expect.isTrue ((request RecoveryCause.Repromotion).MustYield(leader, foreign)) "one that only a witness knows to be replaced"
         Expect.isTrue ((request RecoveryCause.Repromotion).MustYield(follower, first)) "a replaced leader site"
         Expect.isFalse ((request RecoveryCause.ForcedPromotion).MustYield(rebuilt, foreign)) "an operator's")
 
@@ -145,9 +148,16 @@ let private tables =
       "that looks new on old disks", siteIn appointed, created true, TableMarker.EpochAndBreak, "AwaitingEpoch" ]
     |> List.map (fun (name, site, table, marker, block) ->
         testCase $"a table {name} gets the marker {marker}" (fun () ->
-            let actual = started.MarkerFor(site, table), nameOf (RecoveryState.GetTableWriteBlock(site, table))
+            let actual = started.MarkerFor(site, table, false), nameOf (RecoveryState.GetTableWriteBlock(site, table))
             Expect.equal actual (marker, block) "marker and block"
-            Expect.equal (RecoveryState().MarkerFor(site, table)) TableMarker.None "during the startup check"
-            Expect.equal ((request RecoveryCause.OldData).MarkerFor(site, table)) marker "when the floors are committed"))
+            Expect.equal (RecoveryState().MarkerFor(site, table, false)) TableMarker.None "during the startup check"
+            let early = if site.IsLeaderSite then marker else TableMarker.None
+            Expect.equal ((request RecoveryCause.OldData).MarkerFor(site, table, false)) early "when the floors are committed"))
 
-let tests = testList "Recovery state" (startups @ phases @ tables @ [ retry; requests; rivals; epochs; siteBlocks ])
+let private repeatedHandover =
+    testCase "a copy that repeats a handover adds a break" (fun () ->
+        let marker = started.MarkerFor(siteIn (SiteEpoch(5L, other, me)), TableEpochState(first, true, 0L, false), isCopy = true)
+        Expect.equal marker TableMarker.EpochAndBreak "the marker")
+
+let tests =
+    testList "Recovery state" (startups @ phases @ tables @ [ retry; requests; rivals; epochs; siteBlocks; repeatedHandover ])

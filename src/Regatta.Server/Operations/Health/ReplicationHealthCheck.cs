@@ -62,6 +62,8 @@ internal sealed class ReplicationHealthCheck(IReadOnlyList<FollowedTable> tables
         };
         // Report the first reason. The catalogue is listed first, and its problem is usually the cause of the other tables' problems.
         string? reason = group.Select(static table => table.Following.Reason).FirstOrDefault(static text => text.Length > 0);
+        if (kind == Kind.Diverged && userTables.Length > 0 && userTables.Length < group.Count())
+            subject = $"the catalogue of tables, and therefore of {subject},";
         HealthFinding finding = HealthFindings.Of(kind, $"replication of {subject} {state}{(reason is null ? "" : ": " + reason)}");
 
         // `regatta table adopt` repairs neither the catalogue nor a table that is only ahead of the leader site's. Name no table then.

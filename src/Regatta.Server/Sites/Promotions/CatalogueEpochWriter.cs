@@ -3,7 +3,6 @@ using Regatta.Core;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.Witnesses;
-using Regatta.Tables;
 
 namespace Regatta.Server.Sites.Promotions;
 
@@ -81,9 +80,7 @@ internal sealed partial class CatalogueEpochWriter(
 
     private async Task<bool> TryCommitAsync(SiteEpoch epoch, TableCommand command, CallDeadline deadline)
     {
-        ProposalOutcome outcome = await catalogue.Group.ProposeAsync(command, deadline.Token);
-        if (outcome.Result is not ReplicatedResult result)
-            throw RaftErrors.FromProposal(outcome, deadline);
+        var result = (await catalogue.Group.ProposeAsync(command, deadline.Token)).ResultOrThrow<ReplicatedResult>(deadline);
         if (result.IsApplied)
             LogBegun(epoch.Number, epoch.Site, result.Revision);
         return result.IsApplied;

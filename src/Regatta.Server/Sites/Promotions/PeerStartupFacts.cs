@@ -11,21 +11,21 @@ namespace Regatta.Server.Sites.Promotions;
 /// </summary>
 internal sealed record PeerStartupFacts(bool AnyNodeAcceptsWrites = false, bool IsDirectoryCopy = false, bool KnowsNewerData = false)
 {
+    private const string CopyMessage = "its data directory is a copy, and may lack writes";
+
     /// <summary>Returns the findings of a starting node that <see cref="Merge"/> reads at its peers.</summary>
     public static IEnumerable<HealthFinding> FindingsOf(bool isCopy, IReadOnlyList<string> sitesAhead)
     {
         if (sitesAhead.Count > 0)
             yield return HealthFindings.Of(Kind.Diverged, new WriteBlockReason.NewerDataElsewhere(sitesAhead).Describe());
         if (isCopy)
-            yield return HealthFindings.Of(Kind.LostWrites, "its data directory is a copy, and may lack writes");
+            yield return HealthFindings.Of(Kind.Other, CopyMessage);
     }
 
     public static PeerStartupFacts Merge(
         PeerStartupFacts facts, NodeHealth peer) => peer.AcceptsWrites ? facts with { AnyNodeAcceptsWrites = true } : facts with
         {
-            // Findings about earlier losses have the quarantine directory as their detail.
-            IsDirectoryCopy = facts.IsDirectoryCopy
-                || peer.Findings.Any(static finding => finding is { Kind: Kind.LostWrites, Detail: "" }),
+            IsDirectoryCopy = facts.IsDirectoryCopy || peer.Findings.Any(static finding => finding.Message == CopyMessage),
             KnowsNewerData = facts.KnowsNewerData || peer.Findings.Any(static finding => finding.Kind == Kind.Diverged),
         };
 }

@@ -221,11 +221,14 @@ internal sealed partial class PromotionCatchUp(
                 {
                     // The histories have diverged, so a retry cannot help. The suggested --skip-sites also lists the other sites, because
                     // they usually have the same conflicting writes.
+                    string remedy = node.Response is { Leads: true } && group.GroupId != CatalogueKeys.CatalogueGroupId
+                        ? $"run `regatta table adopt {UntrustedText.ShellArgument(name)}` here"
+                        : $"promote {node.Site}";
                     throw ServerError.FailedPrecondition(
                         $"{NotPromotedMessage}: it and site {node.Site} have conflicting writes in table '{name}', "
                         + "probably because one of them "
                         + $"was restored from an older backup or disk copy. Only one version can be kept. To keep that of {node.Site}, "
-                        + $"promote {node.Site}. To keep this site's writes instead, add --skip-sites "
+                        + $"{remedy}. To keep this site's writes instead, add --skip-sites "
                         + $"{string.Join(',', remotes.Select(static remote => UntrustedText.ShellArgument(remote.Site)).Distinct())}")
                         .ToException();
                 }

@@ -27,10 +27,8 @@ internal sealed class PromotionChecks(
     // How long other sites might still report a conflict that a new epoch has resolved.
     private static readonly TimeSpan StaleConflictReportWindow = TimeSpan.FromMilliseconds(HealthDiagnosis.SilenceTimeoutMs);
 
-    private long _reportsValidFromTicks = long.MinValue;
-
     private bool HasConflict => conflicts.Message is not null || reports.Recent.Any(site =>
-        site.CreatedAt.Ticks >= Volatile.Read(ref _reportsValidFromTicks)
+        (leadership.TimeSinceForcedPromotion is not { } since || site.CreatedAt >= reports.Uptime - since + StaleConflictReportWindow)
         && site.Report.Findings.Any(static finding => finding is { Kind: HealthFinding.Types.Kind.Diverged, Table: "" }));
 
     /// <summary>Returns the recovery that an operator's request needs, or null if it needs none.</summary>
@@ -71,13 +69,15 @@ internal sealed class PromotionChecks(
             && served.Snapshot.Tables.All(table => gate.CanWrite(table) || gate.CanWrite(table.SubscribeToInitialSync(next)));
     }
 
+    public string DescribeProgress() => gate is { IsLeaderSite: true, SiteWideBlockReason: { } reason }
+        ? $"this site is the leader site, but is {reason.Describe()}"
+        : "this site may still become the leader site; `regatta status` shows whether it has";
+
     /// <summary>Waits for the end of this site's promotion, and returns each table's last revision before it.</summary>
     /// <param name="before">Revisions from before the promotion. Empty if this site was already the leader site.</param>
     /// <exception cref="ServerException">Another site was promoted, or the witnesses did not grant the first lease in time.</exception>
     public async Task<PromotedTable[]> WaitForCompletionAsync(bool isForced, IEnumerable<PromotedTable> before, CancellationToken deadline)
     {
-        if (isForced)
-            Volatile.Write(ref _reportsValidFromTicks, (reports.Uptime + StaleConflictReportWindow).Ticks);
         long withoutLeaseSince = time.GetTimestamp();
         await ChangeWaiter.WaitUntilAsync(
             next =>
@@ -86,6 +86,8 @@ internal sealed class PromotionChecks(
                     return true;
                 if (isForced && !leadership.IsLeaderSite)
                     throw SupersededError.ToException();
+                if (gate.StartupBlock is WriteBlockReason.NewerDataElsewhere or WriteBlockReason.RefusedBySite)
+                    throw ServerError.FailedPrecondition(DescribeProgress()).ToException();
                 if (gate.SiteWideBlockReason is not (WriteBlockReason.NoLease or WriteBlockReason.MissedWitnessSetup))
                     withoutLeaseSince = time.GetTimestamp();
                 return time.GetElapsedTime(withoutLeaseSince) < PromotionCampaign.VoteTimeout ? false : throw NoLeaseError.ToException();

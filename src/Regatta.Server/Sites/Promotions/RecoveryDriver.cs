@@ -23,7 +23,7 @@ internal sealed partial class RecoveryDriver(
     public async Task<PromoteResponse> RunAsync(Func<RecoveryEvent> getEvent, PromoteRequest request, CallDeadline deadline)
     {
         bool wasPromotingItself = gate.StartupBlock is WriteBlockReason.Recovering { Cause: RecoveryCause.RebuiltSite };
-        await Mutex.WaitAsync(deadline.Token);
+        using SemaphoreScope held = await Mutex.EnterAsync(deadline.Token);
         Attempt attempt = new(request, deadline);
         try
         {
@@ -48,10 +48,6 @@ internal sealed partial class RecoveryDriver(
             if (hasPausedWrites)
                 await fromGo.ResumeForwardingWritesAsync();
             throw;
-        }
-        finally
-        {
-            Mutex.Release();
         }
     }
 

@@ -1,3 +1,4 @@
+using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
@@ -60,11 +61,9 @@ internal sealed class SitePromoter(
             throw ServerError.Invalid("cannot set both force and from_go_regatta: set from_go_regatta to take over from a running "
                 + "Go Regatta leader site, or force if the leader site is lost").ToException();
         using CallDeadline deadline = deadlines.Start(call);
-        bool holdsMutex = false;
         try
         {
-            await Mutex.WaitAsync(deadline.Token);
-            holdsMutex = true;
+            using SemaphoreScope held = await Mutex.EnterAsync(deadline.Token);
             PromoteResponse statusBefore = request.Force || request.FromGoRegatta
                 ? await RecoverAsync(request, deadline)
                 : new PromoteResponse { Tables = { await handover.RequestAsync(request.SkipSites, deadline) } };
@@ -76,12 +75,7 @@ internal sealed class SitePromoter(
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.ExpiredError("this site may still become the leader site; `regatta status` shows whether it has");
-        }
-        finally
-        {
-            if (holdsMutex)
-                Mutex.Release();
+            throw deadline.ExpiredError(checks.DescribeProgress());
         }
     }
 

@@ -14,6 +14,10 @@ internal sealed partial class StartupCheck(
     HealthReportCache reports, ServedTables served, NodeDirectory directory, CallDeadlinePool deadlines, TimeProvider time,
     ILogger<StartupCheck> logger)
 {
+    private const string LacksOwnPromotionMessage =
+        "no site accepts writes, because this one has started from disks that are older than its own promotion. "
+            + "To fetch the other sites' newer data and lead again, run `regatta site promote --force`";
+
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
     private string? _lastError;
@@ -22,22 +26,31 @@ internal sealed partial class StartupCheck(
     private IReadOnlyList<string> UnheardSites =>
         gate.HasPassedStartup && _facts is { HasTimedOut: true, PeerAcceptsWrites: false } facts ? facts.SilentSites : [];
 
+    private bool LacksOwnPromotion => gate.Recovery.StartupBlock is not null && _facts is { Site: var site }
+        && site.LatestEpoch is { IsForced: true } latest && latest.Site == site.SiteId && latest > catalogue.Epoch;
+
     /// <summary>Warns of each site that has neither answered at the start nor reported since. Thread-safe.</summary>
     public IEnumerable<string> UnheardSiteWarnings() => UnheardSites
-        .Where(name => survey.PromotableNodes.Any(node => node.Name == name && reports.IsSilent(node.Site)))
+        .Where(name => survey.PromotableNodes.Any(node => node.Name == name))
+        // A site that was rebuilt or recovered reports under its old name, with a new id.
+        .Where(name => catalogue.AllSiteNodes().All(node => node.Name != name || reports.IsSilent(node.Site)))
         .Select(static name => $"this site has started without an answer from site {name}, which may have been promoted");
 
     /// <summary>Reports old disks while they hold this node's writes. Thread-safe.</summary>
     public IEnumerable<HealthFinding> OldDiskFindings() => gate is { IsLeaderSite: true, StartupBlock: not null }
         ? PeerStartupFacts.FindingsOf(
             directory.MayLackWrites, _facts is { } facts && facts.Site.AppliedEpoch == catalogue.Epoch ? facts.SitesAhead : [])
+        : LacksOwnPromotion ? [HealthFindings.Of(HealthFinding.Types.Kind.Other, LacksOwnPromotionMessage)]
         : [];
+
+    /// <summary>Whether other sites must be asked before this node changes anything. On old disks, a change forks the history.</summary>
+    public bool NeedsSurvey => survey.PromotableNodes.Any();
 
     /// <summary>Finishes the check at once if it needs no other site. Call it when the catalogue and the tables are up to date.</summary>
     public async Task FinishIfNoSurveyNeededAsync(CancellationToken stopping)
     {
         SiteState site = leadership.Current;
-        if (!site.ClaimsLeadership || (site.IsLeaderSite && !survey.PromotableNodes.Any()))
+        if (!site.ClaimsLeadership || (site.IsLeaderSite && !NeedsSurvey))
             await TryReportAsync(stopping);
     }
 
@@ -50,7 +63,7 @@ internal sealed partial class StartupCheck(
         await survey.StopAsync();
     }
 
-    private async Task<TimeSpan> CheckAsync(CancellationToken stopping)
+    private async Task<TimeSpan> CheckAsync(ChangeWaiter next, CancellationToken stopping)
     {
         if (gate.Recovery.StartupBlock is not null)
         {
@@ -63,8 +76,13 @@ internal sealed partial class StartupCheck(
 
         await survey.StopAsync();
         survey.StoreObjections();
-        if (directory.MayLackWrites)
-            directory.SetMayLackWrites(false);
+        if (!directory.MayLackWrites)
+            return Timeout.InfiniteTimeSpan;
+        ServedTable? unbroken = served.Snapshot.Tables.FirstOrDefault(table => gate.EpochStateOf(table).AwaitsBreak);
+        unbroken?.SubscribeToInitialSync(next);
+        if (unbroken is not null || IsEnteringOwnEpoch(leadership.Current))
+            return StartupSiteSurvey.PollInterval;
+        directory.SetMayLackWrites(false);
         return Timeout.InfiniteTimeSpan;
     }
 
@@ -93,12 +111,13 @@ internal sealed partial class StartupCheck(
         {
             IsCopy = directory.MayLackWrites,
             HasLiveLeaderSite = catalogue.FollowsGoRegatta || (reports.RecentLeaderSite(site.SiteId) ?? site.SiteId) != site.SiteId,
-            IsEnteringOwnEpoch = site.LatestEpoch.PromotedBy == site.SiteId
-                && (site.AppliedEpoch != site.LatestEpoch
-                    || served.Snapshot.Tables.Any(table => site.MustEnterEpoch(gate.EpochStateOf(table)))),
+            IsEnteringOwnEpoch = IsEnteringOwnEpoch(site),
         };
         return site.ClaimsLeadership ? survey.AddResponses(facts, stopping) : facts;
     }
+
+    private bool IsEnteringOwnEpoch(SiteState site) => site.LatestEpoch.PromotedBy == site.SiteId
+        && (site.AppliedEpoch != site.LatestEpoch || served.Snapshot.Tables.Any(table => site.MustEnterEpoch(gate.EpochStateOf(table))));
 
     [LoggerMessage(LogLevel.Warning, "Leader site starts without an answer from site {Site}, which may have been promoted")]
     private partial void LogSilent(string site);

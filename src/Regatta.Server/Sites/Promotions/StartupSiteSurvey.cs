@@ -57,11 +57,11 @@ internal sealed class StartupSiteSurvey(
             // A promotion takes a majority of a site's nodes, so any majority has a node that took part.
             SilentSites =
                 [.. polling.NodesBySite.Where(site => 2 * site.Count(responses.ContainsKey) <= site.Length)
-                    .Select(static site => site[0].Name)],
+                    .Select(static site => site[0].Name).Distinct()],
             HasTimedOut = time.GetElapsedTime(polling.StartedAt) >= options.PromotionCheckTimeout,
             IsCopy = facts.IsCopy || _peers.IsDirectoryCopy,
             PeerAcceptsWrites = _peers.AnyNodeAcceptsWrites,
-            SiblingNodeKnowsNewerData = _peers.KnowsNewerData,
+            PeerKnowsNewerData = _peers.KnowsNewerData,
         };
     }
 
@@ -186,13 +186,18 @@ internal sealed class StartupSiteSurvey(
         bool isFenced = catalogue.Recovery.Floors is { } floors && !remote.Tables.Any(row => row.Revision >= (ulong)floors.Default);
         if (!isFenced && remote.Catalogue is { } remoteCatalogue && await IsBehindAsync(catalogue.Group, remoteCatalogue))
             return true;
+        bool isUndecided = false;
         foreach (InventoryTable row in remote.Tables)
         {
-            if (served.Snapshot.Find((long)row.Incarnation) is { } table && !AwaitsHandover(table) && await IsBehindAsync(table.Group, row))
+            if (served.Snapshot.Find((long)row.Incarnation) is not { } table || !await IsBehindAsync(table.Group, row))
+                continue;
+            if (!AwaitsHandover(table) && row.Revision > (ulong)table.Group.Reader.Revision)
                 return true;
+            isUndecided = true;
         }
 
-        return false;
+        // The node might have only the former leader site's last writes, or also later ones that this site has lost.
+        return isUndecided ? throw new OperationCanceledException("A table has not been handed over yet.") : false;
 
         bool AwaitsHandover(ServedTable table) =>
             !leadership.HasEnteredEpoch(table) && !leadership.IsNewInEpoch(table) && !catalogue.Epoch.IsForced;

@@ -43,9 +43,10 @@ internal sealed class NodeReadiness(
         string[] disk = includeDisk && groups.DiskShortage is { } shortage
             ? [$"writes that add data are refused until disk space is freed: {shortage}"]
             : [];
+        string? writeBlock = DescribeWriteBlock(tables) ?? (served.HasPendingStartupChanges ? "creating the configured tables" : null);
         return
         [
-            .. disk, .. initialSync.GetNotReadyReasons(), .. DescribeWriteBlock(tables) is { } reason ? [reason] : Array.Empty<string>(),
+            .. disk, .. initialSync.GetNotReadyReasons(), .. writeBlock is null ? Array.Empty<string>() : [writeBlock],
             .. tables.Faults.Values.Select(static fault => fault.Message), .. tables.Tables.Select(DescribeFault).OfType<string>(),
             .. DescribeLeaderless(tables, groups.PeerRpc), .. follower.HasUpstream ? [] : CycleWarnings(),
         ];

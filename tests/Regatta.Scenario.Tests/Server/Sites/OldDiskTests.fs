@@ -3,6 +3,8 @@ module Regatta.Scenario.Tests.OldDiskTests
 
 open System
 open Expecto
+open Grpc.Core
+open Regatta.Protocol
 open Regatta.Scenario.Tests.EdgeTrustTests
 open Regatta.Testing
 open Regatta.Testing.Sites
@@ -71,6 +73,88 @@ let private choice (name: string, isAtStandby: bool, options: string, expected: 
             do! Fleet.Start home
         })
 
+let private noFork =
+    onlySimulated "a site that holds writes changes nothing, for any API, a new site or tables.names, so it can catch up" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            let! _ = rollBack home standby false [ "table create a"; "table create b"; "kv put key kept -t b --wait-for standby" ]
+            let leader = home.Head
+            leader.Launch [ "--etcd.listen"; $"{leader.Ports.Etcd}=b" ]
+            do! untilPrints "site standby has newer data" (fun () -> leader.Run "status")
+            fleet.FollowerSite(home, 1, named "new").Head.Launch()
+
+            let put = Etcd.KV.KVClient(leader.Etcd).PutAsync(Etcd.PutRequest(Key = Google.Protobuf.ByteString.CopyFromUtf8 "key"))
+            do! expectStatus StatusCode.Unavailable "etcd's put" put.ResponseAsync
+
+            for line in [ "lease grant 60s"; "table create c"; "site promote" ] do
+                let! refused = leader.Run line
+                Expect.stringContains refused.Errors "newer data" line
+
+            do! leader.Run promote |> succeeds
+            do! untilPrints "kept" (fun () -> leader.Run "kv get key -t b")
+        })
+
+let private configuredTable =
+    onlySimulated "a leader site creates a configured table after it has asked the other sites, and before it is ready" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            do! stopAll (standby :: home)
+            do! home.Head.Start [ "--etcd.listen"; $"{home.Head.Ports.Etcd}=added" ]
+            do! home.Head.Run "kv put key 1 -t added" |> succeeds
+        })
+
+let private reusedId =
+    onlySimulated "a follower site never serves a lost table's keys under the name of a table that has reused its id" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            let! _ = rollBack home standby true [ "table create lost"; "kv put key secret -t lost --wait-for standby" ]
+            do! home.Head.StartUnawareOf [ standby ]
+            do! runAll home.Head.Run [ "table create other"; "kv put key public -t other" ]
+            do! untilPrints "site promote --force --dry-run" (fun () -> home.Head.Run "status")
+            standby.DelayCommits("lost", TimeSpan.FromSeconds 8.)
+            do! home.Head.Run promote |> succeeds
+
+            let read () =
+                task {
+                    let! outcome = standby.Run "kv get key -t other --consistency local"
+                    Expect.isFalse (outcome.Output.Contains "secret") "the lost table's value"
+                    return outcome
+                }
+
+            do! untilPrints "public" read
+        })
+
+let private wrongClock =
+    onlySimulated "a site on a copy holds writes until its clock is plausible" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            do! leader.Stop()
+            let restore = leader.CopyDisk()
+            restore ()
+            leader.ClockSkew <- now().AddYears(2025 - now().Year) - now ()
+            leader.Launch()
+            do! untilPrints "clock shows the year 2025" (fun () -> leader.Run "status")
+            leader.SetClock TimeSpan.Zero
+            let! revision = leader.Put("key", "value")
+            Expect.isGreaterThan revision 1_000_000_000_000L "the revision after the break"
+        })
+
+let private repeatedElsewhere =
+    onlySimulated "a forced promotion that has ended a conflict does nothing when it is repeated at another node" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 3
+            let! _ = rollBack home standby false [ "table create lost"; "kv put key 1 -t lost --wait-for standby" ]
+            home |> List.iter _.Launch()
+
+            for node in home do
+                do! untilPrints "site promote --force --dry-run" (fun () -> node.Run "status")
+
+            do! home.Head.Run $"{promote} --skip-sites standby" |> succeeds
+            let! _ = home[1].Put("key", "later")
+            let! repeated = home[1].Run promote
+            Expect.stringContains repeated.Errors "nothing was changed" "a second run"
+        })
+
 let private ownPromotion =
     onlySimulated "a site on a copy from before its own forced promotion uses no revision twice" (fun fleet ->
         task {
@@ -85,11 +169,46 @@ let private ownPromotion =
             restore ()
             do! Fleet.Start home
             standby.Launch()
+            do! untilPrints "older than its own promotion" (fun () -> standby.Run "status")
             do! untilPrints "site home answers" (fun () -> standby.Run $"{promote} --dry-run")
             do! standby.Run promote |> succeeds
             let! next = standby.Put("other", "1")
             Expect.isGreaterThan next lost "the next revision"
             do! untilPrints "newer" (fun () -> standby.Run "kv get key")
+        })
+
+let private ownPlannedPromotion =
+    onlySimulated "a site on an image from before its own planned promotion holds writes when it pulls that again" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            let! third = fleet.Follower(home.Head, named "third")
+            do! untilPrints "Healthy: 3 sites" (fun () -> standby.Run "status")
+            do! standby.Stop()
+            let restore = standby.ImageDisk()
+            do! standby.Start()
+            do! runAll standby.Run [ "status --wait 30s"; "site promote"; "kv put key old --wait-for third" ]
+            do! stopAll home
+            do! standby.Run "kv put key newer --wait-for third" |> succeeds
+            do! stopAll [ standby; third ]
+            restore ()
+            do! standby.Start()
+            standby.Link.Close()
+            do! Fleet.Start(third :: home)
+            do! untilPrints "has newer data" (fun () -> standby.Run "status")
+            do! standby.Run promote |> succeeds
+            do! untilPrints "newer" (fun () -> standby.Run "kv get key")
+        })
+
+let private rebuilt =
+    onlySimulated "a leader site is healthy after a start, although the lost nodes of a rebuilt site never answer" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            do! standby.Stop()
+            let! _ = fleet.Follower(home.Head, named "standby")
+            do! untilPrints "Healthy: 2 sites" (fun () -> home.Head.Run "status")
+            do! stopAll home
+            do! home.Head.Start()
+            do! untilPrints "Healthy" (fun () -> home.Head.Run "status")
         })
 
 let private untrusted =
@@ -164,7 +283,14 @@ let tests =
             "lets the site catch up", false, "", "newer"
             "discards the newer writes", false, " --skip-sites standby", "old" ] do
           yield! List.map (choice decision) [ 1, true; 3, false ]
+      noFork
+      configuredTable
+      reusedId
+      wrongClock
+      repeatedElsewhere
       ownPromotion
+      ownPlannedPromotion
+      rebuilt
       untrusted
       secondIncident ""
       secondIncident " --bump-revision 1"
