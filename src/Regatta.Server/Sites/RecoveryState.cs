@@ -31,7 +31,7 @@ namespace Regatta.Server.Sites;
 //      deadline, and local reads go on.
 //
 // Before the commit, a crash loses only time: the operator repeats the command, or the node finds the same cause at its next start.
-// After it, any node finishes the recovery from the record. Other sites hear of a new epoch, set aside the writes that its leader site
+// After it, any node finishes the recovery from the record. Other sites hear of a new epoch, quarantine the writes that its leader site
 // lacks (`regatta site surplus` shows them), and follow it.
 //
 // RecoveryDriver and TableMarkerProposer do the I/O. The model is tla/SiteRecovery.tla.
