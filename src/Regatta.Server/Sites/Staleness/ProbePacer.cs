@@ -5,13 +5,13 @@ namespace Regatta.Server.Sites.Staleness;
 /// Probes are most of the load that an idle site causes. A node therefore slows down to one probe per second after a period without reads,
 /// changes or downstream sites. The staleness that it reports is then higher, but is still a correct upper bound.
 /// </remarks>
-/// <param name="interval">How often <see cref="IsDue"/> is called.</param>
-internal sealed class ProbePacer(TimeSpan interval)
+/// <param name="interval">How often <see cref="IsDue"/> is called, unless a probe takes longer.</param>
+internal sealed class ProbePacer(TimeSpan interval, TimeProvider time)
 {
     private static readonly TimeSpan IdleTimeout = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan IdleProbeInterval = TimeSpan.FromSeconds(1);
 
-    private TimeSpan _idleTime;
+    private long _activeAt = time.GetTimestamp();
     private TimeSpan _timeSinceProbe;
     private long _revisionSum;
     private volatile bool _isIdle;
@@ -24,10 +24,10 @@ internal sealed class ProbePacer(TimeSpan interval)
     /// <param name="revisionSum">The sum of all tables' revisions, used to detect changes.</param>
     public bool IsDue(bool wasInDemand, long revisionSum)
     {
-        _idleTime = wasInDemand || revisionSum != _revisionSum ? TimeSpan.Zero : _idleTime + interval;
-        _revisionSum = revisionSum;
+        if (wasInDemand || revisionSum != _revisionSum)
+            (_activeAt, _revisionSum) = (time.GetTimestamp(), revisionSum);
         _timeSinceProbe += interval;
-        _isIdle = _idleTime > IdleTimeout;
+        _isIdle = time.GetElapsedTime(_activeAt) > IdleTimeout;
         if (_isIdle && _timeSinceProbe + interval <= IdleProbeInterval)
             return false;
         _timeSinceProbe = TimeSpan.Zero;

@@ -13,7 +13,7 @@ internal sealed class WatermarkRefresher(
     private const int TablesPerInterval = 200;
     private const int MaxIntervalsBetweenRefreshes = 5;
 
-    private readonly ProbePacer _pacer = new(options.ReplicationProbeInterval);
+    private readonly ProbePacer _pacer = new(options.ReplicationProbeInterval, time);
     private int _intervalsSinceRefresh;
 
     /// <inheritdoc cref="ProbePacer.ExtraIdleStaleness"/>

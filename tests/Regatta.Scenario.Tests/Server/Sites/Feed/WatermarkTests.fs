@@ -74,11 +74,24 @@ let private stuck =
         Expect.equal (third.Changed.Count, third.TimeUs) (0, 2_000_000L) "later")
 
 let private pace =
-    testCase "a node probes once a second after 30 idle seconds, and at once after a read or a change" (fun () ->
-        let pace = Regatta.Server.Sites.Staleness.ProbePacer(TimeSpan.FromMilliseconds 200.)
-        let probesIn seconds revisions = List.sum [ for _ in 1 .. seconds * 5 -> if pace.IsDue(false, revisions) then 1 else 0 ]
+    testCase "a node probes once a second after 30 idle seconds, also on a slow link, and at once after a read or a change" (fun () ->
+        let now = ref 0L
+
+        let clock =
+            { new TimeProvider() with
+                member _.TimestampFrequency = 1000L
+                member _.GetTimestamp() = now.Value }
+
+        let pace = Regatta.Server.Sites.Staleness.ProbePacer(TimeSpan.FromMilliseconds 200., clock)
+
+        let isDueAfter (milliseconds: int64) revisions =
+            now.Value <- now.Value + milliseconds
+            pace.IsDue(false, revisions)
+
+        let probesIn seconds revisions = List.sum [ for _ in 1 .. seconds * 5 -> if isDueAfter 200L revisions then 1 else 0 ]
         Expect.equal (probesIn 30 0L, probesIn 10 0L) (150, 10) "while nothing happens"
         Expect.isTrue (pace.IsDue(true, 0L)) "after a read"
-        Expect.equal (probesIn 30 0L, probesIn 10 0L, probesIn 10 1L) (150, 10, 50) "idle again, until a change")
+        Expect.equal (probesIn 30 0L, probesIn 10 0L, probesIn 10 1L) (150, 10, 50) "idle again, until a change"
+        Expect.isFalse (isDueAfter 30_000L 1L) "idle after fewer, slower probes")
 
 let tests = testList "stream watermarks" [ neverTooFresh; stuck; pace ]
