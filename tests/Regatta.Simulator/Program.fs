@@ -84,14 +84,14 @@ let private runOne parsed (plan: Plan) =
 
     findings.IsEmpty
 
-/// Repeats a run, to write its logs to a file.
+/// Repeats a run, to write its logs to a file. Another trace is a further finding.
 let private saveLogs parsed ({ Plan = plan } as run: Run.Result) =
     let console = Console.Out
     use file = File.CreateText(Path.Combine(Directory.CreateDirectory(output parsed).FullName, $"seed-{plan.Seed}.log"))
     Console.SetOut file
     let replay = Run.play Run.Logs plan
     Console.SetOut console
-    if replay.Fingerprint <> run.Fingerprint then printfn $"seed {plan.Seed}: FAILED: its replay has another trace"
+    if replay.Fingerprint <> run.Fingerprint then run.Journal.Fail("the run", "its replay has another trace")
 
 let private runMany parsed (plans: Plan list) =
     let progress, events = Batch.Progress(Some(progressFile parsed) |> Option.filter ((<>) "")), ResizeArray<string>()
@@ -103,8 +103,8 @@ let private runMany parsed (plans: Plan list) =
 
     let play plan =
         let run = Run.play (verbosity parsed) plan
-        progress.Add(Batch.summarize run)
         if progressFile parsed <> "" && not run.Journal.Findings.IsEmpty then saveLogs parsed run
+        progress.Add(Batch.summarize run)
         if epochs parsed <> "" then events.AddRange run.Journal.Epochs
         run
 

@@ -45,6 +45,19 @@ let private detour (fleet: Fleet) (oracle: Oracle) (site: Site) =
             None
     | _ -> None
 
+/// A promotion asks only the nodes that its catalogue lists.
+let private unregistered (fleet: Fleet) (leader: Site) =
+    let isListed (node: Node) (catalogue: ITableStore) =
+        use view = catalogue.OpenView()
+        let key = Text.Encoding.UTF8.GetBytes $"site/{node.Site.Id:N}/{node.Id}"
+        let mutable header = RecordHeader()
+        view.TryGetHeader(ReadOnlySpan key, &header)
+
+    fleet.Nodes
+    |> Seq.filter (fun node -> node.Site <> leader && fleet.PlanOf(node.Site).MayLead && node.Site.HasAddress)
+    |> Seq.tryFind (fun node -> not (fleet.Table(leader.Nodes[0], Catalogue.name) |> Option.exists (isListed node)))
+    |> Option.map (fun node -> node.Site, $"{leader.Name} has not registered {node.Name}")
+
 /// Writes through every site, and waits until all nodes have that and the leader site hears from all sites.
 let private disagreement (fleet: Fleet) (oracle: Oracle) =
     task {
@@ -63,6 +76,7 @@ let private disagreement (fleet: Fleet) (oracle: Oracle) =
             }
 
         let! refusals = Task.WhenAll(List.map write fleet.Sites)
+        let unlisted = unregistered fleet leader
         let positions = [ for struct (name, store) in leader.Nodes[0].Tables -> name, store.Applied ]
         let nodes = leader :: fleet.Sites |> Seq.distinct |> Seq.collect _.Nodes
 
@@ -82,7 +96,9 @@ let private disagreement (fleet: Fleet) (oracle: Oracle) =
             if isHeard then None else Some(site, $"{leader.Name} has no report of {site.Name}")
 
         return
-            List.tryPick id [ lagging; yield! refusals; List.tryPick unheard fleet.Sites; List.tryPick (detour fleet oracle) fleet.Sites ]
+            List.tryPick
+                id
+                [ lagging; yield! refusals; unlisted; List.tryPick unheard fleet.Sites; List.tryPick (detour fleet oracle) fleet.Sites ]
     }
 
 /// A site fetches one snapshot at a time, and each takes two round trips.

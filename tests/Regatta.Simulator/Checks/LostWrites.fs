@@ -153,13 +153,18 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
             let kept = HashSet final.Ancestry
 
             for { First = first; Last = last } in lineage.SegmentsOf final.Table do
-                for root in last.Ancestry |> Seq.takeWhile (kept.Contains >> not) |> Seq.tryLast |> Option.toList do
+                let lost = last.Ancestry |> Seq.takeWhile (kept.Contains >> not) |> List.ofSeq
+
+                for root in Option.toList (List.tryLast lost) do
                     // A branch that began on older disks can fork before the epoch that replaces it.
                     let isRestart = lineage.Segments |> Seq.exists (fun segment -> segment.First = root)
                     let replaces (rival: Commit) = rival.Parent = root.Parent || (isRestart && rival.Epoch.CompareTo last.Epoch > 0)
 
-                    if isForced root || kept |> Seq.exists (fun rival -> isForced rival && replaces rival) then
-                        let from = if root.At > first.At then root else first
+                    let isReplaced = kept |> Seq.exists (fun rival -> isForced rival && replaces rival)
+
+                    // A forced epoch that has lost to another one need not begin at the fork, if the winner has started from older disks.
+                    for start in Option.toList (if isReplaced then Some root else List.tryFindBack isForced lost) do
+                        let from = if start.At > first.At then start else first
                         journal.Exemptions.Grant(AsynchronousReplication, final.Table, (from.Revision, last.Revision), (from.At, last.At))
 
     /// Each acknowledged write must be in the final table, unless the operator has restored that from a backup. The sites must agree.
