@@ -12,12 +12,14 @@ namespace Regatta.Server.Catalogue;
 /// <remarks>
 /// A table's entry is written before its files are created. A table without an entry was therefore created at this site, and needs no sync.
 /// The entry is kept after the sync, because a crash can roll the table back to an earlier revision.
+/// The store also has each group's table name: after a leader site has lost data unnoticed, a new table can get the id of a lost one.
 /// </remarks>
 internal sealed class InitialSyncStore
 {
     private readonly Lock _gate = new();
     private readonly string _path;
     private readonly Dictionary<long, InitialSyncTarget> _targetsByGroup;
+    private readonly Dictionary<long, string> _namesByGroup;
     private volatile bool _isNewNode;
 
     /// <exception cref="InvalidDataException">The file is damaged.</exception>
@@ -25,7 +27,7 @@ internal sealed class InitialSyncStore
     {
         _path = directory.InitialSyncTargetsPath;
         InitialSyncFile stored = MirroredFile.Read(_path) is { } content ? Decode(_path, content) : new InitialSyncFile(IsNew: false, []);
-        (_isNewNode, HadCatalogueBeforeResync) = (stored.IsNew, stored.HadCatalogue);
+        (_isNewNode, HadCatalogueBeforeResync, _namesByGroup) = (stored.IsNew, stored.HadCatalogue, stored.Names ?? []);
         _targetsByGroup = stored.Groups.ToDictionary(static group => group.Key, static group => new InitialSyncTarget(group.Value));
     }
 
@@ -41,6 +43,13 @@ internal sealed class InitialSyncStore
     {
         lock (_gate)
             return _targetsByGroup.GetValueOrDefault(groupId) ?? new InitialSyncTarget(0);
+    }
+
+    /// <summary>Whether this node last opened the table's Raft group for a table with another name.</summary>
+    public bool IsGroupReused(CatalogueTable table)
+    {
+        lock (_gate)
+            return _namesByGroup.GetValueOrDefault(table.GroupId, table.FinalName) != table.FinalName;
     }
 
     /// <summary>
@@ -70,18 +79,31 @@ internal sealed class InitialSyncStore
     /// <param name="existingGroupIds">
     /// The ids of the existing groups. Old entries for any other id are removed, because a deleted group's id can be reused.
     /// </param>
-    public void ExpectGroups(IReadOnlyCollection<long> newGroupIds, IReadOnlyCollection<long> existingGroupIds)
+    /// <param name="opening">The tables that the caller is about to open. A group whose name has changed needs another sync.</param>
+    public void ExpectGroups(
+        IReadOnlyCollection<long> newGroupIds, IReadOnlyCollection<long> existingGroupIds, params IEnumerable<CatalogueTable> opening)
     {
         lock (_gate)
         {
-            long[] removedGroupIds = [.. _targetsByGroup.Keys.Except(existingGroupIds)];
-            if (removedGroupIds.Length + newGroupIds.Count == 0)
-                return;
+            long[] removedGroupIds = [.. _targetsByGroup.Keys.Union(_namesByGroup.Keys).Except(existingGroupIds)];
             foreach (long groupId in removedGroupIds)
+            {
                 _targetsByGroup.Remove(groupId);
-            foreach (long groupId in newGroupIds)
+                _namesByGroup.Remove(groupId);
+            }
+
+            foreach (long groupId in newGroupIds.Where(groupId => Get(groupId).TargetRevision != InitialSyncTarget.ReusedGroupRevision))
                 _targetsByGroup[groupId] = new InitialSyncTarget(InitialSyncTarget.UnknownRevision);
-            Write(_isNewNode, GetTargetRevisions());
+            CatalogueTable[] renamed = [.. opening.Where(table => _namesByGroup.GetValueOrDefault(table.GroupId) != table.FinalName)];
+            foreach (CatalogueTable table in renamed)
+            {
+                if (IsGroupReused(table))
+                    _targetsByGroup[table.GroupId] = new InitialSyncTarget(InitialSyncTarget.ReusedGroupRevision);
+                _namesByGroup[table.GroupId] = table.FinalName;
+            }
+
+            if (removedGroupIds.Length + newGroupIds.Count + renamed.Length > 0)
+                Write(_isNewNode, GetTargetRevisions());
         }
     }
 
@@ -136,12 +158,14 @@ internal sealed class InitialSyncStore
     private void Write(bool isNew, Dictionary<long, long> groups) => MirroredFile.Write(
         _path,
         JsonSerializer.SerializeToUtf8Bytes(
-            new InitialSyncFile(isNew, groups, HadCatalogueBeforeResync), InitialSyncJson.Default.InitialSyncFile));
+            new InitialSyncFile(isNew, groups, HadCatalogueBeforeResync, _namesByGroup), InitialSyncJson.Default.InitialSyncFile));
 }
 
 /// <summary>The content of <c>arrivals.json</c>, which tracks the initial sync of tables copied from another site.</summary>
 /// <param name="Groups">For each table, by Raft group id, the revision at which its initial sync is complete.</param>
-internal sealed record InitialSyncFile(bool IsNew, Dictionary<long, long> Groups, bool HadCatalogue = false);
+/// <param name="Names">The table names, by Raft group id. Null in the files of 1.0.0-rc.1.</param>
+internal sealed record InitialSyncFile(
+    bool IsNew, Dictionary<long, long> Groups, bool HadCatalogue = false, Dictionary<long, string>? Names = null);
 
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true)]
 [JsonSerializable(typeof(InitialSyncFile))]

@@ -9,6 +9,12 @@ internal sealed class InitialSyncTarget(long targetRevision)
     /// <summary>The target until this node learns the leader site's revision. No table reaches it.</summary>
     public const long UnknownRevision = long.MaxValue;
 
+    /// <summary>
+    /// The target of a Raft group that might hold the keys of a lost table with the same id, which the leader site's revision cannot rule
+    /// out. No table reaches it. It is below <see cref="UnknownRevision"/>, so a node that asks its peers takes it over.
+    /// </summary>
+    public const long ReusedGroupRevision = UnknownRevision - 1;
+
     private long _targetRevision = targetRevision;
 
     /// <summary>

@@ -20,9 +20,6 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     /// <inheritdoc cref="CatalogueTable.FirstRevision"/>
     public long FirstRevision { get; init; }
 
-    /// <summary>Below this revision, the Raft group holds the keys of a lost table that had the same id. Normally 0.</summary>
-    public long MinRevision { get; init; }
-
     /// <inheritdoc cref="CatalogueTable.GoShardId"/>
     public long GoShardId { get; init; }
 
@@ -48,6 +45,9 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     /// <summary>While this is false, keys that are not yet copied would appear deleted.</summary>
     public bool IsInitialSyncDone => (InitialSyncRevision == 0 || InitialSyncRevision <= Group.Reader.Revision) && !Group.Reader.IsErased;
 
+    /// <summary>See <see cref="InitialSyncTarget.ReusedGroupRevision"/>.</summary>
+    public bool MayHoldLostTable => InitialSync.TargetRevision == InitialSyncTarget.ReusedGroupRevision;
+
     /// <summary>
     /// The old table that this one replaced in a restore, or null. The old table no longer changes, and is kept until the new one has been
     /// replicated to this node.
@@ -59,11 +59,11 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     }
 
     public string StillSyncingMessage =>
-        $"table '{Name}' has not been replicated to this node yet: " + (InitialSyncRevision < InitialSyncTarget.UnknownRevision
+        $"table '{Name}' has not been replicated to this node yet: " + (InitialSyncRevision < InitialSyncTarget.ReusedGroupRevision
             ? $"the node is at revision {Group.Reader.Revision} of {InitialSyncRevision}"
             : "the node is waiting for the leader site to answer");
 
-    private long InitialSyncRevision => Math.Max(Math.Max(FirstRevision, MinRevision), InitialSync.TargetRevision);
+    private long InitialSyncRevision => Math.Max(FirstRevision, InitialSync.TargetRevision);
 
     public Task WaitForInitialSyncAsync(TimeProvider time, CancellationToken cancellationToken) =>
         IsInitialSyncDone

@@ -47,12 +47,14 @@ internal sealed class ServedTableSet
     /// </summary>
     public IReadOnlyList<ServedTable> ExcludedByPlacement { get; init; } = [];
 
-    /// <summary>Returns <see cref="Faults"/> and the open tables that are damaged now. A promotion counts both as missing.</summary>
+    /// <summary>Returns <see cref="Faults"/>, and the open tables whose data is unusable. A promotion counts both as missing.</summary>
     public IReadOnlyDictionary<string, ServerError> FaultsAndDamage()
     {
         Dictionary<string, ServerError> faults = new(Faults, StringComparer.Ordinal);
         foreach (ServedTable table in Tables.Where(static table => table.FindDamage() is not null))
             faults[table.Name] = new ServerError(ErrorKind.DataLoss, $"table '{table.Name}' is damaged on this node");
+        foreach (ServedTable table in Tables.Where(static table => table.MayHoldLostTable))
+            faults[table.Name] = ServerError.Unavailable(table.StillSyncingMessage);
         return faults;
     }
 

@@ -14,7 +14,7 @@ namespace Regatta.Storage.DataDirectory;
 /// <code>
 /// node.json              identity and state of the node
 /// place                  inode and creation time, to detect a copy
-/// arrivals.json          from which revision each table of another site is complete
+/// arrivals.json          each table's name, and from which revision a copy of another site's is complete
 /// epoch.json             the latest epoch that another site has announced
 /// revoked-keys           the hashes of the keys whose certificates the node refuses
 /// issuer.json            the public keys of the OpenID Connect issuer; issuer-NAME.json for each named one

@@ -62,8 +62,15 @@ internal sealed class InitialSyncTracker(
     /// </summary>
     public ArrivalsResponse GetSyncTargets(ArrivalsRequest request)
     {
-        Dictionary<long, long> revisions = served.Snapshot.Tables.ToDictionary(
+        ServedTableSet tables = served.Snapshot;
+        Dictionary<long, long> revisions = tables.Tables.ToDictionary(
             static table => table.Group.GroupId, static table => Math.Max(table.InitialSync.TargetRevision, table.Group.Reader.Revision));
+        foreach ((long group, string name) in request.Groups.Zip(request.Names))
+        {
+            if (tables.Find(name)?.Group.GroupId != group)
+                revisions.Remove(group);
+        }
+
         revisions[CatalogueKeys.CatalogueGroupId] = Math.Max(served.CatalogueInitialSync.TargetRevision, catalogue.Group.Reader.Revision);
         return new ArrivalsResponse
         {
@@ -80,7 +87,11 @@ internal sealed class InitialSyncTracker(
         if (targets.Count > 0)
         {
             store.RecordTargets(targets);
-            ArrivalsRequest request = new() { Groups = { targets.Select(static target => target.GroupId) } };
+            ArrivalsRequest request = new()
+            {
+                Groups = { targets.Select(static target => target.GroupId) },
+                Names = { missing.Select(static table => table.Name) },
+            };
             var responses = await rpc.CallPeersAsync(new NodeRequest { Arrivals = request }, RequestTimeout, cancellationToken);
             store.RecordTargets(responses.SelectMany(other => request.Groups.Zip(other.Response.Arrivals?.Revisions ?? [])));
         }
@@ -99,9 +110,17 @@ internal sealed class InitialSyncTracker(
 
     // Returns the revision that the table must reach before it is served. If this site accepts writes to the table, it is already complete.
     // Otherwise it must reach the leader site's revision, which this node learns from replication or from a freshness watermark.
-    private long TargetRevision(ServedTable table) => gate.CanWrite(table)
-        ? table.Group.Reader.Revision
-        : Math.Min(GetLeaderSiteRevision(table.Group.GroupId), table.Freshness.Latest?.Revision ?? InitialSyncTarget.UnknownRevision);
+    // A reused group holds the right keys only once the leader site has accepted its history.
+    private long TargetRevision(ServedTable table)
+    {
+        if (table.MayHoldLostTable)
+            return follower.GetStatus(table.Group.GroupId)?.State == PullState.Following
+                ? table.Group.Reader.Revision
+                : InitialSyncTarget.ReusedGroupRevision;
+        return gate.CanWrite(table)
+            ? table.Group.Reader.Revision
+            : Math.Min(GetLeaderSiteRevision(table.Group.GroupId), table.Freshness.Latest?.Revision ?? InitialSyncTarget.UnknownRevision);
+    }
 
     // Go Regatta's list of tables has no revisions, so the catalogue counts as fetched once all listed tables have been created here.
     private long CatalogueTargetRevision() =>

@@ -7,6 +7,9 @@ internal sealed partial class TableReconciler
 {
     private Placement? _placement;
 
+    /// <summary>This site's placement in the catalogue, which the served tables might not reflect yet. Thread-safe.</summary>
+    public Placement? ReadPlacement() => catalogue.Read(placements.ReadLocalPlacement);
+
     /// <summary>
     /// Reads the list of tables and this site's placement (the tables it is allowed to have) at the same catalogue revision.
     /// </summary>
@@ -31,7 +34,7 @@ internal sealed partial class TableReconciler
         foreach (ServedTable table in tables)
             table.Predecessor = null;
         long[] arrived = [.. tables.Select(static table => table.Group.GroupId)
-            .Where(id => initialSync.Get(id).TargetRevision != InitialSyncTarget.UnknownRevision)];
+            .Where(id => initialSync.Get(id).TargetRevision < InitialSyncTarget.ReusedGroupRevision)];
         if (arrived.Length > 0)
             initialSync.ExpectGroups(arrived, host.GroupsOnDisk);
     }

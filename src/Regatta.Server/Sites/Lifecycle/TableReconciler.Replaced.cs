@@ -58,12 +58,8 @@ internal sealed partial class TableReconciler
     {
         foreach (CatalogueTable table in state.TablesIncludingRestores)
         {
-            if (!_runningTables.TryGetValue(table.GroupId, out ServedTable? running) || running.Name == table.Name)
-                continue;
-            _runningTables.Remove(table.GroupId);
-            // Unless a restore has completed, the group holds another table's keys, which must not be served under this name.
-            if ((table with { Name = running.Name }).FinalName != table.FinalName && running.Group.Reader.Revision is > 0 and var foreign)
-                _minRevisions[table.GroupId] = foreign + 1;
+            if (_runningTables.TryGetValue(table.GroupId, out ServedTable? running) && running.Name != table.Name)
+                _runningTables.Remove(table.GroupId);
         }
     }
 

@@ -32,7 +32,6 @@ internal sealed partial class TableReconciler(
     private const int MaxLoggedNames = 10;
 
     private readonly Dictionary<long, ServedTable> _runningTables = [];
-    private readonly Dictionary<long, long> _minRevisions = [];
     private readonly ConcurrentDictionary<string, (long GroupId, ServerError Reason)> _faults = new(StringComparer.Ordinal);
     private ImmutableArray<CatalogueTable> _tablesOverLimit = [];
     private ImmutableHashSet<long> _droppedGroups = [];
@@ -136,11 +135,7 @@ internal sealed partial class TableReconciler(
                 .DistinctBy(static table => table.Group.GroupId).ToDictionary(static table => table.Group.GroupId);
         ImmutableArray<long> removedGroups = [.. _runningTables.Keys.Except(state.TablesIncludingRestores.Select(table => table.GroupId))];
         foreach (long groupId in removedGroups)
-        {
             _runningTables.Remove(groupId);
-            _minRevisions.Remove(groupId);
-        }
-
         await KeepReplacedAsync(state, openBefore, cancellationToken);
         // Stop serving deleted tables before stopping their Raft groups.
         Publish(state, unavailable: []);
@@ -211,7 +206,7 @@ internal sealed partial class TableReconciler(
         initialSync.ExpectGroups(
             [.. missing.Where(table => !onDisk.Contains(table.GroupId) && !leadership.HasCreatedTable(table.IncarnationNumber))
                 .Select(static table => table.GroupId)],
-            onDisk);
+            onDisk, missing);
         ConcurrentBag<ServedTable> started = [];
         await using DeletedTableStartCanceller starts = new(catalogue, state, missing, cancellationToken);
         ParallelOptions parallel = new() { MaxDegreeOfParallelism = MaxParallelStarts, CancellationToken = starts.AllStartsToken };
@@ -277,7 +272,6 @@ internal sealed partial class TableReconciler(
         return new ServedTable(table.Name, incarnation, new DeletionAwareGroup(group, catalogue), options.RaftNodeId)
         {
             FirstRevision = table.FirstRevision,
-            MinRevision = _minRevisions.GetValueOrDefault(table.GroupId),
             GoShardId = table.GoShardId,
             RequestLimits = options.LimitsOf(table.Name),
             InitialSync = initialSync.Get(table.GroupId),
