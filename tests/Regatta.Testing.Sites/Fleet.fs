@@ -108,6 +108,14 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
     /// As by SIGSTOP.
     member _.Freeze() = machine.Simulated.IsPaused <- true
 
+    /// As by SIGCONT.
+    member _.Unfreeze() = machine.Simulated.IsPaused <- false
+
+    /// Kills the node, and damages its copy of a table so that it cannot be opened.
+    member _.DestroyTable(table: string) =
+        let struct (_, store) = machine.Simulated.Tables |> Seq.find (fun (struct (name, _)) -> name = table)
+        machine.Simulated.Damage(store.Applied.Incarnation, Simulation.Groups.TableDamage.Closed)
+
     /// Puts a key through etcd's API, and returns the revision.
     member node.Put(key: string, value: string, ?lease: int64) =
         task {

@@ -43,6 +43,15 @@ public sealed partial class TablePuller
         return null;
     }
 
+    /// <summary>Asks the leader site once whether a pull would end as <see cref="PullState.Fenced"/>. Applies nothing.</summary>
+    /// <exception cref="LeaderSiteException">The leader site refuses the call, or does not answer.</exception>
+    public ValueTask<bool> WouldBeFencedAsync(CancellationToken cancellationToken)
+    {
+        long revision = group.Reader.Revision;
+        return site.PullAsync(name, PositionAfter(revision), cancellationToken).Take(1).AnyAsync(
+            item => FindInterruption(item, revision) is { State: PullState.Fenced } fence && !HasSurplusWrites(fence), cancellationToken);
+    }
+
     /// <summary>
     /// Returns true if the table has diverged and the operator has agreed to replace it with the leader site's copy. The agreement counts
     /// only if the table's revision has not changed since. Also records the revision of a diverged table.

@@ -3,6 +3,7 @@ using Regatta.Core;
 using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
+using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Security;
 using Regatta.Server.Calls;
@@ -38,6 +39,8 @@ internal sealed partial class PromotionCatchUp(
     // The promotion fails if the site that we are copying from stays unreachable for this long.
     private static readonly TimeSpan UnreachableTimeout = TimeSpan.FromSeconds(10);
 
+    private static readonly TimeSpan ConflictCheckTimeout = TimeSpan.FromSeconds(3);
+
     /// <summary>The rest of this node's site may be healthy.</summary>
     public static ServerError NoQuorumError { get; } = ServerError.FailedPrecondition(
         $"{NotPromotedMessage}, because this node could not reach a majority of the site's nodes in time, or its disk has stalled. "
@@ -57,7 +60,7 @@ internal sealed partial class PromotionCatchUp(
     /// <exception cref="ServerException">This site is limited to a subset of the tables, so it cannot become the leader site.</exception>
     public void ThrowIfRestrictedByPlacement()
     {
-        if (served.Snapshot.Placement is { } limit)
+        if ((reconciler.ReadPlacement() ?? served.Snapshot.Placement) is { } limit)
             throw ServerError.FailedPrecondition(limit.IsSiteForgotten
                 ? $"{NotPromotedMessage}, because it was removed with `regatta site forget`. Promote another site"
                 : $"{NotPromotedMessage}: a leader site needs all tables, but this site has a site-tables limit ({limit}). "
@@ -79,11 +82,23 @@ internal sealed partial class PromotionCatchUp(
     }
 
     /// <summary>Returns the plan that <see cref="RunAsync"/> would carry out, without changing anything.</summary>
+    /// <exception cref="ServerException">The newest copy of a table conflicts with this site's.</exception>
     public async Task<PromotionPlan> PlanAsync(PlanPromotionRequest request, CancellationToken deadline)
     {
         InventoryResult[] remotes = await inventory.QuerySitesAsync(alreadyQueried: [], request.SkipSites, deadline);
-        TableCopyRanking copies = inventory.Compare(await inventory.GetWithLeaderSiteRevisionsAsync(deadline), remotes, request.TrustSites);
-        return copies.CreatePlan(served.Snapshot.FaultsAndDamage());
+        InventoryResponse local = await inventory.GetWithLeaderSiteRevisionsAsync(deadline);
+        TableCopyRanking copies = inventory.Compare(local, remotes, request.TrustSites);
+        PromotionPlan plan = copies.CreatePlan(served.Snapshot.FaultsAndDamage());
+        HashSet<string> fetched =
+            [.. plan.Tables.Where(static row => row is { BestSite: not "", Missing: "" }).Select(static row => row.Name)];
+        using TimeLimit limit = new(ConflictCheckTimeout, time, deadline);
+        await ThrowIfConflictAsync(catalogue.Group, catalogue.Incarnation, copies.Newest(local.Catalogue), remotes, limit.Token);
+        await Task.WhenAll(
+            from row in local.Tables
+            let table = served.Snapshot.Find((long)row.Incarnation)
+            where table is not null && fetched.Contains(row.Name)
+            select ThrowIfConflictAsync(table.Group, table.Incarnation, copies.Newest(row), remotes, limit.Token));
+        return plan;
     }
 
     /// <summary>Fetches the newest copy of the catalogue, and then of each table, from the trusted sites that answer.</summary>
@@ -126,13 +141,16 @@ internal sealed partial class PromotionCatchUp(
 
     /// <summary>Returns the commands that remove the tables of which no complete copy was found.</summary>
     /// <exception cref="ServerException">
-    /// The catalogue has gained a table since the catch-up. A leader site fetches nothing, and would wait for that table forever.
+    /// A table was created or erased since the catch-up. A leader site fetches nothing, and would wait for that table forever.
     /// </exception>
     public IEnumerable<TableCommand> RemovalsOfMissingTables(CatchUpResult result)
     {
         CatalogueState state = catalogue.Read();
         if (state.Tables.FirstOrDefault(table => !result.FetchedOrAbandonedIncarnations.Contains(table.IncarnationNumber)) is { } added)
             throw TableChangedError(added.Name);
+        if (result.Plan.Tables.FirstOrDefault(table => table.Missing.Length == 0
+            && served.Snapshot.Find(table.Name) is { Group.Reader.IsErased: true }) is { } erased)
+            throw TableChangedError(erased.Name);
         return
             from planned in result.Plan.Tables
             join table in state.Tables on planned.Name equals table.Name
@@ -172,6 +190,40 @@ internal sealed partial class PromotionCatchUp(
         }
     }
 
+    // The histories have diverged, so a retry cannot help. The suggested --skip-sites also lists the other sites, because they usually have
+    // the same conflicting writes.
+    private static ServerException ConflictError(string table, InventoryResult node, IEnumerable<InventoryResult> remotes)
+    {
+        string remedy = node.Response is { Leads: true } && table != LeaderSiteTables.CatalogueTableName
+            ? $"run `regatta table adopt {UntrustedText.ShellArgument(table)}` here"
+            : $"promote {node.Site}";
+        return ServerError.FailedPrecondition(
+            $"{NotPromotedMessage}: it and site {node.Site} have conflicting writes in table '{table}', probably because one of them "
+            + $"was restored from an older backup or disk copy. Only one version can be kept. To keep that of {node.Site}, "
+            + $"{remedy}. To keep this site's writes instead, add --skip-sites "
+            + $"{string.Join(',', remotes.Select(static remote => UntrustedText.ShellArgument(remote.Site)).Distinct())}").ToException();
+    }
+
+    private async Task ThrowIfConflictAsync(
+        ITableGroup group, Incarnation incarnation, TableCopyInfo best, InventoryResult[] remotes, CancellationToken cancellationToken)
+    {
+        try
+        {
+            if (best.Node is { } node && await CreatePuller(group, incarnation, best).WouldBeFencedAsync(cancellationToken))
+                throw ConflictError(best.State.Name, node, remotes);
+        }
+        catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException or TableClosedException)
+        {
+            // The promotion itself still refuses a conflict.
+        }
+    }
+
+    private TablePuller CreatePuller(
+        ITableGroup group, Incarnation incarnation, TableCopyInfo best, ISnapshotSource? snapshots = null, Action? streamEnded = null) =>
+        new(group, best.State.Name, incarnation, comparesHistory: true, sites.GetClientFor(best.Node!.Address), new PullOptions(),
+            Random.Shared, time, logger, snapshots)
+        { Epoch = best.Position.Epoch, StreamEnded = streamEnded };
+
     private async Task PullAsync(
         ITableGroup group, Incarnation incarnation, TableCopyInfo best, List<InventoryResult> remotes, CallDeadline deadline)
     {
@@ -179,20 +231,13 @@ internal sealed partial class PromotionCatchUp(
             return;
         string name = best.State.Name;
         LogCatchingUp(name, group.Reader.Revision, best.Position.Revision, node.Site);
-        IRemoteSiteClient source = sites.GetClientFor(node.Address);
-        using UpstreamSnapshotFetcher snapshots = new(groups, source, leadership, options);
+        using UpstreamSnapshotFetcher snapshots = new(groups, sites.GetClientFor(node.Address), leadership, options);
         // Never replace this site's catalogue with a snapshot from a later epoch. Access that was revoked here could come back, and no
         // leader site is available to revoke it again.
         bool keepLocalCatalogue = group.GroupId == CatalogueKeys.CatalogueGroupId && group.Reader.Revision > 0
             && group.Reader.Epoch < best.Position.Epoch;
         WakeAllSignal interrupted = new();
-        TablePuller puller = new(
-            group, name, incarnation, comparesHistory: true, source, new PullOptions(), Random.Shared, time, logger,
-            keepLocalCatalogue ? null : snapshots)
-        {
-            Epoch = best.Position.Epoch,
-            StreamEnded = interrupted.Raise,
-        };
+        TablePuller puller = CreatePuller(group, incarnation, best, keepLocalCatalogue ? null : snapshots, interrupted.Raise);
         using CancellationTokenSource cancellation = new();
         Task pullTask = puller.RunAsync(cancellation.Token);
         try
@@ -218,21 +263,7 @@ internal sealed partial class PromotionCatchUp(
                 }
 
                 if (status.State == PullState.Fenced)
-                {
-                    // The histories have diverged, so a retry cannot help. The suggested --skip-sites also lists the other sites, because
-                    // they usually have the same conflicting writes.
-                    string remedy = node.Response is { Leads: true } && group.GroupId != CatalogueKeys.CatalogueGroupId
-                        ? $"run `regatta table adopt {UntrustedText.ShellArgument(name)}` here"
-                        : $"promote {node.Site}";
-                    throw ServerError.FailedPrecondition(
-                        $"{NotPromotedMessage}: it and site {node.Site} have conflicting writes in table '{name}', "
-                        + "probably because one of them "
-                        + $"was restored from an older backup or disk copy. Only one version can be kept. To keep that of {node.Site}, "
-                        + $"{remedy}. To keep this site's writes instead, add --skip-sites "
-                        + $"{string.Join(',', remotes.Select(static remote => UntrustedText.ShellArgument(remote.Site)).Distinct())}")
-                        .ToException();
-                }
-
+                    throw ConflictError(name, node, remotes);
                 if (status.State is PullState.LeaderBehind or PullState.Refused || pullTask.IsCompleted
                     || puller.SnapshotAttempts > MaxSnapshotAttempts || time.GetElapsedTime(lastContactAt) > UnreachableTimeout
                     || deadline.Token.IsCancellationRequested)

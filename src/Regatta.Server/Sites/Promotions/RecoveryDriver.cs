@@ -99,6 +99,7 @@ internal sealed partial class RecoveryDriver(
     private IEnumerable<TableCommand> ChangesToCommitWithEpoch(SiteEpoch epoch, RecoveryState state, Attempt attempt)
     {
         writer.ThrowIfMustYield(state, rival: default);
+        checks.ThrowUnlessEligible(state.Cause);
         if ((attempt.Request is { Force: true, WithoutWitnesses: true } ? new WitnessSet() : attempt.Witnesses) is { } witnesses)
             yield return PromotionCampaign.CreateWitnessesPut(witnesses, epoch);
         else if (campaign.HasWitnesses)

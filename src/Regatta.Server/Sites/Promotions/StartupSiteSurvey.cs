@@ -58,7 +58,7 @@ internal sealed class StartupSiteSurvey(
             SilentSites =
                 [.. polling.NodesBySite.Where(site => 2 * site.Count(responses.ContainsKey) <= site.Length)
                     .Select(static site => site[0].Name).Distinct()],
-            HasTimedOut = time.GetElapsedTime(polling.StartedAt) >= options.PromotionCheckTimeout,
+            HasTimedOut = polling.Timeout.IsCompletedSuccessfully,
             IsCopy = facts.IsCopy || _peers.IsDirectoryCopy,
             PeerAcceptsWrites = _peers.AnyNodeAcceptsWrites,
             PeerKnowsNewerData = _peers.KnowsNewerData,
@@ -110,7 +110,8 @@ internal sealed class StartupSiteSurvey(
         CancellationTokenSource source = CancellationTokenSource.CreateLinkedTokenSource(stopping);
         IEnumerable<Task> loops = sample.SelectMany(static site => site).Select(node => PollNodeAsync(node, source.Token));
         Task peers = sample.Length > 0 ? PollLocalSiteNodesAsync(source.Token) : Task.CompletedTask;
-        return new Polling(sample, time.GetTimestamp(), source, Task.WhenAll(loops.Append(peers)));
+        Task timeout = SilenceTimeout.WaitAsync(options.PromotionCheckTimeout, time, source.Token);
+        return new Polling(sample, timeout, source, Task.WhenAll([.. loops, peers, timeout]));
     }
 
     private async Task PollLocalSiteNodesAsync(CancellationToken stopping)
@@ -189,6 +190,7 @@ internal sealed class StartupSiteSurvey(
         bool isUndecided = false;
         foreach (InventoryTable row in remote.Tables)
         {
+            isUndecided |= served.Snapshot.Faults.ContainsKey(row.Name);
             if (served.Snapshot.Find((long)row.Incarnation) is not { } table || !await IsBehindAsync(table.Group, row))
                 continue;
             if (!AwaitsHandover(table) && row.Revision > (ulong)table.Group.Reader.Revision)
@@ -196,8 +198,9 @@ internal sealed class StartupSiteSurvey(
             isUndecided = true;
         }
 
-        // The node might have only the former leader site's last writes, or also later ones that this site has lost.
-        return isUndecided ? throw new OperationCanceledException("A table has not been handed over yet.") : false;
+        // A table that is not open cannot be compared. In one that awaits its handover, the node might have only the former leader site's
+        // last writes, or also later ones that this site has lost.
+        return isUndecided ? throw new OperationCanceledException("A table cannot be compared yet.") : false;
 
         bool AwaitsHandover(ServedTable table) =>
             !leadership.HasEnteredEpoch(table) && !leadership.IsNewInEpoch(table) && !catalogue.Epoch.IsForced;
@@ -214,5 +217,5 @@ internal sealed class StartupSiteSurvey(
 
     private sealed record Response(string? Refusal, bool IsAhead);
 
-    private sealed record Polling(SiteNodeRecord[][] NodesBySite, long StartedAt, CancellationTokenSource Stopping, Task Loops);
+    private sealed record Polling(SiteNodeRecord[][] NodesBySite, Task Timeout, CancellationTokenSource Stopping, Task Loops);
 }

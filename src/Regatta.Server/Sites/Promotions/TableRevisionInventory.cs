@@ -132,11 +132,14 @@ internal sealed class TableRevisionInventory(
             ? trips.GetTimeout(address, RequestTimeout, trips: 4)
             : RoundTripTracker.MaxTimeout;
         long startedAt = time.GetTimestamp();
-        using TimeLimit limit = new(timeout, time, cancellationToken);
+        using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         try
         {
-            InventoryResponse response = await sites.GetInventoryAsync(
-                address, new InventoryRequest { HistoryId = CommandProtoMapper.Id(catalogue.HistoryId), NodeId = target }, limit.Token);
+            InventoryRequest request = new() { HistoryId = CommandProtoMapper.Id(catalogue.HistoryId), NodeId = target };
+            Task<InventoryResponse> call = sites.GetInventoryAsync(address, request, cancellation.Token);
+            await Task.WhenAny(call, SilenceTimeout.WaitAsync(timeout, time, cancellation.Token));
+            await cancellation.CancelAsync();
+            InventoryResponse response = await call;
             if (response.Node is null || response.Catalogue is null)
                 throw new InvalidDataException("the answer is incomplete");
             // Parse the epochs now, so that a malformed one invalidates only this answer instead of failing the whole promotion.
@@ -161,6 +164,9 @@ internal sealed class TableRevisionInventory(
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
         {
             cancellationToken.ThrowIfCancellationRequested();
+            // This process was paused, which can make a working connection time out.
+            if (e is LeaderSiteException && time.GetElapsedTime(startedAt) > timeout + RequestTimeout)
+                return await QueryNodeAsync(address, target, site, trust, skipped, cancellationToken);
             trips.Record(address, time.GetElapsedTime(startedAt), hasAnswered: false);
             string cause = e is OperationCanceledException ? $"no answer within {timeout.TotalSeconds:0} s" : e.Message;
             return new InventoryResult(address, site, null, $"it does not answer at {address.Authority} ({cause})");
@@ -169,7 +175,7 @@ internal sealed class TableRevisionInventory(
 
     private InventoryTable CreateRow(CatalogueTable entry)
     {
-        if (served.Snapshot.Find(entry.Name) is not { Group.UnavailableReason: null } table
+        if (served.Snapshot.Find(entry.Name) is not { Group.UnavailableReason: null, MayHoldLostTable: false } table
             || table.Incarnation.Number != entry.IncarnationNumber || table.FindDamage() is not null)
             return new InventoryTable { Name = entry.Name, Incarnation = (ulong)entry.IncarnationNumber };
         InventoryTable row = CreateRow(table.Name, entry.IncarnationNumber, table.Group, table.IsInitialSyncDone);

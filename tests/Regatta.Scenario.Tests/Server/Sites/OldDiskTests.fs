@@ -103,25 +103,109 @@ let private configuredTable =
             do! home.Head.Run "kv put key 1 -t added" |> succeeds
         })
 
-let private reusedId =
-    onlySimulated "a follower site never serves a lost table's keys under the name of a table that has reused its id" (fun fleet ->
+/// Of three nodes, one is down while the lost table exists, so it never learns that name.
+let private reusedId (nodes: int) =
+    onlySimulated
+        $"{nodes} follower nodes never serve a lost table's keys under a name that has reused its id, also after a restart"
+        (fun fleet ->
+            task {
+                let home = fleet.LeaderSite(1, named "home")
+                let standby = fleet.FollowerSite(home, nodes, named "standby")
+                do! Fleet.Start(home @ standby)
+                do! untilPrints "Healthy: 2 sites" (fun () -> home.Head.Run "status")
+                do! stopAll (List.skip (min nodes 2) standby)
+                let! _ = rollBack home standby.Head true [ "table create lost"; "kv put key secret -t lost --wait-for standby" ]
+                do! home.Head.StartUnawareOf standby
+                do! runAll home.Head.Run [ "table create other"; "kv put key public -t other" ]
+                do! untilPrints "site promote --force --dry-run" (fun () -> home.Head.Run "status")
+                standby.Head.BlockBarriers("lost", TimeSpan.FromSeconds 8.)
+                do! home.Head.Run promote |> succeeds
+
+                let read (node: Node) () =
+                    task {
+                        let! outcome = node.Run "kv get key -t other --consistency local --timeout 1s"
+                        Expect.isFalse (outcome.Output.Contains "secret") "the lost table's value"
+                        return outcome
+                    }
+
+                do! untilPrints "has not been replicated" (read standby.Head)
+                home.Head.Link.Close()
+                do! stopAll standby
+                standby |> List.iter _.Launch()
+
+                for node in standby do
+                    do! untilPrints "has not been replicated" (read node)
+
+                do! untilPrints "--give-up-tables other" (fun () -> standby.Head.Run $"{promote} --dry-run --skip-sites home")
+                home.Head.Reconnect()
+
+                for node in standby do
+                    do! untilPrints "public" (read node)
+            })
+
+let private pausedAtStart =
+    onlySimulated "a leader site on images that is paused while it asks the other sites still holds writes" (fun fleet ->
         task {
             let! home, standby = twoSites fleet 1
-            let! _ = rollBack home standby true [ "table create lost"; "kv put key secret -t lost --wait-for standby" ]
+            let! _ = rollBack home standby true []
+            standby.Link.Close()
+            home.Head.Launch()
+            do! untilPrints "standby" (fun () -> home.Head.Run "kv put key refused --timeout 1s")
+            home.Head.Freeze()
+            do! sleep 15_000.
+            standby.Reconnect()
+            home.Head.Unfreeze()
+            let! refused = home.Head.Run "kv put key refused --timeout 15s"
+            Expect.stringContains refused.Errors "newer data" "the write"
+        })
+
+let private pausedInPromotion =
+    onlySimulated "a forced promotion that is paused while it asks the other sites still fetches their writes" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            let! _ = rollBack home standby true []
+            home.Head.Launch()
+            do! untilPrints "site standby has newer data" (fun () -> home.Head.Run "status")
+            standby.Link.Delay(TimeSpan.FromMilliseconds 300.)
+            standby.Freeze()
+            let promotion = V1Ext.Site.SiteClient(home.Head.V1).PromoteAsync(V1Ext.PromoteRequest(Force = true), withTestTimeout ())
+            do! sleep 100.
+            home.Head.Freeze()
+            do! sleep 5_000.
+            [ home.Head; standby ] |> List.iter _.Unfreeze()
+            let! _ = promotion
+            let! value = home.Head.Run "kv get key" |> output
+            Expect.stringContains value "newer" "the value"
+        })
+
+let private unopenedTable =
+    onlySimulated "a node on an image that cannot open the table in which another site is ahead does not end its peers' hold" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 3
+            let! _ = rollBack home standby true []
+            standby.Link.Close()
+            home |> List.iter _.Launch()
+            do! untilPrints "old" (fun () -> home.Head.Run "kv get key --consistency local")
+            home.Head.DestroyTable "default"
+            do! stopAll home
+            standby.Reconnect()
+            home |> List.iter _.Launch()
+
+            for node in home do
+                do! untilPrints "default" (fun () -> node.Run "table list")
+                let! refused = node.Run "table create refused --timeout 15s"
+                Expect.stringContains refused.Errors "newer data" "a write"
+        })
+
+let private conflictingPlan =
+    onlySimulated "the dry run of a forced promotion refuses a catch-up from a conflicting history, as the promotion does" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            let! _ = rollBack home standby true []
             do! home.Head.StartUnawareOf [ standby ]
-            do! runAll home.Head.Run [ "table create other"; "kv put key public -t other" ]
-            do! untilPrints "site promote --force --dry-run" (fun () -> home.Head.Run "status")
-            standby.DelayCommits("lost", TimeSpan.FromSeconds 8.)
-            do! home.Head.Run promote |> succeeds
-
-            let read () =
-                task {
-                    let! outcome = standby.Run "kv get key -t other --consistency local"
-                    Expect.isFalse (outcome.Output.Contains "secret") "the lost table's value"
-                    return outcome
-                }
-
-            do! untilPrints "public" read
+            do! runAll home.Head.Run [ "kv put key 1"; "kv put key 2" ]
+            do! untilPrints "regatta table adopt default" (fun () -> standby.Run $"{promote} --dry-run")
+            do! standby.Run $"{promote} --dry-run --skip-sites home" |> succeeds
         })
 
 let private wrongClock =
@@ -285,7 +369,12 @@ let tests =
           yield! List.map (choice decision) [ 1, true; 3, false ]
       noFork
       configuredTable
-      reusedId
+      reusedId 1
+      reusedId 3
+      pausedAtStart
+      pausedInPromotion
+      unopenedTable
+      conflictingPlan
       wrongClock
       repeatedElsewhere
       ownPromotion

@@ -297,8 +297,24 @@ let private unfinished =
             do! runAll next.Run commands
         })
 
+let private limited =
+    onlySimulated "a site that is limited to some tables during its catch-up is not promoted" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            do! leader.Run "table create erased" |> succeeds
+            let! next = fleet.Follower(leader, named "next")
+            next.DelayCommits("default", System.TimeSpan.FromSeconds 2.)
+            let! _ = leader.Put("key", "value")
+            let promoting = V1Ext.Site.SiteClient(next.V1).PromoteAsync(V1Ext.PromoteRequest(Force = true), withTestTimeout ())
+            do! fleet.WaitForLog "Table default catches up"
+            do! leader.Run "limit set site-tables next default --yes" |> succeeds
+            let! status = fullStatusOf promoting.ResponseAsync
+            Expect.stringContains status.Detail "a leader site needs all tables" "the error"
+            do! leader.Run "kv put key 1 -t erased" |> succeeds
+        })
+
 let tests =
     testList
         "forced promotion"
-        ([ missed; living; unconfirmed; unfinished; lateTable ]
+        ([ missed; living; unconfirmed; unfinished; lateTable; limited ]
          @ List.map Tier.medium [ ahead; missing; replaced; deposed; moved ])
