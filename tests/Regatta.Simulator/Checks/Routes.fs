@@ -12,6 +12,9 @@ type Routes(fleet: Fleet, oracle: Oracle) =
     /// Seconds within which a site must have found a working upstream, or left a cycle.
     static let bound = 15
 
+    /// Of these, the seconds for which its link must have been fast.
+    static let catchUpTime = 3.0
+
     let world, journal = fleet.World, fleet.Journal
 
     /// The leader site's table at each second, the latest first.
@@ -56,6 +59,7 @@ type Routes(fleet: Fleet, oracle: Oracle) =
         if
             oracle.CouldReach(site, leader, from)
             && oracle.IsNear(site, leader)
+            && slowAt.GetValueOrDefault((site, leader), -infinity) < journal.Seconds - catchUpTime
             && List.max [ heldAt; fleet.FullAt site; divergedAt.GetValueOrDefault(site, 0.0) ] < from
             && not (oracle.IsRefused site)
         then
