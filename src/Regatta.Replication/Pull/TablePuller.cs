@@ -46,6 +46,9 @@ public sealed partial class TablePuller(
 
     public int SnapshotAttempts { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
+    /// <summary>Whether the leader site has accepted the table's history, and sends its changes. The table might still lag.</summary>
+    public bool IsStreaming => _state.State == PullState.Following;
+
     public PullStatus Status
     {
         get

@@ -114,9 +114,7 @@ internal sealed class InitialSyncTracker(
     private long TargetRevision(ServedTable table)
     {
         if (table.MayHoldLostTable)
-            return follower.GetStatus(table.Group.GroupId)?.State == PullState.Following
-                ? table.Group.Reader.Revision
-                : InitialSyncTarget.ReusedGroupRevision;
+            return follower.IsStreaming(table.Group.GroupId) ? table.Group.Reader.Revision : InitialSyncTarget.ReusedGroupRevision;
         return gate.CanWrite(table)
             ? table.Group.Reader.Revision
             : Math.Min(GetLeaderSiteRevision(table.Group.GroupId), table.Freshness.Latest?.Revision ?? InitialSyncTarget.UnknownRevision);

@@ -93,6 +93,9 @@ internal sealed class SiteFollower
         : groupId == CatalogueKeys.CatalogueGroupId ? _goTableListSync.Status
         : _goPuller.GetStatus(groupId);
 
+    /// <inheritdoc cref="TablePuller.IsStreaming"/>
+    public bool IsStreaming(long groupId) => _puller.Find(groupId)?.IsStreaming == true;
+
     /// <summary>Lets the leader site's copy replace a diverged table. See <see cref="TablePuller.AllowAdoptingLeaderSiteCopy"/>.</summary>
     public ServerError? AllowAdoptingLeaderSiteCopy(long groupId)
     {

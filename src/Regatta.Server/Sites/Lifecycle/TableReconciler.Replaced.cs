@@ -19,7 +19,7 @@ internal sealed partial class TableReconciler
     {
         foreach (long groupId in host.GroupsOnDisk.Where(state.DeletedGroupIds.Contains).OrderDescending())
         {
-            if (catalogue.FindTombstone(groupId) is not { } tombstone
+            if (catalogue.FindTombstone(groupId) is not { } tombstone || initialSync.IsGroupReused(tombstone.Table)
                 || ReplacementOf(tombstone) is not { IsInitialSyncDone: false, Predecessor: null } replacement)
                 continue;
             if ((openBefore.GetValueOrDefault(groupId) ?? await ReopenAsync(tombstone, cancellationToken))

@@ -8,7 +8,7 @@ namespace Regatta.Server.Sites.Promotions;
 /// <summary>The leader site's side of a <see cref="HandoverRequester"/>. Thread-safe.</summary>
 internal sealed class HandoverHandler(
     SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, EpochGossip gossip, SitePlacements placements,
-    PromotionChecks checks, SuccessorReachabilityCheck successorCheck, CatalogueEpochWriter writer, TimeProvider time)
+    PromotionRights rights, PromotionChecks checks, SuccessorReachabilityCheck successorCheck, CatalogueEpochWriter writer, TimeProvider time)
 {
     /// <param name="node">A node of the successor site.</param>
     /// <param name="identity">See <see cref="Call.CallingSite"/>.</param>
@@ -40,6 +40,9 @@ internal sealed class HandoverHandler(
         await gossip.RegisterAsync(node, identity, claimedBy: null, deadline.Token);
         if (successor == leadership.SiteId || gossip.AddressesOf(successor).IsEmpty)
             throw PromotionChecks.NoAddressError.ToException();
+        // The successor can have lost its right during the waits above.
+        if (rights.CheckPromoteRight(identity) is { } refusal)
+            throw refusal.ToException();
         await writer.CommitHandoverAsync(successor, deadline);
     }
 }

@@ -139,21 +139,25 @@ internal sealed partial class PromotionCatchUp(
             [.. local.Tables.Select(static table => (long)table.Incarnation)]);
     }
 
+    /// <summary>A leader site fetches nothing, so it would wait forever for a table that it has gained since its catch-up.</summary>
+    /// <param name="incarnations">The numbers of the tables that were fetched or given up.</param>
+    public void ThrowIfTableWasAdded(IEnumerable<long> incarnations)
+    {
+        if (catalogue.Read().Tables.ExceptBy(incarnations, static table => table.IncarnationNumber).FirstOrDefault() is { } added)
+            throw TableChangedError(added.Name);
+    }
+
     /// <summary>Returns the commands that remove the tables of which no complete copy was found.</summary>
-    /// <exception cref="ServerException">
-    /// A table was created or erased since the catch-up. A leader site fetches nothing, and would wait for that table forever.
-    /// </exception>
+    /// <exception cref="ServerException">A table was created, or has become incomplete, since the catch-up.</exception>
     public IEnumerable<TableCommand> RemovalsOfMissingTables(CatchUpResult result)
     {
-        CatalogueState state = catalogue.Read();
-        if (state.Tables.FirstOrDefault(table => !result.FetchedOrAbandonedIncarnations.Contains(table.IncarnationNumber)) is { } added)
-            throw TableChangedError(added.Name);
+        ThrowIfTableWasAdded(result.FetchedOrAbandonedIncarnations);
         if (result.Plan.Tables.FirstOrDefault(table => table.Missing.Length == 0
-            && served.Snapshot.Find(table.Name) is { Group.Reader.IsErased: true }) is { } erased)
-            throw TableChangedError(erased.Name);
+            && served.Snapshot.Find(table.Name) is { IsInitialSyncDone: false }) is { } incomplete)
+            throw TableChangedError(incomplete.Name);
         return
             from planned in result.Plan.Tables
-            join table in state.Tables on planned.Name equals table.Name
+            join table in catalogue.Read().Tables on planned.Name equals table.Name
             where planned.Missing.Length > 0
             select catalogue.CreateRemoveKeepingDataCommand(table, (long)planned.FormerLeaderRevision);
     }

@@ -100,6 +100,8 @@ internal sealed partial class RecoveryDriver(
     {
         writer.ThrowIfMustYield(state, rival: default);
         checks.ThrowUnlessEligible(state.Cause);
+        if (state.Cause == RecoveryCause.GoTakeover)
+            catchUp.ThrowIfTableWasAdded(attempt.GoRevisions.Keys.Select(static table => table.Incarnation.Number));
         if ((attempt.Request is { Force: true, WithoutWitnesses: true } ? new WitnessSet() : attempt.Witnesses) is { } witnesses)
             yield return PromotionCampaign.CreateWitnessesPut(witnesses, epoch);
         else if (campaign.HasWitnesses)

@@ -3,6 +3,7 @@ using System.Text;
 using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.Replication;
+using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
@@ -28,6 +29,9 @@ internal sealed class StartupSiteSurvey(
     private const int MaxSites = 16;
 
     private readonly ConcurrentDictionary<SiteNodeRecord, Response> _responses = new();
+
+    // Nodes that have answered with a higher revision of a table that has no Raft leader here yet. They are not silent, and never time out.
+    private readonly ConcurrentDictionary<SiteNodeRecord, bool> _awaitingComparison = new();
     private HashSet<string> _storedObjections =
         [.. File.Exists(directory.LeadershipObjectionsPath) ? File.ReadAllLines(directory.LeadershipObjectionsPath) : []];
     private volatile PeerStartupFacts _peers = new();
@@ -46,6 +50,7 @@ internal sealed class StartupSiteSurvey(
     public StartupFacts AddResponses(StartupFacts facts, CancellationToken stopping)
     {
         Polling polling = _polling ??= Start(stopping);
+        bool hasTimedOut = polling.Timeout.IsCompletedSuccessfully && _awaitingComparison.IsEmpty;
         Dictionary<SiteNodeRecord, Response> responses = new(_responses);
         SiteNodeRecord[] responders = [.. polling.NodesBySite.SelectMany(static site => site).Where(responses.ContainsKey)];
         return facts with
@@ -58,7 +63,7 @@ internal sealed class StartupSiteSurvey(
             SilentSites =
                 [.. polling.NodesBySite.Where(site => 2 * site.Count(responses.ContainsKey) <= site.Length)
                     .Select(static site => site[0].Name).Distinct()],
-            HasTimedOut = polling.Timeout.IsCompletedSuccessfully,
+            HasTimedOut = hasTimedOut,
             IsCopy = facts.IsCopy || _peers.IsDirectoryCopy,
             PeerAcceptsWrites = _peers.AnyNodeAcceptsWrites,
             PeerKnowsNewerData = _peers.KnowsNewerData,
@@ -135,7 +140,7 @@ internal sealed class StartupSiteSurvey(
             try
             {
                 Task<string?> refusal = FindRefusalAsync(new Uri(node.Address), limit.Token);
-                Task<bool> isAhead = HasNewerDataAsync(node, limit.Token);
+                Task<bool> isAhead = HasNewerDataAsync(node, limit.Token, stopping);
                 await ((Task)Task.WhenAll(refusal, isAhead)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 _responses[node] = new Response(await refusal, await refusal is null && await isAhead);
                 Changed.Raise();
@@ -145,6 +150,8 @@ internal sealed class StartupSiteSurvey(
             {
                 // No response: ask again.
             }
+
+            _awaitingComparison.TryRemove(node, out _);
         }
     }
 
@@ -164,14 +171,14 @@ internal sealed class StartupSiteSurvey(
     }
 
     /// <exception cref="LeaderSiteException">The node itself has not answered.</exception>
-    private async Task<bool> HasNewerDataAsync(SiteNodeRecord node, CancellationToken cancellationToken)
+    private async Task<bool> HasNewerDataAsync(SiteNodeRecord node, CancellationToken callLimit, CancellationToken stopping)
     {
         ulong target = SharedAddressForwarder.TargetNodeIdOf(node, gossip.AddressableNodes());
         InventoryRequest request = new() { HistoryId = CommandProtoMapper.Id(catalogue.HistoryId), NodeId = target };
         InventoryResponse remote;
         try
         {
-            remote = await sites.GetInventoryAsync(new Uri(node.Address), request, cancellationToken);
+            remote = await sites.GetInventoryAsync(new Uri(node.Address), request, callLimit);
         }
         catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused && target == 0)
         {
@@ -190,7 +197,7 @@ internal sealed class StartupSiteSurvey(
         bool isUndecided = false;
         foreach (InventoryTable row in remote.Tables)
         {
-            isUndecided |= served.Snapshot.Faults.ContainsKey(row.Name);
+            isUndecided |= served.Snapshot.Faults.ContainsKey(row.Name) && rpc.PeerIds.Any();
             if (served.Snapshot.Find((long)row.Incarnation) is not { } table || !await IsBehindAsync(table.Group, row))
                 continue;
             if (!AwaitsHandover(table) && row.Revision > (ulong)table.Group.Reader.Revision)
@@ -198,8 +205,8 @@ internal sealed class StartupSiteSurvey(
             isUndecided = true;
         }
 
-        // A table that is not open cannot be compared. In one that awaits its handover, the node might have only the former leader site's
-        // last writes, or also later ones that this site has lost.
+        // Only a peer can compare a table that is not open here. In one that awaits its handover, the node might have only the former
+        // leader site's last writes, or also later ones that this site has lost.
         return isUndecided ? throw new OperationCanceledException("A table cannot be compared yet.") : false;
 
         bool AwaitsHandover(ServedTable table) =>
@@ -209,9 +216,15 @@ internal sealed class StartupSiteSurvey(
         {
             if (CommandProtoMapper.FromProto(row.Epoch) != catalogue.Epoch || row.Revision <= (ulong)group.Reader.Revision)
                 return false;
-            return (await group.ReadBarrierAsync(cancellationToken)).Succeeded
-                ? row.Revision > (ulong)group.Reader.Revision
-                : throw new OperationCanceledException("The table has no leader yet.");
+            _awaitingComparison[node] = true;
+            while (await group.ReadBarrierAsync(stopping) is { Succeeded: false } failed)
+            {
+                if (failed.Failure == GroupFailure.Stopped)
+                    throw new TableClosedException("The table has stopped.");
+                await Task.Delay(PollInterval, time, stopping);
+            }
+
+            return row.Revision > (ulong)group.Reader.Revision;
         }
     }
 

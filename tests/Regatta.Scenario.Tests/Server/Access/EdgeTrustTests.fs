@@ -270,10 +270,25 @@ let private firstRule =
             do! untilPrints "root" (fun () -> ca.RunAsRoot edge "access list")
         })
 
+let private revokedInHandover =
+    onlySimulated "a standby site that loses its rights while the leader site calls it back is not promoted" (fun fleet ->
+        task {
+            let! ca, home, standby, _ = threeSites fleet "edge" []
+            do! untilPrints "Healthy: 3 sites" (fun () -> ca.RunAsRoot standby "status")
+            standby.Link.Delay(System.TimeSpan.FromMilliseconds 400.)
+            let promoting = ca.RunAsRoot standby "site promote"
+            do! sleep 400.
+            do! ca.RunAsRoot home "access grant standby * follow,forward" |> succeeds
+            let! outcome = promoting
+            Expect.notEqual outcome.Code 0 outcome.Errors
+            let! status = ca.RunAsRoot home "site promote --force --dry-run"
+            Expect.stringContains (status.Errors + status.Output) "this site is the leader site" "the former leader site"
+        })
+
 let private edges = [ "an edge", []; "a limited edge", limit ]
 
 let tests =
     List.collect (fun edge -> [ forcedPromotionTest edge; recoveredLeaderTest edge; harmlessKeyTest edge ]) edges
-    @ [ surplus; trusted; hint; revoked; relayedReports; firstRule ]
+    @ [ surplus; trusted; hint; revoked; revokedInHandover; relayedReports; firstRule ]
     |> List.map Tier.medium
     |> testList "trust in edges"

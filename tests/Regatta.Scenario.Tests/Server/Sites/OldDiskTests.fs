@@ -103,6 +103,13 @@ let private configuredTable =
             do! home.Head.Run "kv put key 1 -t added" |> succeeds
         })
 
+let private readOther (node: Node) () =
+    task {
+        let! outcome = node.Run "kv get key -t other --consistency local --timeout 1s"
+        Expect.isFalse (outcome.Output.Contains "secret") "the lost table's value"
+        return outcome
+    }
+
 /// Of three nodes, one is down while the lost table exists, so it never learns that name.
 let private reusedId (nodes: int) =
     onlySimulated
@@ -121,27 +128,48 @@ let private reusedId (nodes: int) =
                 standby.Head.BlockBarriers("lost", TimeSpan.FromSeconds 8.)
                 do! home.Head.Run promote |> succeeds
 
-                let read (node: Node) () =
-                    task {
-                        let! outcome = node.Run "kv get key -t other --consistency local --timeout 1s"
-                        Expect.isFalse (outcome.Output.Contains "secret") "the lost table's value"
-                        return outcome
-                    }
-
-                do! untilPrints "has not been replicated" (read standby.Head)
+                do! untilPrints "has not been replicated" (readOther standby.Head)
                 home.Head.Link.Close()
                 do! stopAll standby
                 standby |> List.iter _.Launch()
 
                 for node in standby do
-                    do! untilPrints "has not been replicated" (read node)
+                    do! untilPrints "has not been replicated" (readOther node)
 
                 do! untilPrints "--give-up-tables other" (fun () -> standby.Head.Run $"{promote} --dry-run --skip-sites home")
                 home.Head.Reconnect()
 
                 for node in standby do
-                    do! untilPrints "public" (read node)
+                    do! untilPrints "public" (readOther node)
             })
+
+let private reusedAndReplaced =
+    onlySimulated "a follower site does not serve a lost table while it fetches the replacement of the one that had its id" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            let! _ = rollBack home standby true [ "table create lost"; "kv put key secret -t lost --wait-for standby" ]
+            do! home.Head.StartUnawareOf [ standby ]
+            IO.File.WriteAllText(fleet.Path "new.jsonl", """{"key":"key","value":"public"}""")
+            do! runAll home.Head.Run [ "table create other"; $"""import {fleet.Path "new.jsonl"} -t other --replace --yes""" ]
+            do! untilPrints "site promote --force --dry-run" (fun () -> home.Head.Run "status")
+            home.Head.Link.Delay(TimeSpan.FromMilliseconds 300.)
+            do! home.Head.Run promote |> succeeds
+            do! untilPrints "public" (readOther standby)
+        })
+
+let private leaderlessAtStart =
+    onlySimulated "a leader site on images holds writes while it cannot compare a table with a site that has answered" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            let! _ = rollBack home standby true []
+            standby.Link.Close()
+            home.Head.Launch()
+            do! untilPrints "standby" (fun () -> home.Head.Run "kv put key refused --timeout 1s")
+            home.Head.BlockBarriers("default", TimeSpan.FromSeconds 15.)
+            standby.Reconnect()
+            let! refused = home.Head.Run "kv put key refused --timeout 30s"
+            Expect.stringContains refused.Errors "newer data" "the write"
+        })
 
 let private pausedAtStart =
     onlySimulated "a leader site on images that is paused while it asks the other sites still holds writes" (fun fleet ->
@@ -371,6 +399,8 @@ let tests =
       configuredTable
       reusedId 1
       reusedId 3
+      reusedAndReplaced
+      leaderlessAtStart
       pausedAtStart
       pausedInPromotion
       unopenedTable
