@@ -123,8 +123,12 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
 
             if not due.IsEmpty then
                 let chosen = due |> List.distinct |> List.randomShuffleWith random |> List.minBy tried.Contains
-                tried.Add chosen |> ignore
-                do! follow leaders 3 { chosen with IsLastResort = hasLasted lossTimeout chosen }
+                let isAdoption (advice: Advice) = advice.Command.StartsWith "table adopt"
+
+                // Each site adopts for itself, so one decision covers them all.
+                for advice in (if isAdoption chosen then due |> List.filter isAdoption |> List.distinct else [ chosen ]) do
+                    tried.Add advice |> ignore
+                    do! follow leaders 3 { advice with IsLastResort = hasLasted lossTimeout advice }
         }
 
     member operator.CloseIncident() =

@@ -8,7 +8,8 @@ namespace Regatta.Server.Sites.Promotions;
 /// <summary>The leader site's side of a <see cref="HandoverRequester"/>. Thread-safe.</summary>
 internal sealed class HandoverHandler(
     SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, EpochGossip gossip, SitePlacements placements,
-    PromotionRights rights, PromotionChecks checks, SuccessorReachabilityCheck successorCheck, CatalogueEpochWriter writer, TimeProvider time)
+    PromotionRights rights, PromotionChecks checks, SuccessorReachabilityCheck successorCheck, CatalogueEpochWriter writer,
+    TimeProvider time)
 {
     /// <param name="node">A node of the successor site.</param>
     /// <param name="identity">See <see cref="Call.CallingSite"/>.</param>
