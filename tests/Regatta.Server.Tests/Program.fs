@@ -9,6 +9,7 @@ let private tests =
     [ AccessTests.tests
       SiteStateTests.tests
       RecoveryStateTests.tests
+      TableCopyRankingTests.tests
       WorkLoopTests.tests
       VerdictTests.tests
       IntervalTreeTests.tests

@@ -74,6 +74,7 @@ internal static class SiteRecoverCommand
         }
 
         yield return "this is the leader site: the node will force-promote it at startup, discarding any later writes on the lost nodes";
+        yield return "if another site knows of a later leader site, the node follows that one instead; see `regatta status`";
         yield return "with TLS between sites, the node's certificate must keep the right `promote`";
         yield return disk.OtherSiteUrls.IsEmpty
             ? "no other site is known; another node's disk may have newer data: compare them with --dry-run"

@@ -23,7 +23,7 @@ internal sealed class HealthAdvisor(SuggestedConnectionFlags hints)
             return (
                 "If the leader site has lost its disks, stop it and promote another site. "
                     + "If it was rebuilt from a backup, empty this site's data directories except for join/. "
-                    + "If it was restored from older copies, run this there to see which writes can be kept",
+                    + "If it was restored from older copies, promote this site to keep its newer writes. To give them up, run this there",
                 $"regatta site promote --force --dry-run{leaderOptions}");
         }
 

@@ -43,13 +43,16 @@ public sealed partial class TablePuller
         return null;
     }
 
-    /// <summary>Asks the leader site once whether a pull would end as <see cref="PullState.Fenced"/>. Applies nothing.</summary>
+    /// <summary>Asks the leader site once, and returns the state to which its answer would lead. Applies nothing.</summary>
     /// <exception cref="LeaderSiteException">The leader site refuses the call, or does not answer.</exception>
-    public ValueTask<bool> WouldBeFencedAsync(CancellationToken cancellationToken)
+    public ValueTask<PullState> PredictStateAsync(CancellationToken cancellationToken)
     {
         long revision = group.Reader.Revision;
-        return site.PullAsync(name, PositionAfter(revision), cancellationToken).Take(1).AnyAsync(
-            item => FindInterruption(item, revision) is { State: PullState.Fenced } fence && !HasSurplusWrites(fence), cancellationToken);
+        return site.PullAsync(name, PositionAfter(revision), cancellationToken)
+            .Select(item => FindInterruption(item, revision) is not { } interruption ? PullState.Following
+                : HasSurplusWrites(interruption) ? PullState.Snapshot
+                : interruption.State)
+            .FirstOrDefaultAsync(PullState.Following, cancellationToken);
     }
 
     /// <summary>

@@ -69,6 +69,11 @@ internal sealed partial class EpochGossip(
         _foreignContactAt is { } last && time.GetElapsedTime(last.Value) < 2 * VerificationCacheTtl && leadership.IsLeaderSite
         && RegisteredNodes().IsEmpty;
 
+    /// <summary>Whether this site was recovered, but follows a later leader site that had this node's address, and so cannot run.</summary>
+    public bool FollowsOwnAddress => leadership.Current is { RecoveredFromEpoch: not null, ClaimsLeadership: false } site
+        && site.LatestEpoch.Site != site.SiteId && localAddresses.ReplicationUrl is { } address
+        && AddressesOf(site.LatestEpoch.Site).Concat(site.AnnouncedLeaderSiteAddresses).Contains(address);
+
     /// <summary>Tells this process apart from a clone of the node, and from its earlier starts.</summary>
     public ulong ProcessInstanceId { get; } = (ulong)Random.Shared.NextInt64(1, long.MaxValue);
 
@@ -100,7 +105,8 @@ internal sealed partial class EpochGossip(
                 + $"{rejected.Reason}. Unless an administrator has promoted that site, treat it as compromised: see `regatta site forget`";
         }
 
-        if (_pendingRegistration is { AnsweredAttemptCount: >= RegistrationAttemptsBeforeBackoff } && !leadership.IsLeaderSite)
+        if (_pendingRegistration is { AnsweredAttemptCount: >= RegistrationAttemptsBeforeBackoff } && !leadership.IsLeaderSite
+            && !FollowsOwnAddress)
         {
             yield return "the leader site has not recorded this node's address: check that its certificate names the site, that no other "
                 + "site has the address, that no second machine runs as this node, that site-name is printable, "

@@ -36,7 +36,8 @@ internal abstract record WriteBlockReason
         RefusedBySite(var site, var detail) => $"holding writes, because site {site} may have been promoted: {detail}. "
             + $"To accept writes anyway, run {ForcePromoteCommand([site])}",
         NewerDataElsewhere(var sites) => $"holding writes, because it has started from old disks, and site {sites[0]} has newer data. "
-            + $"To keep those writes, run `regatta site promote --force` at site {sites[0]}. "
+            + $"To keep those writes, run `regatta site promote --force` at site {sites[0]}, "
+            + "or here if that site answers but cannot be promoted. "
             + $"To discard them, run {ForcePromoteCommand(sites)} at this site",
         PeerHoldsWrites => "holding writes, because another of its nodes has found newer data elsewhere. "
             + "`regatta status` names the site. Once that answers, catch up and accept writes with `regatta site promote --force`",

@@ -92,12 +92,12 @@ internal sealed partial class PromotionCatchUp(
         HashSet<string> fetched =
             [.. plan.Tables.Where(static row => row is { BestSite: not "", Missing: "" }).Select(static row => row.Name)];
         using TimeLimit limit = new(ConflictCheckTimeout, time, deadline);
-        await ThrowIfConflictAsync(catalogue.Group, catalogue.Incarnation, copies.Newest(local.Catalogue), remotes, limit.Token);
+        await CheckForConflictAsync(catalogue.Group, catalogue.Incarnation, copies.Newest(local.Catalogue), remotes, limit.Token);
         await Task.WhenAll(
             from row in local.Tables
             let table = served.Snapshot.Find((long)row.Incarnation)
             where table is not null && fetched.Contains(row.Name)
-            select ThrowIfConflictAsync(table.Group, table.Incarnation, copies.Newest(row), remotes, limit.Token));
+            select CheckForConflictAsync(table.Group, table.Incarnation, copies.Newest(row), remotes, limit.Token));
         return plan;
     }
 
@@ -194,27 +194,46 @@ internal sealed partial class PromotionCatchUp(
         }
     }
 
-    // The histories have diverged, so a retry cannot help. The suggested --skip-sites also lists the other sites, because they usually have
-    // the same conflicting writes.
-    private static ServerException ConflictError(string table, InventoryResult node, IEnumerable<InventoryResult> remotes)
+    // Never replace this site's catalogue with a snapshot from a later epoch. Access that was revoked here could come back, and no leader
+    // site is available to revoke it again.
+    private static bool KeepsLocalCatalogue(ITableGroup group, TableCopyInfo best) =>
+        group.GroupId == CatalogueKeys.CatalogueGroupId && group.Reader.Revision > 0 && group.Reader.Epoch < best.Position.Epoch;
+
+    /// <summary>Throws if a pull in this state can never end, because the histories conflict.</summary>
+    private static void ThrowIfConflict(PullState state, bool keepsLocalCatalogue, TableCopyInfo best, IEnumerable<InventoryResult> remotes)
     {
+        (InventoryResult node, string table) = (best.Node!, best.State.Name);
+        if (keepsLocalCatalogue && state == PullState.Snapshot)
+        {
+            throw ServerError.FailedPrecondition(
+                $"{NotPromotedMessage}: site {node.Site} is in a later epoch, "
+                + "and catching up from it would overwrite this site's table list and access rules. To promote this site anyway, "
+                + $"add --skip-sites {node.Site}; writes that only {node.Site} has will be lost. Or promote {node.Site} instead; "
+                + "this site's changes to the table list and access rules may then be lost").ToException();
+        }
+
+        if (state != PullState.Fenced)
+            return;
         string remedy = node.Response is { Leads: true } && table != LeaderSiteTables.CatalogueTableName
             ? $"run `regatta table adopt {UntrustedText.ShellArgument(table)}` here"
             : $"promote {node.Site}";
-        return ServerError.FailedPrecondition(
+        // The suggested --skip-sites also lists the other sites, because they usually have the same conflicting writes.
+        throw ServerError.FailedPrecondition(
             $"{NotPromotedMessage}: it and site {node.Site} have conflicting writes in table '{table}', probably because one of them "
             + $"was restored from an older backup or disk copy. Only one version can be kept. To keep that of {node.Site}, "
             + $"{remedy}. To keep this site's writes instead, add --skip-sites "
             + $"{string.Join(',', remotes.Select(static remote => UntrustedText.ShellArgument(remote.Site)).Distinct())}").ToException();
     }
 
-    private async Task ThrowIfConflictAsync(
+    private async Task CheckForConflictAsync(
         ITableGroup group, Incarnation incarnation, TableCopyInfo best, InventoryResult[] remotes, CancellationToken cancellationToken)
     {
+        if (best.Node is null)
+            return;
         try
         {
-            if (best.Node is { } node && await CreatePuller(group, incarnation, best).WouldBeFencedAsync(cancellationToken))
-                throw ConflictError(best.State.Name, node, remotes);
+            PullState state = await CreatePuller(group, incarnation, best).PredictStateAsync(cancellationToken);
+            ThrowIfConflict(state, KeepsLocalCatalogue(group, best), best, remotes);
         }
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException or TableClosedException)
         {
@@ -236,12 +255,9 @@ internal sealed partial class PromotionCatchUp(
         string name = best.State.Name;
         LogCatchingUp(name, group.Reader.Revision, best.Position.Revision, node.Site);
         using UpstreamSnapshotFetcher snapshots = new(groups, sites.GetClientFor(node.Address), leadership, options);
-        // Never replace this site's catalogue with a snapshot from a later epoch. Access that was revoked here could come back, and no
-        // leader site is available to revoke it again.
-        bool keepLocalCatalogue = group.GroupId == CatalogueKeys.CatalogueGroupId && group.Reader.Revision > 0
-            && group.Reader.Epoch < best.Position.Epoch;
+        bool keepsLocalCatalogue = KeepsLocalCatalogue(group, best);
         WakeAllSignal interrupted = new();
-        TablePuller puller = CreatePuller(group, incarnation, best, keepLocalCatalogue ? null : snapshots, interrupted.Raise);
+        TablePuller puller = CreatePuller(group, incarnation, best, keepsLocalCatalogue ? null : snapshots, interrupted.Raise);
         using CancellationTokenSource cancellation = new();
         Task pullTask = puller.RunAsync(cancellation.Token);
         try
@@ -257,17 +273,7 @@ internal sealed partial class PromotionCatchUp(
                 PullStatus status = puller.Status;
                 if (status.State != PullState.LeaderUnreachable)
                     lastContactAt = time.GetTimestamp();
-                if (keepLocalCatalogue && status.State == PullState.Snapshot)
-                {
-                    throw ServerError.FailedPrecondition(
-                        $"{NotPromotedMessage}: site {node.Site} is in a later epoch, "
-                        + "and catching up from it would overwrite this site's table list and access rules. To promote this site anyway, "
-                        + $"add --skip-sites {node.Site}; writes that only {node.Site} has will be lost. Or promote {node.Site} instead; "
-                        + "this site's changes to the table list and access rules may then be lost").ToException();
-                }
-
-                if (status.State == PullState.Fenced)
-                    throw ConflictError(name, node, remotes);
+                ThrowIfConflict(status.State, keepsLocalCatalogue, best, remotes);
                 if (status.State is PullState.LeaderBehind or PullState.Refused || pullTask.IsCompleted
                     || puller.SnapshotAttempts > MaxSnapshotAttempts || time.GetElapsedTime(lastContactAt) > UnreachableTimeout
                     || deadline.Token.IsCancellationRequested)

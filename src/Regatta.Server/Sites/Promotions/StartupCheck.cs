@@ -18,6 +18,10 @@ internal sealed partial class StartupCheck(
         "no site accepts writes, because this one has started from disks that are older than its own promotion. "
             + "To fetch the other sites' newer data and lead again, run `regatta site promote --force`";
 
+    private const string FollowsOwnAddressMessage =
+        "no site accepts writes, because this one was recovered from a disk that is older than the last leader site at its address. "
+            + "To fetch the other sites' newer data and lead, run `regatta site promote --force`";
+
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
     private string? _lastError;
@@ -41,6 +45,8 @@ internal sealed partial class StartupCheck(
         ? PeerStartupFacts.FindingsOf(
             directory.MayLackWrites, _facts is { } facts && facts.Site.AppliedEpoch == catalogue.Epoch ? facts.SitesAhead : [])
         : LacksOwnPromotion ? [HealthFindings.Of(HealthFinding.Types.Kind.Other, LacksOwnPromotionMessage)]
+        : survey.FollowsOwnAddress && reports.RecentLeaderSite(leadership.SiteId) is null
+            ? [HealthFindings.Of(HealthFinding.Types.Kind.Other, FollowsOwnAddressMessage)]
         : [];
 
     /// <summary>Whether other sites must be asked before this node changes anything. On old disks, a change forks the history.</summary>

@@ -17,7 +17,7 @@ namespace Regatta.Server.Sites.Promotions;
 
 /// <summary>
 /// Asks the promotable sites whether one was promoted while this node was down, or has writes that this site has lost. An objection is
-/// stored, so it still counts if that site falls silent and this node restarts. Only <see cref="PromotableNodes"/> is thread-safe.
+/// stored, so it still counts if that site falls silent and this node restarts. Only its properties are thread-safe.
 /// </summary>
 internal sealed class StartupSiteSurvey(
     SiteLeadership leadership, EpochGossip gossip, PromotionRights rights, TableCatalogue catalogue, ServedTables served,
@@ -42,6 +42,9 @@ internal sealed class StartupSiteSurvey(
 
     public IEnumerable<SiteNodeRecord> PromotableNodes =>
         gossip.AddressableNodes().Where(node => node.Site != leadership.SiteId && rights.MayLead(node));
+
+    /// <inheritdoc cref="EpochGossip.FollowsOwnAddress"/>
+    public bool FollowsOwnAddress => gossip.FollowsOwnAddress;
 
     /// <summary>Whether the responses are about an earlier epoch.</summary>
     public bool IsOutdated => _epochNumber != catalogue.Epoch.Number;

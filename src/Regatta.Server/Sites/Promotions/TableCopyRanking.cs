@@ -19,38 +19,49 @@ internal sealed record TableCopyInfo(InventoryResult? Node, InventoryTable State
 /// <summary>Compares the copies of each table at this node and at other sites, for a forced promotion. Immutable.</summary>
 internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<InventoryResult> others)
 {
-    private readonly ILookup<ulong, TableCopyInfo> _byIncarnation = others
+    // Two tables have the same incarnation number if sites created them in histories that have forked.
+    private readonly ILookup<(ulong Incarnation, string Name), TableCopyInfo> _copies = others
         .Where(static node => node.Response is not null)
         .Select(static node => (Node: (InventoryResult?)node, Response: node.Response!))
         .Prepend((Node: null, Response: local))
         .SelectMany(static source =>
             source.Response.Tables.Prepend(source.Response.Catalogue).Select(state => new TableCopyInfo(source.Node, state)))
-        .ToLookup(static copy => copy.State.Incarnation);
+        .ToLookup(static copy => (copy.State.Incarnation, copy.State.Name));
 
     /// <summary>In a tie, this node's copy wins.</summary>
-    public TableCopyInfo Newest(InventoryTable table) => _byIncarnation[table.Incarnation].MaxBy(static copy => copy.Position)!;
+    public TableCopyInfo Newest(InventoryTable table) => CopiesOf(table).MaxBy(static copy => copy.Position)!;
 
-    public TableCopyInfo? NewestRemote(long incarnation) => _byIncarnation[(ulong)incarnation]
-        .Where(static copy => copy is { Node: not null, State.HasArrived: true }).MaxBy(static copy => copy.Position);
+    public TableCopyInfo? NewestRemote(long incarnation) =>
+        local.Tables.Prepend(local.Catalogue).Where(table => table.Incarnation == (ulong)incarnation).SelectMany(CopiesOf)
+            .Where(static copy => copy is { Node: not null, State.HasArrived: true }).MaxBy(static copy => copy.Position);
 
     public long? MinCompleteRevision(InventoryTable table) =>
-        _byIncarnation[table.Incarnation].Where(static copy => copy.State.HasArrived).Min(static copy => (long?)copy.State.Revision);
+        CopiesOf(table).Where(static copy => copy.State.HasArrived).Min(static copy => (long?)copy.State.Revision);
 
     /// <param name="faults">The tables that are damaged on this node, or that it cannot open.</param>
     public PromotionPlan CreatePlan(IReadOnlyDictionary<string, ServerError> faults)
     {
         InventoryResponse newest = Newest(local.Catalogue).Node?.Response ?? local;
         PromotionPlan plan = new() { Tables = { newest.Tables.Prepend(local.Catalogue).Select(table => CreateRow(table, faults)) } };
-        plan.Sites.AddRange(others.GroupBy(static node => node.Site).OrderBy(static site => site.Key, StringComparer.Ordinal).Select(
-            site => new AskedSite
+        // The lost nodes of a recovered leader site can return under its name. Their answers must not hide its silence.
+        plan.Sites.AddRange(others.GroupBy(static node => (node.Site, node.IsInLeaderSite))
+            .OrderBy(static site => site.Key.Site, StringComparer.Ordinal).Select(site => new AskedSite
             {
-                Name = site.Key,
-                Problem = site.Select(GetTrustWarning).FirstOrDefault(static problem => problem is not null)
+                Name = site.Key.Site,
+                Problem = site.Select(node => GetTrustWarning(node) ?? GetReplacedWarning(node)).OfType<string>().FirstOrDefault()
                     ?? (site.Any(static node => (node.Response ?? node.UntrustedResponse) is not null) ? "" : site.First().Error),
                 Leads = site.Any(static node => node.Response is { Leads: true }),
             }));
         return plan;
     }
+
+    private IEnumerable<TableCopyInfo> CopiesOf(InventoryTable table) => _copies[(table.Incarnation, table.Name)];
+
+    private string? GetReplacedWarning(InventoryResult node) =>
+        node.Response is { Leads: false } response && CommandProtoMapper.FromProto(response.Catalogue.Epoch) is var epoch
+        && epoch.Number > 0 && CommandProtoMapper.Id(epoch.Site) == response.Node.Site && epoch < Newest(local.Catalogue).Position.Epoch
+            ? "it has led until it was replaced without a handover"
+            : null;
 
     /// <summary>
     /// Returns a warning for the operator if the node claims to have the newest data, but the promotion will not use that data because the
@@ -60,7 +71,7 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
     {
         if (node.UntrustedResponse is not { } claim)
             return null;
-        TableCopyInfo[] ahead = [.. claim.Tables.Prepend(claim.Catalogue).Where(table => _byIncarnation.Contains(table.Incarnation))
+        TableCopyInfo[] ahead = [.. claim.Tables.Prepend(claim.Catalogue).Where(table => CopiesOf(table).Any())
             .Select(table => new TableCopyInfo(node, table)).Where(IsAhead)];
         if (ahead.Length == 0)
             return null;
@@ -77,8 +88,8 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
     private PlannedTable CreateRow(InventoryTable table, IReadOnlyDictionary<string, ServerError> faults)
     {
         TableCopyInfo best = Newest(table);
-        TableCopyInfo? localCopy = _byIncarnation[table.Incarnation].FirstOrDefault(static copy => copy.Node is null);
-        InventoryTable[] sameEpoch = [.. _byIncarnation[table.Incarnation]
+        TableCopyInfo? localCopy = CopiesOf(table).FirstOrDefault(static copy => copy.Node is null);
+        InventoryTable[] sameEpoch = [.. CopiesOf(table)
             .Where(copy => copy.Position.Epoch == best.Position.Epoch).Select(static copy => copy.State)];
         PlannedTable row = new()
         {

@@ -21,6 +21,9 @@ internal sealed record InventoryResult(Uri Address, string Site, InventoryRespon
     /// the operator.
     /// </summary>
     public InventoryResponse? UntrustedResponse { get; init; }
+
+    /// <summary>Whether the node belongs to the latest promoted site, by its answer or else by its address.</summary>
+    public bool IsInLeaderSite { get; init; }
 }
 
 /// <summary>
@@ -96,11 +99,18 @@ internal sealed class TableRevisionInventory(
             .Concat(options.ReplicationLeaderAddress.Select(static address => (Address: address, Site: address.Authority)))
             .ExceptBy(alreadyQueried.Select(static node => node.Address).Concat(localAddresses), static node => node.Address);
         ILookup<Uri, SiteNodeRecord> byAddress = byIsLocal[false].ToLookup(static node => new Uri(node.Address));
-        return await Task.WhenAll(
+        InventoryResult[] results = await Task.WhenAll(
             from node in nodes
             let records = byAddress[node.Address]
             from target in records.Select(record => SharedAddressForwarder.TargetNodeIdOf(record, records)).Distinct().DefaultIfEmpty()
             select QueryNodeAsync(node.Address, target, node.Site, trust, skipped, cancellationToken));
+        Guid leader = leadership.LatestEpoch.Site;
+        return [.. results.Select(node => node with
+        {
+            IsInLeaderSite = node.Response is { } response
+                ? response.Node.Site == CommandProtoMapper.Id(leader)
+                : byAddress[node.Address].Any(record => record.Site == leader),
+        })];
     }
 
     /// <summary>

@@ -236,6 +236,35 @@ let private conflictingPlan =
             do! standby.Run $"{promote} --dry-run --skip-sites home" |> succeeds
         })
 
+/// `isNoticed`: the standby site tells the second recovery of the first one before it promotes itself.
+let private secondRecovery (isNoticed: bool) =
+    let moment = if isNoticed then "at once" else "after it has led"
+
+    onlySimulated $"a site that is recovered twice from one disk, and hears of that {moment}, is told how to lead again" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            do! stopAll home
+            let restore = home.Head.CopyDisk()
+            do! home.Head.Recover()
+            do! home.Head.Start()
+            do! home.Head.Run "kv put key first --wait-for standby" |> succeeds
+            do! stopAll (if isNoticed then home else standby :: home)
+            restore ()
+            do! sleep 1_000.
+            do! home.Head.Recover()
+            home.Head.Launch()
+
+            if not isNoticed then
+                do! home.Head.WaitForReady()
+                do! home.Head.Run "kv put key second" |> succeeds
+                standby.Launch()
+
+            do! untilPrints "recovered from a disk that is older than the last leader site" (fun () -> home.Head.Run "status")
+            if not isNoticed then do! untilPrints "add --skip-sites standby" (fun () -> home.Head.Run $"{promote} --dry-run")
+            do! home.Head.Run(if isNoticed then promote else $"{promote} --skip-sites standby") |> succeeds
+            do! untilPrints (if isNoticed then "first" else "second") (fun () -> standby.Run "kv get key")
+        })
+
 let private wrongClock =
     onlySimulated "a site on a copy holds writes until its clock is plausible" (fun fleet ->
         task {
@@ -405,6 +434,8 @@ let tests =
       pausedInPromotion
       unopenedTable
       conflictingPlan
+      secondRecovery true
+      secondRecovery false
       wrongClock
       repeatedElsewhere
       ownPromotion

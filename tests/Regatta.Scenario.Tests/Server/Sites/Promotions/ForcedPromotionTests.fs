@@ -18,6 +18,9 @@ let private isFollower (node: Node) =
         return reply.IsFollower
     }
 
+let private forceWithoutPlan (node: Node) =
+    V1Ext.Site.SiteClient(node.V1).PromoteAsync(V1Ext.PromoteRequest(Force = true), withTestTimeout ()).ResponseAsync
+
 let private ahead =
     simulated "a forced promotion prints a plan, and loses no revision or table of a third site that is ahead" (fun fleet ->
         task {
@@ -200,9 +203,9 @@ let private deposed =
             do! next.Stop()
 
             leader.Launch()
-            do! waitForOutput leader "site promote --force --dry-run" "later leader site; the promotion is refused if"
-            let! refused = leader.Run "site promote --force --yes"
-            Expect.stringContains refused.Errors "promote third instead" "the refusal"
+            do! waitForOutput leader "site promote --force --dry-run" "promote third instead"
+            let! refused = fullStatusOf (forceWithoutPlan leader)
+            Expect.stringContains refused.Detail "promote third instead" "the refusal"
             do! leader.Run "site promote --force --yes --skip-sites third" |> succeeds
             do! waitForOutput third "table list" "own"
         })
@@ -305,16 +308,27 @@ let private limited =
             let! next = fleet.Follower(leader, named "next")
             next.DelayCommits("default", System.TimeSpan.FromSeconds 2.)
             let! _ = leader.Put("key", "value")
-            let promoting = V1Ext.Site.SiteClient(next.V1).PromoteAsync(V1Ext.PromoteRequest(Force = true), withTestTimeout ())
+            let promoting = forceWithoutPlan next
             do! fleet.WaitForLog "Table default catches up"
             do! leader.Run "limit set site-tables next default --yes" |> succeeds
-            let! status = fullStatusOf promoting.ResponseAsync
+            let! status = fullStatusOf promoting
             Expect.stringContains status.Detail "a leader site needs all tables" "the error"
             do! leader.Run "kv put key 1 -t erased" |> succeeds
+        })
+
+let private sameName =
+    onlySimulated "the plan names a leader site that does not answer, although another site of its name does" (fun fleet ->
+        task {
+            let! former = fleet.Leader(named "eu")
+            let! leader = fleet.Follower(former, named "eu")
+            let! third = fleet.Follower(former, named "us")
+            do! runAll leader.Run [ "site promote --force --yes"; "kv put key 1 --wait-for us" ]
+            do! leader.Stop()
+            do! waitForOutput third "site promote --force --dry-run" "site eu: it does not answer"
         })
 
 let tests =
     testList
         "forced promotion"
-        ([ missed; living; unconfirmed; unfinished; lateTable; limited ]
+        ([ missed; living; unconfirmed; unfinished; lateTable; limited; sameName ]
          @ List.map Tier.medium [ ahead; missing; replaced; deposed; moved ])
