@@ -151,7 +151,7 @@ internal sealed record RecoveryState
             // Disks from before this site's own promotion or handover look like a follower site's, until it pulls that epoch again.
             // Another site that leads now rules that out. A handover that a crash has interrupted must go on, unless this is a copy.
             bool mightWrite = site.LatestEpoch.Site == site.SiteId || (facts.IsEnteringOwnEpoch ? facts.IsCopy : !facts.HasLiveLeaderSite);
-            return mightWrite ? this : this with { StartupBlock = null };
+            return this with { StartupBlock = mightWrite ? new AskingSites([]) : null };
         }
 
         // If a peer accepts writes, waiting protects nothing. If the disks turn out to be old, only a prompt break helps then.

@@ -57,6 +57,11 @@ let private startups =
             Expect.equal (nameOf state.StartupBlock + cause) expected "the block, and the cause of the recovery"
             Expect.equal (check facts started) started "a node that has passed the check"))
 
+let private formerObjection =
+    testCase "a node that held writes for newer data forgets that reason once its site follows another" (fun () ->
+        let state = RecoveryState() |> check (StartupFacts(leader, SitesAhead = [| "us" |])) |> check (StartupFacts(follower))
+        Expect.equal (nameOf state.StartupBlock) "AskingSites" "the block")
+
 let private phases =
     let rec run needsVotes (state: RecoveryState) =
         let isCommitted = state.Phase = RecoveryPhase.Announce || state.Phase = RecoveryPhase.Idle
@@ -160,4 +165,6 @@ let private repeatedHandover =
         Expect.equal marker TableMarker.EpochAndBreak "the marker")
 
 let tests =
-    testList "Recovery state" (startups @ phases @ tables @ [ retry; requests; rivals; epochs; siteBlocks; repeatedHandover ])
+    testList
+        "Recovery state"
+        (startups @ phases @ tables @ [ formerObjection; retry; requests; rivals; epochs; siteBlocks; repeatedHandover ])

@@ -14,6 +14,7 @@ let private convergenceTimeout = 60.0
 /// Why a node does not follow the leader site, whose tables were at these positions a moment ago.
 let private lag (positions: (string * AppliedState) list) (node: Node) =
     let own = node.Tables |> Seq.map (fun (struct (_, store)) -> store) |> List.ofSeq
+    let isMarked = IO.File.Exists(IO.Path.Combine(node.Data, "restored"))
 
     let lacks (name: string, wanted: AppliedState) =
         match own |> List.tryFind (fun store -> store.Applied.Incarnation = wanted.Incarnation) with
@@ -31,6 +32,7 @@ let private lag (positions: (string * AppliedState) list) (node: Node) =
     List.tryPick lacks positions
     |> Option.orElseWith (fun () -> Seq.tryHead node.DamagedTables |> Option.map (fun one -> $"has not repaired group {one.GroupId}"))
     |> Option.orElseWith (fun () -> Seq.tryHead node.NotReadyReasons |> Option.map ((+) "is not ready: "))
+    |> Option.orElseWith (fun () -> Some "is still marked as a copy" |> Option.filter (fun _ -> isMarked))
     |> Option.map (fun text -> node.Site, $"{node.Name} {text}")
 
 /// A site must return to the relay that it prefers, unless that could close a cycle, or the relay is far from the leader site and so lags.
