@@ -21,24 +21,7 @@ internal sealed class RoundTripTracker(TimeProvider time)
 
     private static readonly TimeSpan SlowThreshold = TimeSpan.FromMilliseconds(250);
 
-    // A call that fails sooner was refused, which says nothing about the distance.
-    private static readonly TimeSpan MinSilence = TimeSpan.FromSeconds(3);
-
-    // Zero for a node that answers quickly, or has never answered.
     private readonly ConcurrentDictionary<Uri, TimeSpan> _slowLatencies = new();
-
-    /// <summary>Whether a call to the node has had an answer or has timed out. Until then, it might only be far away.</summary>
-    public bool HasTried(Uri node) => _slowLatencies.ContainsKey(node);
-
-    public void Record(Uri node, TimeSpan elapsed, bool hasAnswered)
-    {
-        if (_slowLatencies.Count > MaxTrackedAddresses)
-            _slowLatencies.Clear();
-        if (hasAnswered)
-            _slowLatencies[node] = elapsed > SlowThreshold ? elapsed : TimeSpan.Zero;
-        else if (elapsed >= MinSilence)
-            _slowLatencies.TryAdd(node, TimeSpan.Zero);
-    }
 
     /// <summary>How long to wait for a node, given how long its last answer took.</summary>
     /// <param name="minTimeout">The minimum wait, which is used for a node that answers quickly or has never answered.</param>
@@ -68,13 +51,23 @@ internal sealed class RoundTripTracker(TimeProvider time)
         try
         {
             T? response = await call(limit.Token);
-            Record(node, time.GetElapsedTime(startedAt), hasAnswered: response is not null);
+            if (response is not null)
+                Record(node, time.GetElapsedTime(startedAt));
             return response;
         }
         catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException or TableClosedException)
         {
-            Record(node, time.GetElapsedTime(startedAt), hasAnswered: false);
             return null;
         }
+    }
+
+    private void Record(Uri node, TimeSpan elapsed)
+    {
+        if (_slowLatencies.Count > MaxTrackedAddresses)
+            _slowLatencies.Clear();
+        if (elapsed > SlowThreshold)
+            _slowLatencies[node] = elapsed;
+        else
+            _slowLatencies.TryRemove(node, out _);
     }
 }

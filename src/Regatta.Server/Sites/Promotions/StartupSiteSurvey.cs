@@ -118,7 +118,7 @@ internal sealed class StartupSiteSurvey(
         CancellationTokenSource source = CancellationTokenSource.CreateLinkedTokenSource(stopping);
         IEnumerable<Task> loops = sample.SelectMany(static site => site).Select(node => PollNodeAsync(node, source.Token));
         Task peers = sample.Length > 0 ? PollLocalSiteNodesAsync(source.Token) : Task.CompletedTask;
-        Task timeout = SilenceTimeout.WaitAsync(options.PromotionCheckTimeout, time, source.Token);
+        Task timeout = new SilenceTimer(time).WaitAsync(options.PromotionCheckTimeout, source.Token);
         return new Polling(sample, timeout, source, Task.WhenAll([.. loops, peers, timeout]));
     }
 

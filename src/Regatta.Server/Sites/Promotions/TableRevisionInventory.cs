@@ -35,8 +35,8 @@ internal sealed class TableRevisionInventory(
     PromotionRights rights, ReadFreshnessGate freshness, ReplicationAdmin replication, IRemoteSiteClient sites, ServerOptions options,
     RoundTripTracker trips, SharedAddressForwarder forwarder, TimeProvider time)
 {
-    // How long a promotion waits for another site to answer. Kept short, because no writes are possible until the promotion ends.
-    private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(3);
+    // The promotion takes no data from an untrusted site by default, so that site must not delay it for long.
+    private static readonly TimeSpan UntrustedSiteTimeout = TimeSpan.FromSeconds(3);
 
     /// <summary>Answers another site with the tables of the node that its request is for.</summary>
     /// <param name="isAllowed">Returns whether the asking site may know about the named table. Other tables are left out.</param>
@@ -138,16 +138,17 @@ internal sealed class TableRevisionInventory(
         site = trust.GetNameIfUntrusted(address) ?? site;
         if (skipped.Contains(site))
             return new InventoryResult(address, site, null, Skipped);
-        TimeSpan timeout = trips.HasTried(address) || trust.GetNameIfUntrusted(address) is not null
-            ? trips.GetTimeout(address, RequestTimeout, trips: 4)
-            : RoundTripTracker.MaxTimeout;
-        long startedAt = time.GetTimestamp();
+        // A link can have become slow in the disaster itself. The connection to a lost node fails sooner than this.
+        TimeSpan timeout = trust.GetNameIfUntrusted(address) is null
+            ? RoundTripTracker.MaxTimeout
+            : trips.GetTimeout(address, UntrustedSiteTimeout, trips: 4);
+        SilenceTimer silence = new(time);
         using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         try
         {
             InventoryRequest request = new() { HistoryId = CommandProtoMapper.Id(catalogue.HistoryId), NodeId = target };
             Task<InventoryResponse> call = sites.GetInventoryAsync(address, request, cancellation.Token);
-            await Task.WhenAny(call, SilenceTimeout.WaitAsync(timeout, time, cancellation.Token));
+            await Task.WhenAny(call, silence.WaitAsync(timeout, cancellation.Token));
             await cancellation.CancelAsync();
             InventoryResponse response = await call;
             if (response.Node is null || response.Catalogue is null)
@@ -174,10 +175,8 @@ internal sealed class TableRevisionInventory(
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            // This process was paused, which can make a working connection time out.
-            if (e is LeaderSiteException && time.GetElapsedTime(startedAt) > timeout + RequestTimeout)
+            if (silence.WasPaused)
                 return await QueryNodeAsync(address, target, site, trust, skipped, cancellationToken);
-            trips.Record(address, time.GetElapsedTime(startedAt), hasAnswered: false);
             string cause = e is OperationCanceledException ? $"no answer within {timeout.TotalSeconds:0} s" : e.Message;
             return new InventoryResult(address, site, null, $"it does not answer at {address.Authority} ({cause})");
         }

@@ -327,8 +327,27 @@ let private sameName =
             do! waitForOutput third "site promote --force --dry-run" "site eu: it does not answer"
         })
 
+let private slowed =
+    onlySimulated "a forced promotion fetches the writes of a site whose link has just become slow" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! third = fleet.Follower(leader, named "third")
+            let! next = fleet.Follower leader
+            do! waitForReachable next "third"
+            do! sleep 30_000.
+            next.Freeze()
+            do! leader.Run "kv put key newer --wait-for third" |> succeeds
+            third.Link.ResetConnections()
+            third.Link.Delay(System.TimeSpan.FromMilliseconds 950.)
+            do! leader.Stop()
+            next.Unfreeze()
+            let! promotion = next.Run "site promote --force --yes"
+            Expect.stringContains promotion.Errors "site third answers" "the plan"
+            do! waitForValue next "default" "key" "newer"
+        })
+
 let tests =
     testList
         "forced promotion"
-        ([ missed; living; unconfirmed; unfinished; lateTable; limited; sameName ]
+        ([ missed; living; unconfirmed; unfinished; lateTable; limited; sameName; slowed ]
          @ List.map Tier.medium [ ahead; missing; replaced; deposed; moved ])
