@@ -40,9 +40,14 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
         Replicas.monitor fleet oracle
         operator.Followed.Add(Convergence.checkAdvice fleet oracle)
         do! fleet.Bootstrap()
+
+        // The team's readers would keep the sites from being idle.
+        if plan.Has Feature.IdleStart then
+            do! settle ()
+            do! routes.Idle()
+
         if team.IsSome then do! team.Value.Begin()
         do! settle ()
-        if plan.Has Feature.IdleStart then do! routes.Idle()
 
         use stop = new Threading.CancellationTokenSource()
         let slowdown = if team.IsSome || plan.Has Feature.Liveness then 40 else 8

@@ -69,7 +69,14 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
     let rec follow (leaders: string list) (retries: int) (advice: Advice) : Task =
         task {
             let! outcome = run advice.At $"{advice.Command} --yes"
-            followed.Trigger(advice, outcome)
+
+            // A table can heal between the advice and the command. The refusal counts unless `status` has dropped the advice, too.
+            if outcome.Errors.Contains "there is nothing to adopt" then
+                let! later = status advice.At
+                if later.Messages |> List.exists _.Contains($"{advice.Command} ") then followed.Trigger(advice, outcome)
+            else
+                followed.Trigger(advice, outcome)
+
             let optionsOf command = [ for option in Regex.Matches(command, @" (--\S+)( [^-]\S*)?") -> option.Groups[1].Value, option.Value ]
 
             let amend (addition: string) =
