@@ -30,7 +30,7 @@ public sealed partial class TablePuller
             return;
         try
         {
-            await InstallSnapshotAsync(source, lastItem, batch.BaseRevision + 1, adoptRevision: null, cancellationToken)
+            await InstallSnapshotAsync(source, lastItem, batch.BaseRevision + 1, batch.BaseRevision, isAdoption: false, cancellationToken)
                 .ConfigureAwait(false);
             _batchAwaitingDiskSpace = null;
         }

@@ -177,9 +177,8 @@ public sealed partial class TablePuller(
                     long minRevision =
                         await NegotiateMinSnapshotRevisionAsync(history.LastBatchedRevision, hasSurplus, cancellationToken)
                             .ConfigureAwait(false);
-                    await InstallSnapshotAsync(snapshots, item, minRevision, shouldAdopt
-                        ? history.LastBatchedRevision
-                        : null, cancellationToken).ConfigureAwait(false);
+                    await InstallSnapshotAsync(snapshots, item, minRevision, history.LastBatchedRevision, shouldAdopt, cancellationToken)
+                        .ConfigureAwait(false);
                     ClearDivergence();
                     backoff.Reset();
                     return TimeSpan.Zero;
@@ -260,12 +259,11 @@ public sealed partial class TablePuller(
     }
 
     /// <param name="lastItem">The leader site's last message.</param>
-    /// <param name="adoptRevision">
-    /// If the operator has agreed to overwrite a diverged local table, that table's revision at the time. The installation fails if the
-    /// revision has changed since. Null if the table is only catching up.
-    /// </param>
+    /// <param name="revision">The table's revision that the leader site has judged.</param>
+    /// <param name="isAdoption">Whether the operator has agreed to overwrite exactly that revision of a diverged table.</param>
     private async Task InstallSnapshotAsync(
-        ISnapshotSource snapshots, PulledItem lastItem, long minRevision, long? adoptRevision, CancellationToken cancellationToken)
+        ISnapshotSource snapshots, PulledItem lastItem, long minRevision, long revision, bool isAdoption,
+        CancellationToken cancellationToken)
     {
         try
         {
@@ -273,8 +271,10 @@ public sealed partial class TablePuller(
                 ? StageUnlessAbortedAsync(
                     snapshots, Math.Max(minRevision, Math.Max(lastItem.CompactedRevision, _releaseRevertRevision)), cancellationToken)
                 : StageAsync(snapshots, minRevision, cancellationToken)).ConfigureAwait(false);
-            if (adoptRevision is { } expected && expected != group.Reader.Revision)
-                throw new IOException($"the snapshot was meant to replace revision {expected}, but the table has changed since");
+            // A replaced leader site can still apply its own history break. The leader site must then jump past that, too.
+            long current = group.Reader.Revision;
+            if (isAdoption ? current != revision : current > revision && current >= install.Revision)
+                throw new IOException($"the snapshot was meant to replace revision {revision}, but the table has changed since");
             ProposalOutcome outcome = await group.ProposeAsync(install, cancellationToken).ConfigureAwait(false);
             if (outcome.Result is not ReplicatedResult)
                 throw new IOException(outcome.Reason ?? "the snapshot could not be proposed to the table's Raft group");

@@ -270,6 +270,16 @@ let private installations =
                   time.Advance(TimeSpan.FromSeconds 1.)
                   Expect.hasLength group.Proposed 2 "later"))
 
+      testCase "a snapshot is not installed if the table has passed its revision during the transfer" (fun () ->
+          let transfer = TaskCompletionSource<InstallCommand>()
+
+          withSnapshotNeeded (fun () -> transfer.Task) (fun (_, group, puller) ->
+              (group :> ITableGroup).ProposeAsync(batch 0L, CancellationToken.None) |> ignore
+              group.Apply 0
+              transfer.SetResult(InstallCommand(incarnation, 1L, ChainHash(), UInt128.Zero))
+              Expect.hasLength group.Proposed 1 "only the table's own change"
+              Expect.stringContains puller.Status.Reason "the table has changed since" "reason"))
+
       testCase
           "a snapshot that this node's disk cannot store does not end the puller: it reports the reason, and waits before the next try"
           (fun () ->
