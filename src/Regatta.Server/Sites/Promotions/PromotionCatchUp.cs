@@ -3,7 +3,6 @@ using Regatta.Core;
 using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
-using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Security;
 using Regatta.Server.Calls;

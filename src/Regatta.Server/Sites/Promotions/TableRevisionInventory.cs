@@ -1,4 +1,3 @@
-using Regatta.Core;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
