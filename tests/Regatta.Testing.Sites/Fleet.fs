@@ -69,7 +69,13 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
     /// Undoes `Link.Close`.
     member _.Reconnect() = link.ForwardTo(Some ports.Replication)
 
-    member node.Metrics() = http.GetStringAsync $"{node.Rest}/metrics"
+    /// Waits for the end of the start: a node can answer its first command while /metrics is still empty.
+    member node.Metrics() =
+        task {
+            let scrape () = http.GetStringAsync $"{node.Rest}/metrics"
+            do! eventually "the node has metrics" ((<>) "") scrape
+            return! scrape ()
+        }
 
     /// Copies the disk of a site's only node, which is stopped. Returns a function that puts the copy back.
     member _.CopyDisk() = machine.CopyDisk false
