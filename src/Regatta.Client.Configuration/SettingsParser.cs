@@ -11,7 +11,7 @@ namespace Regatta.Client.Configuration;
 internal static class SettingsParser
 {
     private const string JsonExtension = ".json";
-    private const string RootDocumentKey = "appsettings.json";
+    private const string RootDocumentName = "appsettings";
 
     // Allow comments and trailing commas, as .NET does in appsettings.json.
     private static readonly JsonDocumentOptions LenientOptions =
@@ -31,11 +31,17 @@ internal static class SettingsParser
         foreach ((string key, string value) in pairs.OrderBy(pair => !IsRootDocument(ToSettingName(pair.Key))))
         {
             string name = ToSettingName(key);
-            bool isFile = name.EndsWith(JsonExtension, StringComparison.OrdinalIgnoreCase);
             if (ParseJson(value, out string error) is { } document)
-                Flatten(IsRootDocument(name) ? "" : isFile ? name[..^JsonExtension.Length] : name, document, settings);
-            else if (isFile || LooksLikeObject(value))
+            {
+                Flatten(IsRootDocument(name) ? "" : FileStem(name) ?? name, document, settings);
+                // 1.0.0-rc.1 kept this extension in the section's name.
+                if (StrictJson.IsLenientName(name))
+                    Flatten(name, document, settings);
+            }
+            else if (name.EndsWith(JsonExtension, StringComparison.OrdinalIgnoreCase) || LooksLikeObject(value))
+            {
                 throw new FormatException($"the value of the key {key} is not valid JSON: {error}");
+            }
         }
 
         foreach ((string key, string value) in pairs)
@@ -46,7 +52,13 @@ internal static class SettingsParser
             key[prefix.Length..].Trim('/').Replace("/", ConfigurationPath.KeyDelimiter, StringComparison.Ordinal);
     }
 
-    private static bool IsRootDocument(string name) => name.Equals(RootDocumentKey, StringComparison.OrdinalIgnoreCase);
+    private static bool IsRootDocument(string name) => RootDocumentName.Equals(FileStem(name), StringComparison.OrdinalIgnoreCase);
+
+    /// <summary>The name without its extension, or null if that is neither .json nor .jsonc.</summary>
+    private static string? FileStem(string name) =>
+        name.EndsWith(JsonExtension, StringComparison.OrdinalIgnoreCase) || StrictJson.IsLenientName(name)
+            ? name[..name.LastIndexOf('.')]
+            : null;
 
     /// <summary>Whether a value starts like a JSON object, as opposed to a template such as <c>{Level} {Message}</c>.</summary>
     private static bool LooksLikeObject(string value) => value.AsSpan().TrimStart() is ['{', .. var rest] && rest.TrimStart() is ['"', ..];

@@ -1,16 +1,37 @@
 using System.Text.RegularExpressions;
 using Google.Protobuf;
+using Regatta.Cli.Running;
 using Regatta.Cli.Settings;
+using Regatta.Protocol;
 
 namespace Regatta.Cli.Files;
 
 /// <summary>Checks that a JSON or YAML file parses. The web console's syntax.js accepts and rejects the same files.</summary>
 internal static partial class JsonYamlSyntaxCheck
 {
-    /// <summary>
-    /// Returns the file's syntax error, with its path and line. Returns null if the file is valid, or is not a JSON or YAML file.
-    /// </summary>
-    public static string? FindError(string path, ByteString content)
+    /// <summary>Checks a file according to its extension. Other kinds of files pass.</summary>
+    /// <param name="lenientJson">Whether to treat .json like .jsonc.</param>
+    /// <returns>False if the file is a template that is not valid YAML yet.</returns>
+    /// <exception cref="CommandException">The file has a syntax error.</exception>
+    public static bool Validate(string path, ByteString content, bool lenientJson)
+    {
+        if (FindError(path, content) is { } problem)
+            return IsTemplate(path, content) ? false : throw SyntaxError(problem, "fix the file, or add --no-validate");
+        bool isStrictJson = ConfigParser.IsJson(path) && !StrictJson.IsLenientName(path) && !lenientJson;
+        if (isStrictJson && StrictJson.FindViolation(content.Span) is { } violation)
+        {
+            throw SyntaxError(
+                $"{path}: invalid JSON: {violation}",
+                "fix the file; if all its readers accept this, as .NET does, rename it to .jsonc or add --lenient-json");
+        }
+
+        return true;
+    }
+
+    private static CommandException SyntaxError(string problem, string hint) =>
+        CommandException.UsageError($"{KeyFileTree.EscapeForDisplay(problem)}; nothing was written", hint);
+
+    private static string? FindError(string path, ByteString content)
     {
         try
         {
@@ -27,7 +48,7 @@ internal static partial class JsonYamlSyntaxCheck
     }
 
     /// <summary>Whether a YAML file looks like an unrendered Helm, Jinja or ERB template.</summary>
-    public static bool IsTemplate(string path, ByteString content) =>
+    private static bool IsTemplate(string path, ByteString content) =>
         ConfigParser.IsYaml(path) && TemplateTagRegex().IsMatch(YamlBlockScalarRegex().Replace(DecodeText(content), ""));
 
     private static string DecodeText(ByteString content) => content.ToStringUtf8().TrimStart('\uFEFF');

@@ -19,7 +19,7 @@ internal static partial class ConfigParser
         : IsYaml(path) ? ReadYaml(path, text)
         : throw new FormatException($"cannot tell the format of {path}: the file name must end in .yaml, .yml or .json");
 
-    public static bool IsJson(string path) => Path.GetExtension(path).ToUpperInvariant() is ".JSON";
+    public static bool IsJson(string path) => Path.GetExtension(path).ToUpperInvariant() is ".JSON" or ".JSONC";
 
     public static bool IsYaml(string path) => Path.GetExtension(path).ToUpperInvariant() is ".YAML" or ".YML";
 

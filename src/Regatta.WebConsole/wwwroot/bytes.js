@@ -54,6 +54,7 @@ export function editable(bytes) {
   const text = raw.slice(bom.length).replaceAll(newline, '\n')
   return {
     text,
+    hasBom: bom !== '',
     format: `UTF-8${bom && ' with BOM'}, ${text.includes('\r') ? 'mixed line endings' : newline === '\n' ? 'LF' : 'CRLF'}`,
     /** @param {string} edited */
     toBytes: edited => encode(bom + edited.replaceAll('\n', newline)),

@@ -1,13 +1,14 @@
 // The editor and the diff view. This module pulls in CodeMirror, so others import it only when they need it.
 
 import { element } from './page.js'
-import { jsonProblems, yamlProblems } from './syntax.js'
+import { jsonProblems, jsoncProblems, yamlProblems } from './syntax.js'
 import * as cm from './vendor/codemirror.js'
 /** @import { Extension } from '@codemirror/state' */
 
 /** @type {Record<string, { support: () => Extension, check: typeof jsonProblems }>} */
 const languages = {
   JSON: { support: cm.json, check: jsonProblems },
+  JSONC: { support: cm.json, check: jsoncProblems },
   YAML: { support: cm.yaml, check: yamlProblems },
   Text: { support: () => [], check: () => [] },
 }
@@ -66,14 +67,16 @@ function mount(label, doc, extensions) {
  * `onCheck` gets the first syntax error, or undefined, shortly after each change.
  * @param {string} text
  * @param {string} language
- * @param {{ readOnly: boolean, onChange: () => void, onCheck: (problem?: string) => void }} options
+ * @param {{ readOnly: boolean, hasBom: boolean, onChange: () => void, onCheck: (problem?: string) => void }} options
  */
-export function editor(text, language, { readOnly, onChange, onCheck }) {
+export function editor(text, language, { readOnly, hasBom, onChange, onCheck }) {
   const syntax = new cm.Compartment()
   /** @param {ReturnType<typeof jsonProblems>} problems @returns {string | undefined} */
   const describe = ([first]) => first && `Invalid ${language} in line ${view.state.doc.lineAt(first.from).number}: ${first.message}`
+  /** @returns {ReturnType<typeof jsonProblems>} */
+  const check = () => languages[language].check(view.state.doc.toString(), hasBom)
   const checked = () => [languages[language].support(), cm.linter(() => {
-    const problems = languages[language].check(view.state.doc.toString())
+    const problems = check()
     onCheck(describe(problems))
     return problems
   }, { delay: 250 })]
@@ -91,7 +94,7 @@ export function editor(text, language, { readOnly, onChange, onCheck }) {
     node,
     close,
     text: () => view.state.doc.toString(),
-    problem: () => describe(languages[language].check(view.state.doc.toString())),
+    problem: () => describe(check()),
     /** @param {string} insert */
     replace: insert => view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert } }),
     /** @param {string} name */

@@ -10,13 +10,38 @@ const blockScalar = /^( *)[\w.-]+: [|>][-+]?\r?\n(\1 [^\n]*\n?|\r?\n)*/gm
 const problem = (text, from, to, message) =>
   ({ from: Math.min(from, text.length), to: Math.min(to, text.length), message, severity: 'error' })
 
-/** @param {string} text */
-export function jsonProblems(text) {
+/**
+ * JSON as RFC 8259 defines it.
+ * @param {string} text
+ * @param {boolean} hasBom The editor keeps a byte order mark out of its text.
+ */
+export function jsonProblems(text, hasBom = false) {
+  const problems = jsoncProblems(text)
+  if (problems.length > 0) return problems
+  /** @param {string} what @param {number} at @param {number} length */
+  const report = (what, at, length) =>
+    problems.push(problem(text, at, at + length, `${what}. If all readers accept that, end the key in .jsonc or choose the syntax JSONC.`))
+  if (hasBom) report('byte order mark', 0, 0)
+  let separator = 0
+  cm.visitJson(text, {
+    onSeparator: (_, at) => { separator = at },
+    onComment: (at, length) => report('comment', at, length),
+    // The parser reports two errors for a trailing comma in an object.
+    onError: () => problems.at(-1)?.from === separator || report('trailing comma', separator, 1),
+  })
+  return problems
+}
+
+/**
+ * JSON with comments and trailing commas.
+ * @param {string} text
+ */
+export function jsoncProblems(text) {
   /** @type {Diagnostic[]} */ const problems = []
   /** @param {string} message @param {number} at @param {number} length */
   const report = (message, at, length) => problems.push(problem(text, at, at + length, message))
   let awaitsColon = false
-  cm.visitJson(text.replace(/^\uFEFF/, ' '), {
+  cm.visitJson(text, {
     onError: (code, at, length) => report(cm.printParseErrorCode(code).replace(/\B[A-Z]/g, ' $&').toLowerCase(), at, length),
     // .NET allows no comment between a name and its colon.
     onObjectProperty: () => { awaitsColon = true },

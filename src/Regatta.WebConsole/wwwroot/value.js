@@ -11,6 +11,7 @@ const maxUploadBytes = 32 << 20
 /** @param {Bytes} key @param {string} text @param {(text: string) => boolean} isTemplate */
 function languageOf(key, text, isTemplate) {
   if (/\.ya?ml$/i.test(key)) return isTemplate(text) ? 'Text' : 'YAML'
+  if (/\.jsonc$/i.test(key)) return 'JSONC'
   return /\.json$/i.test(key) || /^\s*(\{\s*["}]|\[\s*["{[\]\d])/.test(text) ? 'JSON' : 'Text'
 }
 
@@ -29,7 +30,7 @@ export async function valueField(keyOf, onChange) {
   const { editor } = await import('./editor.js')
   const { indented, isTemplate } = await import('./syntax.js')
   const syntax = element('select', { 'aria-label': 'Syntax', onchange: () => setLanguage(syntax.value) },
-    ...['Text', 'JSON', 'YAML'].map(name => element('option', {}, name)))
+    ...['Text', 'JSON', 'JSONC', 'YAML'].map(name => element('option', {}, name)))
   const syntaxLabel = element('label', { class: 'inline' }, element('span', { class: 'wide' }, 'Syntax'), syntax)
   const format = button('Format', () => text.problem() || text.replace(indented(text.text())), 'quiet')
   const file = element('input', { type: 'file', hidden: true, onchange: upload })
@@ -48,7 +49,7 @@ export async function valueField(keyOf, onChange) {
     text?.close()
     original = value
     source = editable(value)
-    text = source && editor(source.text, 'Text', { readOnly, onChange, onCheck })
+    text = source && editor(source.text, 'Text', { readOnly, hasBom: source.hasBom, onChange, onCheck })
     format.disabled = choose.disabled = readOnly
     area.replaceChildren(text?.node ?? hexDump(value))
     setText(encoding, source?.format ?? 'Binary data. Upload a file to replace it.')
@@ -61,7 +62,7 @@ export async function valueField(keyOf, onChange) {
   /** @param {string} name */
   function setLanguage(name) {
     syntax.value = name
-    format.hidden = name !== 'JSON'
+    format.hidden = !name.startsWith('JSON')
     text?.setLanguage(name)
     onCheck(text?.problem())
   }

@@ -10,8 +10,11 @@ open Regatta.Testing.Nodes
 open Workspace
 
 let private json =
-    [ """{"a": 1,}""", "valid"
-      "\uFEFF// one\n{/* two */ \"a\": \"//,}\", // three\n} // four", "valid"
+    [ """{"a": "//,} /* ü */"}""", "valid"
+      """{"a": 1,}""", "lenient"
+      """{"a": {"b": 1, /* one */}}""", "lenient"
+      """{"a": 1} // one""", "lenient"
+      "\uFEFF// one\n{/* two */ \"a\": \"//,}\", // three\n} // four", "lenient"
       """{"a": 1,,}""", "invalid"
       """{"a" /* here */: 1}""", "invalid"
       """{"a": 1} /* open""", "invalid"
@@ -21,6 +24,12 @@ let private json =
       "{,}", "invalid"
       "// nothing", "invalid"
       "", "invalid" ]
+
+/// These are fit only for storing: a file whose entries become keys may have a byte order mark, but no list.
+let private values = json @ [ "\uFEFF{\"a\": 1}", "lenient"; """{"a": [1,]}""", "lenient" ]
+
+/// Gives the cases that only a lenient parser accepts this verdict.
+let private lenientAs (verdict: string) = List.map (fun (text: string, kind) -> text, (if kind = "lenient" then verdict else kind))
 
 let private yaml =
     [ "a:\n  b: \"one\n  two\"\n  c: \"three\r\nfour\"\n  d: 'five\n  six'\n", "valid"
@@ -37,7 +46,7 @@ let private yaml =
 
 let private commands =
     oneSite "apply gives one verdict for a file in a directory and for the file alone" (fun shell ->
-        for extension, cases in [ "json", json; "yaml", yaml ] do
+        for extension, cases in [ "json", lenientAs "invalid" json; "jsonc", lenientAs "valid" json; "yaml", yaml ] do
             for text, expected in cases do
                 shell.Write [ $"{extension}/a.{extension}", text ]
                 let result = shell.Run $"apply ~/{extension} --dry-run"
@@ -50,6 +59,20 @@ let private commands =
         shell.Do "apply ~/quoted.yaml -y"
         Expect.equal shell.Keys "a/b=one two a/c=three four a/d=five six" "the values in quotes")
 
+let private optIn =
+    oneSite "apply names the ways to allow lenient JSON, and does not check a value again" (fun shell ->
+        for text, _ in List.filter (snd >> (=) "lenient") values do
+            shell.Write [ "in/a.json", text ]
+            shell.ExpectFailure(ExitCode.Usage, "apply ~/in -y", "rename it to .jsonc or add --lenient-json")
+            shell.Do "apply ~/in -y --lenient-json"
+            shell.Write [ "in/other", text ]
+            shell.Do "apply ~/in -y"
+
+        shell.Write [ "in/a.json", "{" ]
+        shell.ExpectFailure(ExitCode.Usage, "apply ~/in -y --lenient-json", "unexpected end")
+        File.WriteAllBytes(shell.Path "in/a.json", [| 0x22uy; 0xFCuy; 0x22uy |])
+        shell.ExpectFailure(ExitCode.Usage, "apply ~/in -y", "invalid UTF-8"))
+
 let private guard =
     oneSite "the schema of a staged table gives the same verdicts" (fun shell ->
         let rings = "rings: [{name: canary, sites: [default], bake: 1h}, {name: world, bake: 1h}]"
@@ -57,7 +80,7 @@ let private guard =
         shell.Write [ "schema.json", """{/* comment */ "required": ["a",]}""" ]
         shell.Do "release init default --plan ~/plan.yaml"
 
-        for text, expected in json do
+        for text, expected in lenientAs "invalid" values do
             shell.Write [ "value", text ]
             shell.Do "kv put a @~/value -t default@draft"
             let result = shell.Run "release start default --dry-run"
@@ -76,7 +99,12 @@ let private console =
             shell.Write [ "run.js", $"import * as syntax from './syntax.js'; process.stdout.write({results}.join('|'))" ]
             List.zip texts (List.ofArray ((Machine.runOrFail "node" [ shell.Path "run.js" ]).Split '|'))
 
-        Expect.equal (each (List.map fst json) "syntax.jsonProblems(text).length ? 'invalid' : 'valid'") json "JSON"
+        for check, expected in [ "jsonProblems", lenientAs "invalid" values; "jsoncProblems", lenientAs "valid" values ] do
+            let verdict = $"syntax.{check}(text.replace('\\uFEFF', ''), text[0] === '\\uFEFF').length ? 'invalid' : 'valid'"
+            Expect.equal (each (List.map fst values) verdict) expected check
+
+        let standard = "{ try { JSON.parse(text); return 'valid' } catch { return 'invalid' } }"
+        Expect.equal (each (List.map fst values) standard) (lenientAs "invalid" values) "Node.js's own parser"
         let verdict = "syntax.isTemplate(text) ? 'template' : syntax.yamlProblems(text).length ? 'invalid' : 'valid'"
         Expect.equal (each (List.map fst yaml) verdict) yaml "YAML"
 
@@ -85,4 +113,4 @@ let private console =
 
         Expect.equal (each (List.map fst formats) "syntax.indented(text)") formats "formatting")
 
-let all = testList "file syntax" [ commands; Tier.medium guard; Tier.medium console ]
+let all = testList "file syntax" [ commands; optIn; Tier.medium guard; Tier.medium console ]

@@ -118,6 +118,10 @@ const steps = {
     await page.getByLabel('Name').pressSequentially('tea.json')
     await append('{"price":9007199254740993')
     await see('Invalid JSON in line 1')
+    await append(',}')
+    await see('trailing comma. If all readers accept that, end the key in .jsonc')
+    await page.keyboard.press('Backspace')
+    await page.keyboard.press('Backspace')
     await append('}')
     await click('Format')
     // The last report of the leader site is older than the save.

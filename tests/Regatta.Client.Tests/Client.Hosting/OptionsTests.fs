@@ -93,10 +93,10 @@ let tests =
             task {
                 let! node = fleet.Leader()
                 use client = new Client(node.Ports.Clients, Launch.table, timeout)
-                let! _ = client.Put("shop/appsettings.json", """{"Greeting": "hi", "Checkout": {"Limits": {"Items": 2}}}""")
+                let! _ = client.Put("shop/appsettings.json", """{"Greeting": "hi", "Checkout": {"Limits": {"Items": 2}},}""")
                 let! _ = client.Put("shop/Checkout", """{"Limits": {"Items": 5, "Regions": ["eu", "us"]}}""")
                 let! _ = client.Put("shop/Checkout/Limits/Regions/1", "asia")
-                let! _ = client.Put("shop/Log.json", """{"Level": "Debug"}""")
+                let! _ = client.Put("shop/Log.jsonc", """{"Level": "Debug"} // comment""")
                 let! _ = client.Put("shop/Template", "{Level} {Message}")
                 use log = new Log()
                 use host = start node.Ports (fleet.Path "copy") log

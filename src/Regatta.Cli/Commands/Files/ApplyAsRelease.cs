@@ -18,6 +18,16 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
 
     public FileApplyPlan Plan => plan;
 
+    /// <summary>The files that differ from the released content. Their keys lack the prefix.</summary>
+    public KeyDiff[] ChangedFiles => [.. NetChanges.Select(change => change with { Key = _folder.RelativeKey(change.Key) })];
+
+    /// <summary>For each key, the draft's unreleased change and then the planned one.</summary>
+    private ILookup<ByteString, KeyDiff> StepsByKey => field ??= unreleased.Changes
+        .Concat(plan.Changes.Select(change => change with { Key = _folder.FullKey(change.Key) })).ToLookup(static change => change.Key);
+
+    private IEnumerable<KeyDiff> NetChanges => StepsByKey.Select(static steps => steps.First() with { NewValue = steps.Last().NewValue })
+        .Where(static change => change.OldValue != change.NewValue).OrderBy(static change => change.Key, KeyDiff.KeyComparer);
+
     /// <summary>
     /// Plans a release of the files. The plan also undoes changes that a failed release left in the draft, unless the files define those
     /// keys. Without this, a key added by a bad Git commit would stay in the draft after the commit was reverted.
@@ -60,24 +70,16 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
         ConfirmationPrompt confirmation, ReleaseStatus status, Func<Task<ulong>> writeDraft, bool wait, CancellationToken token)
     {
         ByteString[] hotfixKeys = [.. status.Hotfixes.Where(static fix => !fix.IsLifted).Select(static fix => fix.Key)];
-        // Combine the draft's unreleased changes and the planned changes into one net change per key, which is what readers will see.
-        ILookup<ByteString, KeyDiff> byKey = unreleased.Changes
-            .Concat(plan.Changes.Select(change => change with { Key = _folder.FullKey(change.Key) })).ToLookup(static change => change.Key);
-        KeyDiff[] changes =
-        [
-            .. byKey.ExceptBy(hotfixKeys, static steps => steps.Key)
-                .Select(static steps => steps.First() with { NewValue = steps.Last().NewValue })
-                .Where(static change => change.OldValue != change.NewValue).OrderBy(static change => change.Key, KeyDiff.KeyComparer),
-        ];
+        KeyDiff[] changes = [.. NetChanges.ExceptBy(hotfixKeys, static change => change.Key)];
         List<string> notes = [.. plan.UserNotices];
-        if (byKey.Where(static steps => steps.Count() > 1).Select(static steps => steps.Key).ToArray() is [_, ..] overwrittenKeys)
+        if (StepsByKey.Where(static steps => steps.Count() > 1).Select(static steps => steps.Key).ToArray() is [_, ..] overwrittenKeys)
             notes.Add($"warning: this overwrites unreleased changes to {FormatKeys(table, overwrittenKeys)}");
         if (changes.Intersect(unreleased.PreviouslyFailed).Select(static change => change.Key).ToArray() is [_, ..] failedKeys)
             notes.Add($"warning: the same change to {FormatKeys(table, failedKeys)} has failed before");
         if (hotfixKeys.Length > 0)
             notes.Add($"warning: the hotfix of {FormatKeys(table, hotfixKeys)} stays until you run "
                 + $"`{table.FormatCommand("hotfix", "KEY", "--lift")}`");
-        if (!await table.ShowAndConfirmAsync(confirmation, status, changes, notes, prompt: byKey.Count > 0, token))
+        if (!await table.ShowAndConfirmAsync(confirmation, status, changes, notes, prompt: StepsByKey.Count > 0, token))
             return;
 
         // Check again: someone may have started a release while the user was reviewing the plan.

@@ -4,6 +4,7 @@ using Regatta.Cli.Commands.Releases;
 using Regatta.Cli.Files;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
+using Regatta.Cli.Settings;
 using Regatta.Client;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.V1;
@@ -22,7 +23,8 @@ internal static class ApplyFilesCommand
         Positional<string> path = new("PATH",
             "A directory with one file per key, or a YAML or JSON file with many keys. Skips .git, .env and what .regattaignore lists.");
         Flag prune = new("--prune", "Also delete the keys under the prefix that PATH does not define. Keeps leased and ignored keys.");
-        Flag noValidate = new("--no-validate", "Store the .json, .yaml and .yml files of a directory even if they do not parse.");
+        Flag noValidate = new("--no-validate", "Store the .json, .jsonc, .yaml and .yml files of a directory even if they do not parse.");
+        Flag lenientJson = new("--lenient-json", "Allow comments, trailing commas and a byte order mark in .json files, as in .jsonc.");
         Flag release = new("--release",
             "For a table with staged releases: write to its draft, and start a release. Writes nothing if a release is in progress, "
                 + "or if the draft has unreleased changes to other keys.");
@@ -33,7 +35,7 @@ internal static class ApplyFilesCommand
             "Make keys match files. Shows a plan, asks for confirmation, and writes all changes as one revision. "
                 + "Writes nothing if the keys have changed since the plan. With --output, the plan omits values.")
         {
-            path, prune, noValidate, release, wait, common.WriteMessageOption,
+            path, prune, noValidate, lenientJson, release, wait, common.WriteMessageOption,
         };
         ConfirmationPrompt confirmation = new(command);
         KeyPrefixOptions options = new(command, common);
@@ -56,12 +58,12 @@ internal static class ApplyFilesCommand
             RangeRequest read = new() { Consistency = Consistency.Global };
             FileApplyPlan plan = await FileApplyPlan.CreateAsync(client, run.Get(path), folder, run.Get(prune), read, token);
             ThrowIfKeyIsLeased(plan, run.Get(path));
-            if (!run.Get(noValidate) && Directory.Exists(run.Get(path)))
-                ThrowIfMalformed(plan, run.Get(path));
             ApplyAsRelease? fileRelease = status is null
                 ? null
                 : await ApplyAsRelease.PlanAsync(run, stagedTable, plan, run.Get(prune), token);
             plan = fileRelease?.Plan ?? plan;
+            if (!run.Get(noValidate))
+                ThrowIfMalformed(plan, fileRelease?.ChangedFiles ?? plan.Changes, run.Get(path), run.Get(lenientJson));
             FileApplyTxnBuilder transaction = new(plan.BaseState, plan.Changes);
             ApplyTxnSizeCheck sizeCheck = new(plan, transaction);
             await sizeCheck.ThrowIfTooLargeAsync(client, token);
@@ -113,18 +115,22 @@ internal static class ApplyFilesCommand
         }
     }
 
-    private static void ThrowIfMalformed(FileApplyPlan plan, string directory)
+    /// <param name="changes">What readers will see change. They already have the other values.</param>
+    private static void ThrowIfMalformed(FileApplyPlan plan, KeyDiff[] changes, string path, bool lenientJson)
     {
-        List<string> templates = [];
-        foreach (KeyDiff change in plan.Changes)
+        if (!Directory.Exists(path))
         {
-            string file = Path.Join(directory, change.Key.ToStringUtf8());
-            if (change.NewValue is not { } content || JsonYamlSyntaxCheck.FindError(file, content) is not { } problem)
-                continue;
-            if (!JsonYamlSyntaxCheck.IsTemplate(file, content))
-                throw CommandException.UsageError(
-                    $"{KeyFileTree.EscapeForDisplay(problem)}; nothing was written", "fix the file, or add --no-validate");
-            templates.Add(plan.BaseState.Folder.FormatKey(change.Key));
+            if (changes.Length > 0 && ConfigParser.IsJson(path))
+                JsonYamlSyntaxCheck.Validate(path, ByteString.CopyFromUtf8(FileArgumentReader.ReadText(path)), lenientJson);
+            return;
+        }
+
+        List<string> templates = [];
+        foreach (KeyDiff change in changes)
+        {
+            string file = Path.Join(path, change.Key.ToStringUtf8());
+            if (change.NewValue is { } content && !JsonYamlSyntaxCheck.Validate(file, content, lenientJson))
+                templates.Add(plan.BaseState.Folder.FormatKey(change.Key));
         }
 
         if (templates.Count > 0)

@@ -84,7 +84,7 @@ internal static class ReleasePlanParser
 
     private static ReleaseGuards ParseGuards(ReleasePlanYamlField field, string directory)
     {
-        field.ThrowOnUnknownFields("max-growth", "max-deleted", "schemas");
+        field.ThrowOnUnknownFields("max-growth", "max-deleted", "schemas", "lenient-json");
         ReleaseGuards guards = new() { Line = field.Line };
         if (field["max-growth"] is { } growth)
             guards.MaxGrowthPercent = growth.AsPercent();
@@ -92,6 +92,8 @@ internal static class ReleasePlanParser
             guards.MaxDeletedPercent = deleted.AsPercent();
         if (field["schemas"] is { } schemas)
             guards.Schemas.AddRange(schemas.Entries.Select(schema => ReadSchema(schema, directory)));
+        if (field["lenient-json"] is { } lenient)
+            guards.LenientJson = lenient.AsBoolean();
         return guards;
     }
 

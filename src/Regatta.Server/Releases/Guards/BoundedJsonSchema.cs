@@ -35,8 +35,8 @@ internal sealed class BoundedJsonSchema
     private static readonly Dialect[] Dialects = [Dialect.Draft202012, Dialect.Draft201909, Dialect.Draft07, Dialect.Draft06];
     private static readonly EvaluationOptions DetailedOutput = new() { OutputFormat = OutputFormat.Hierarchical };
 
-    // The JSON syntax that `regatta apply` accepts. Duplicate properties are refused, because an application might use the one that was not
-    // validated.
+    // SchemaGuard decides whether a value may use this lenient syntax. Duplicate properties are refused, because an application might use
+    // the one that was not validated.
     private static readonly JsonDocumentOptions ParseOptions =
         new() { CommentHandling = JsonCommentHandling.Skip, AllowTrailingCommas = true, AllowDuplicateProperties = false };
 

@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using System.Text;
+using Regatta.Protocol;
 using Regatta.Protocol.V1Ext;
 using static Regatta.Server.Releases.Guards.TextExcerpt;
 
@@ -17,7 +18,7 @@ internal sealed class SchemaGuard(ISchemaEvaluator evaluator)
     public async Task ThrowIfInvalidAsync(ReleasePlan plan, CancellationToken cancellationToken)
     {
         await foreach ((ValidationTarget target, string problem) in FindProblemsAsync(SchemasOf(plan), cancellationToken))
-            throw ServerError.Invalid(target.Describe(problem)).AtLine(target.Rule.Line).ToException();
+            throw ServerError.Invalid(problem).AtLine(target.Rule.Line).ToException();
     }
 
     /// <summary>Describes the new values that do not match their schemas. A message can quote its value.</summary>
@@ -25,17 +26,20 @@ internal sealed class SchemaGuard(ISchemaEvaluator evaluator)
         ReleasePlan plan, IReadOnlyList<ValueChange> changes, CancellationToken cancellationToken)
     {
         return FindProblemsAsync(SchemasOf(plan).SelectMany(WithValues), cancellationToken)
-            .Select(static result => result.Target.Describe(result.Problem));
+            .Select(static result => result.Problem);
 
         IEnumerable<ValidationTarget> WithValues(ValidationTarget schema)
         {
             cancellationToken.ThrowIfCancellationRequested();
             IEnumerable<ValidationTarget> values = changes
                 .Where(change => change.HasAfter && change.Key.Span.StartsWith(schema.Rule.Prefix.Span))
-                .Select(change => schema with { Change = change });
+                .Select(change => schema with { Change = change, IsStrict = RequiresStrictJson(plan.Guards, change) });
             return values.Any() ? values.Prepend(schema) : [];
         }
     }
+
+    private static bool RequiresStrictJson(ReleaseGuards guards, ValueChange change) =>
+        guards is { HasLenientJson: true, LenientJson: false } && !StrictJson.IsLenientName(change.Key.ToStringUtf8());
 
     private static IEnumerable<ValidationTarget> SchemasOf(ReleasePlan plan) =>
         plan.Guards?.Schemas.Select(static rule => new ValidationTarget(rule, Change: null)) ?? [];
@@ -54,12 +58,12 @@ internal sealed class SchemaGuard(ISchemaEvaluator evaluator)
             {
                 if (!await results.MoveNextAsync())
                 {
-                    yield return (target, TooCostlyMessage);
+                    yield return (target, target.Describe(TooCostlyMessage));
                     yield break;
                 }
 
-                if (results.Current.Length > 0)
-                    yield return (target, results.Current);
+                if ((results.Current.Length > 0 ? target.Describe(results.Current) : target.FindLenientSyntax()) is { } problem)
+                    yield return (target, problem);
             }
         }
         finally
@@ -69,9 +73,14 @@ internal sealed class SchemaGuard(ISchemaEvaluator evaluator)
     }
 
     /// <param name="Change">Null for the schema itself.</param>
-    private readonly record struct ValidationTarget(ValueSchema Rule, ValueChange? Change)
+    private readonly record struct ValidationTarget(ValueSchema Rule, ValueChange? Change, bool IsStrict = false)
     {
         public SchemaInput Input => new(IsSchema: Change is null, Change?.After.Memory ?? Encoding.UTF8.GetBytes(Rule.Schema));
+
+        public string? FindLenientSyntax() => IsStrict && StrictJson.FindViolation(Input.Json.Span) is { } violation
+            ? $"{Quoted(Change!.Key)} is not valid JSON: {violation}; if all readers accept that, end the key in .jsonc, "
+                + "or add `lenient-json: true` to the guards"
+            : null;
 
         public string Describe(string problem) => Change is null
             ? $"the schema for {Quoted(Rule.Prefix)} is not valid: {problem.TrimEnd('.')}; correct the schema"

@@ -93,7 +93,7 @@ let private badInput =
         Expect.equal shell.Keys "keep=1" "the keys"
         shell.Do "apply ~/json --no-validate -y"
         // The broken file is unchanged now.
-        shell.Write [ "json/b.json", "\uFEFF// comment\n{}"; "json/c.yaml", "a: !Ref x\n---\n- b" ]
+        shell.Write [ "json/b.jsonc", "\uFEFF// comment\n{}"; "json/c.yaml", "a: !Ref x\n---\n- b" ]
         shell.Do "apply ~/json -y")
 
 let private conflicts =

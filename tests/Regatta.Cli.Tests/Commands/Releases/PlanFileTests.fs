@@ -29,7 +29,7 @@ checks:
   - { prometheus: "http://p", query: up, min: 0, max: 1.5, allowed-failures: 2 }
   - http: http://h/$ring
 thresholds: { min-sites: 90%, min-readers: 0, max-rejections: 2, max-lost-watchers: 0% }
-guards: { max-growth: 150%, max-deleted: 10%, schemas: { "a/": limits.json } }
+guards: { max-growth: 150%, max-deleted: 10%, schemas: { "a/": limits.json }, lenient-json: true }
 hotfix-keys: ["a/"]
 webhook: http://w
 second-person: true"""
@@ -41,7 +41,7 @@ second-person: true"""
                  "checks": [ { "prometheus": "http://p", "query": "up", "min": 0, "max": 1.5, "allowedFailures": 2, "line": 6 },
                              { "http": "http://h/$ring", "line": 7 } ],
                  "thresholds": { "minSitesPercent": 90, "minReaders": 0, "maxRejections": 2, "maxLostWatchersPercent": 0, "line": 8 },
-                 "guards": { "maxGrowthPercent": 150, "maxDeletedPercent": 10, "line": 9,
+                 "guards": { "maxGrowthPercent": 150, "maxDeletedPercent": 10, "lenientJson": true, "line": 9,
                              "schemas": [ { "prefix": "YS8=", "schema": "{}", "line": 9 } ] },
                  "webhook": { "url": "http://w", "line": 11 }, "hotfixKeys": ["YS8="], "secondPerson": true }"""
 

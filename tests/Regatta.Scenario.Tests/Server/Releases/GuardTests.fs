@@ -81,6 +81,18 @@ let private schemas =
       "gives up on exponential recursion", doubling, String.replicate 60 "[" + String.replicate 60 "]", "takes too long" ]
     |> List.map schemaCase
 
+let private leniency =
+    [ "is refused by a strict plan", Some false, "kill/b", "end the key in .jsonc, or add `lenient-json: true` to the guards"
+      "is refused with advice even if the key is long", Some false, "kill/" + String.replicate 500 "b", "to the guards"
+      "is accepted in a .jsonc key", Some false, "kill/b.jsonc", ""
+      "is accepted with lenient-json", Some true, "kill/b", ""
+      "is accepted by a plan that 1.0.0-rc.1 stored", None, "kill/b", "" ]
+    |> List.map (fun (name, setting, key, text) ->
+        testCase $"a trailing comma {name}" (fun () ->
+            let plan = PlanRuleTests.withSchema "true"
+            setting |> Option.iter (fun isLenient -> plan.Guards.LenientJson <- isLenient)
+            [ ValueChange(Key = bytes key, After = bytes "[1,]") ] |> violations plan (0L, 0L) |> expectViolation text))
+
 let private backtracking =
     let text = "\"" + String.replicate 100 "a" + "!\""
 
@@ -117,4 +129,4 @@ let private hotfixes =
             with :? ServerException as e ->
                 Expect.stringContains e.Message text "the error"))
 
-let tests = testList "guards" (sizes @ schemas @ backtracking @ hotfixes @ [ bounded ])
+let tests = testList "guards" (sizes @ schemas @ leniency @ backtracking @ hotfixes @ [ bounded ])

@@ -1,0 +1,37 @@
+using System.Text;
+using System.Text.Json;
+using System.Text.Unicode;
+
+namespace Regatta.Protocol;
+
+/// <summary>JSON as RFC 8259 defines it, which the standard parser of every language accepts. Thread-safe.</summary>
+internal static class StrictJson
+{
+    /// <summary>Whether the name of a file or key allows comments, trailing commas and a byte order mark.</summary>
+    public static bool IsLenientName(string name) => name.EndsWith(".jsonc", StringComparison.OrdinalIgnoreCase);
+
+    /// <summary>Describes the first thing that only a lenient parser accepts, or returns null if there is none.</summary>
+    /// <param name="json">Text that a lenient parser has accepted.</param>
+    public static string? FindViolation(ReadOnlySpan<byte> json)
+    {
+        if (json.StartsWith(Encoding.UTF8.Preamble))
+            return "byte order mark";
+        if (!Utf8.IsValid(json))
+            return "invalid UTF-8";
+        Utf8JsonReader reader = new(json, new JsonReaderOptions { CommentHandling = JsonCommentHandling.Allow });
+        try
+        {
+            while (reader.Read())
+            {
+                if (reader.TokenType == JsonTokenType.Comment)
+                    return $"comment at line {json[..(int)reader.TokenStartIndex].Count((byte)'\n') + 1}";
+            }
+
+            return null;
+        }
+        catch (JsonException e)
+        {
+            return JsonErrorFormatter.Describe(e);
+        }
+    }
+}
