@@ -100,6 +100,7 @@ let private slowTests =
             Releases.LaggingReaderTests.tests
             Releases.OutageTests.tests
             Releases.ForwardingTests.tests
+            Releases.PreflightTests.tests
             Releases.ProofTests.tests
             Releases.RollbackTests.tests
             Releases.TeamTests.tests ] ]

@@ -191,7 +191,7 @@ internal static class ServerServiceRegistration
     private static IServiceCollection AddReleases(this IServiceCollection services) => services
         .Add<ReleaseAuthorizer>().Add<ReleaseAdmission>().Add<ReleaseRouter>().Add<ReleaseHealthSummarizer>()
         .Add<StagedTables>().Add<ReleaseStateCommitter>().Add<RingTableUpdater>().Add<RingTableReconciler>().Add<ReleaseController>()
-        .Add<ReleaseOperations>().Add<ReleaseQueries>().Add<DraftComparison>()
+        .Add<ReleaseOperations>().Add<ReleaseQueries>().Add<ReleaseStarter>().Add<DraftComparison>()
         .Add<ReleaseFeedbackCollector>().Add<ReleaseAckHandler>()
         .AddLoop<RingTableReconciler>(static tables => tables.RunAsync)
         .AddLoop<ReleaseController>(static controller => controller.RunAsync);

@@ -58,16 +58,21 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
     }
 
     /// <param name="decision">The release state that was read from <paramref name="table"/>.</param>
-    public async Task<DraftChanges> CompareAsync(StagedView table, Decision decision, CallDeadline deadline)
+    /// <param name="writes">Compares the draft as if these keys had their new values.</param>
+    public async Task<DraftChanges> CompareAsync(
+        StagedView table, Decision decision, IReadOnlyList<ValueChange> writes, CallDeadline deadline)
     {
         ServedTable draft = FindDraft(decision.Table) ?? throw ServerError.FailedPrecondition(
             $"the draft table '{StagedTableNames.DraftOf(decision.Table)}' does not exist; "
             + $"restore it from a backup, or create a new draft with `regatta release init {decision.Table} --plan FILE`").ToException();
+        TxnCommand write = new([], [.. writes.Select(static change => StagedView.PutOrDelete(change.Key, change.NewValue()))], []);
+        RequestValidation.ThrowIfMalformed(ByteString.CopyFromUtf8(draft.Name), write);
+        RequestValidation.ThrowIfOverLimits(write, draft.RequestLimits);
         await draft.Group.BarrierBeforeWriteAsync(deadline);
         await CompareLock.WaitAsync(deadline.Token);
         try
         {
-            return await ScanAsync(table, draft, decision, deadline);
+            return await ScanAsync(table, draft, decision, writes, deadline);
         }
         finally
         {
@@ -75,24 +80,43 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
         }
     }
 
-    private async Task<DraftChanges> ScanAsync(StagedView table, ServedTable draft, Decision decision, CallDeadline deadline)
+    private async Task<DraftChanges> ScanAsync(
+        StagedView table, ServedTable draft, Decision decision, IReadOnlyList<ValueChange> writes, CallDeadline deadline)
     {
         using ITableView view = draft.Group.Reader.OpenView();
         List<ValueChange> changes = [];
         long bytes = 0;
+        HashSet<ByteString> writtenKeys = [.. writes.Select(static write => write.Key)];
         using ViewComparison comparison = new(table.KeyView, view, (before, after) =>
         {
-            changes.Add(ReleaseValueChanges.FromRecords(before, after));
-            ThrowIfTooLarge(changes.Count, bytes += changes[^1].CalculateSize());
+            ValueChange change = ReleaseValueChanges.FromRecords(before, after);
+            if (!writtenKeys.Contains(change.Key))
+                Add(change);
         });
         await scheduler.RunAsync(_ => comparison.Advance(ScanStepBytes), isLarge: false, deadline.Token);
+        // As in a transaction, the last write to a key wins.
+        foreach (ValueChange write in writes.Reverse().DistinctBy(static write => write.Key))
+        {
+            ByteString? released = table.Get(write.Key);
+            if (released != write.NewValue())
+                Add(ReleaseMessageExtensions.CreateChange(write.Key, released, write.NewValue()));
+        }
+
+        changes.Sort(static (left, right) => left.Key.Span.SequenceCompareTo(right.Key.Span));
         HashSet<ByteString> hotfixed = decision.HotfixedKeys();
         ByteString[] excludedKeys = [.. changes.Select(static change => change.Key).Where(hotfixed.Contains)];
         changes.RemoveAll(change => hotfixed.Contains(change.Key));
-        IAsyncEnumerable<string> violations = LostHotfixes(decision, changes, view, draft.Group.Reader.Break).ToAsyncEnumerable()
+        List<ValueChange> unwritten = changes.FindAll(change => !writtenKeys.Contains(change.Key));
+        IAsyncEnumerable<string> violations = LostHotfixes(decision, unwritten, view, draft.Group.Reader.Break).ToAsyncEnumerable()
             .Concat(ReleaseGuardChecks.FindViolationsAsync(
                 decision.Plan, changes, (comparison.FirstViewKeyCount, comparison.FirstViewBytes), _schemaGuard, deadline.Token));
         return new DraftChanges(view.Revision, changes, await ReleaseGuardChecks.TruncateListAsync(violations), excludedKeys);
+
+        void Add(ValueChange change)
+        {
+            changes.Add(change);
+            ThrowIfTooLarge(changes.Count, bytes += change.CalculateSize());
+        }
     }
 
     /// <summary>

@@ -20,7 +20,9 @@ internal sealed class DraftReview(
 {
     private const int MaxSuspectKeys = 16;
 
-    public FailedReleaseOverlap PastFailures { get; } = FailedReleaseOverlap.Compare(table, decision, draft.Changes);
+    public DraftChanges Draft => draft;
+
+    public FailedReleaseOverlap PastFailures => field ??= FailedReleaseOverlap.Compare(table, decision, draft.Changes);
 
     private string[] SilentSites =>
         [.. decision.Rings.SelectMany(SitesOf).Where(HealthDiagnosis.IsSilent).Select(static site => site.Name)];

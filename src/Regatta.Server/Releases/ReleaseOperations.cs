@@ -23,7 +23,7 @@ internal sealed class ReleaseOperations(
     ReleaseAuthorizer access, ReleaseRouter router, ServedTables served, StagedTables staged, ReleaseStateCommitter decisions,
     RingTableUpdater rings, DraftComparison drafts, ReleaseQueries queries, WriteGate gate, ReleaseAdmission admission,
     ExternalCheckRunner checks, StagedTableRestoreGuard restores, TableCatalogue catalogue, Authorizer authorizer,
-    ISchemaEvaluator evaluator, TimeProvider time)
+    ReleaseStarter starter, ISchemaEvaluator evaluator, TimeProvider time)
 {
     // Not shared with the drafts, so that a reader's dry runs cannot delay a hotfix.
     private readonly SchemaGuard _schemaGuard = new(evaluator);
@@ -65,7 +65,7 @@ internal sealed class ReleaseOperations(
                 next.BeginUnstaging();
                 if (request.DiscardDraft || drafts.FindDraft(table.Name) is null)
                     return;
-                DraftChanges draft = await drafts.CompareAsync(next.Table, next.Decision, deadline);
+                DraftChanges draft = await drafts.CompareAsync(next.Table, next.Decision, writes: [], deadline);
                 next.Decision.RemovableDraft = draft.Revision;
                 if (draft.Changes.Count > 0)
                     throw ServerError.FailedPrecondition(
@@ -76,36 +76,12 @@ internal sealed class ReleaseOperations(
     }
 
     public Task<ReleaseStatus> StartAsync(Call call, StartReleaseRequest request) =>
-        CommitStepAsync(call, request.Table, request, async (_, next, deadline) =>
+        CommitStepAsync(call, request.Table, request, (table, next, deadline) =>
         {
-            next.RequireIdle();
-            admission.ThrowIfDiskIsLow();
-            DraftChanges draft = await drafts.CompareAsync(next.Table, next.Decision, deadline);
-            if (request.DraftRevision != 0 && request.DraftRevision != draft.Revision)
-                throw ConflictError("the draft has changed since you reviewed it; nothing was released");
-            if (draft.Changes.Count == 0)
-                throw ServerError.FailedPrecondition(
-                    $"nothing to release: the draft has no changes; write to '{StagedTableNames.DraftOf(request.Table)}' first")
-                    .ToException();
-            if (draft.GuardViolations.Count > 0 && !request.OverrideGuards)
-            {
-                throw ReleaseGuardChecks.ViolationError(
-                    "a guard refused the release; correct the draft, or use --override-guards",
-                    access.CanReadValues(call, request.Table)
-                        ? draft.GuardViolations
-                        : ["details require the right to read the whole table"]);
-            }
+            return starter.ApplyAsync(call, table, next, request, CompareAsync, deadline);
 
-            await checks.ThrowIfUnusableAsync(request.Table, next.Decision.Plan, next.Decision.Stable, deadline.Token);
-            DraftReview review = queries.Review(next.Table, next.Decision, draft);
-            Release release = new()
-            {
-                DraftRevision = draft.Revision,
-                Overridden = { draft.GuardViolations },
-                IsInsisted = request.Insist,
-                Warnings = { review.GetWarnings() },
-            };
-            next.Start(release, draft.Changes, review.CreateBaseline());
+            async Task<DraftReview> CompareAsync() =>
+                queries.Review(next.Table, next.Decision, await drafts.CompareAsync(next.Table, next.Decision, writes: [], deadline));
         });
 
     public Task<ReleaseStatus> RollbackAsync(Call call, RollbackRequest request) =>

@@ -16,12 +16,15 @@ namespace Regatta.Server.Releases;
 /// </summary>
 internal sealed class ReleaseQueries(
     ReleaseAuthorizer access, ReleaseRouter router, ServedTables served, StagedTables staged, DraftComparison drafts,
-    SiteHealthQueries reports, SitePlacements placements, CallDeadlinePool deadlines, TimeProvider time)
+    ReleaseStarter starter, SiteHealthQueries reports, SitePlacements placements, CallDeadlinePool deadlines, TimeProvider time)
 {
     private const int PageBytes = 1 << 20;
 
     // Callers who may not release take turns among themselves, so that their dry runs cannot delay a release.
     private readonly DraftComparison _unprivilegedComparison = drafts.CreateWithOwnWorker();
+
+    // Such a turn includes the calls to the plan's checks, during which all changes stay in memory.
+    private SemaphoreSlim UnprivilegedLock { get; } = new(1);
 
     public async Task<ReleaseStatus> GetStatusAsync(Call call, string name)
     {
@@ -77,7 +80,8 @@ internal sealed class ReleaseQueries(
 
     private async Task<ReleaseDiff> DiffLocallyAsync(Call call, ReleaseDiffRequest request, CallDeadline deadline)
     {
-        using StagedView view = StagedTables.OpenView(await GetTableAfterBarrierAsync(request.Table, deadline));
+        ServedTable table = await GetTableAfterBarrierAsync(request.Table, deadline);
+        using StagedView view = StagedTables.OpenView(table);
         Decision decision = view.ReadDecision() ?? throw StagedTables.NotStagedError(request.Table).ToException();
         if (request.HasRollbackTo)
         {
@@ -96,8 +100,26 @@ internal sealed class ReleaseQueries(
 
         try
         {
-            DraftComparison comparison = access.CanRelease(call, request.Table) ? drafts : _unprivilegedComparison;
-            DraftChanges draft = await comparison.CompareAsync(view, decision, deadline);
+            if (access.CanRelease(call, request.Table))
+                return await DiffDraftAsync(drafts);
+            await UnprivilegedLock.WaitAsync(deadline.Token);
+            try
+            {
+                return await DiffDraftAsync(_unprivilegedComparison);
+            }
+            finally
+            {
+                UnprivilegedLock.Release();
+            }
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.ExpiredError("the draft could not be compared in time; set a later deadline");
+        }
+
+        async Task<ReleaseDiff> DiffDraftAsync(DraftComparison comparison)
+        {
+            DraftChanges draft = await comparison.CompareAsync(view, decision, request.DraftWrites, deadline);
             ReleaseDiff page = ToPage(draft.Changes, request);
             page.DraftRevision = draft.Revision;
             page.Violations.AddRange(draft.GuardViolations);
@@ -106,11 +128,9 @@ internal sealed class ReleaseQueries(
             page.RepeatedFailure = review.PastFailures.RepeatMessage ?? "";
             foreach (ValueChange change in page.Changes)
                 change.HasFailed = review.PastFailures.Keys.Contains(change.Key);
+            if (request.CheckStart is { } start)
+                page.StartCheck = await starter.DryRunAsync(call, table, view, start, review, deadline);
             return page;
-        }
-        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
-        {
-            throw deadline.ExpiredError("the draft could not be compared in time; set a later deadline");
         }
     }
 

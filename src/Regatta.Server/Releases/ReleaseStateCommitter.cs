@@ -31,19 +31,27 @@ internal sealed partial class ReleaseStateCommitter(
         {
             await RefreshReleaseStateAsync(table, deadline);
             using StagedView view = StagedTables.OpenView(table);
-            ReleaseStateMachine next = new(view, actor);
-            if (!next.IsStaged && (!enablesStaging || StagedTableNames.IsDraftOrRing(table.Name)))
-                throw StagedTables.NotStagedError(table.Name).ToException();
-            if (next.IsStaged && RingTableReconciler.IsBeingRemoved(table, next.Decision))
-                throw ServerError.FailedPrecondition(
-                    $"staged releases are being turned off for table '{table.Name}', so it accepts no release commands; "
-                    + "wait for `regatta release remove` to finish").ToException();
+            ReleaseStateMachine next = BeginStep(table, view, actor, enablesStaging);
             if (next.NeedsRecovery)
                 continue;
             await step(next);
             if (await TryCommitAsync(table, next, deadline))
                 return next.Decision;
         }
+    }
+
+    /// <summary>Returns a copy of the release state in <paramref name="view"/>, to which the caller can apply a step.</summary>
+    /// <exception cref="ServerException">The table accepts no step now.</exception>
+    public static ReleaseStateMachine BeginStep(ServedTable table, StagedView view, ReleaseStepAuthor actor, bool enablesStaging = false)
+    {
+        ReleaseStateMachine next = new(view, actor);
+        if (!next.IsStaged && (!enablesStaging || StagedTableNames.IsDraftOrRing(table.Name)))
+            throw StagedTables.NotStagedError(table.Name).ToException();
+        if (next.IsStaged && RingTableReconciler.IsBeingRemoved(table, next.Decision))
+            throw ServerError.FailedPrecondition(
+                $"staged releases are being turned off for table '{table.Name}', so it accepts no release commands; "
+                + "wait for `regatta release remove` to finish").ToException();
+        return next;
     }
 
     /// <summary>

@@ -3,6 +3,7 @@ using Regatta.Cli.Commands.Releases;
 using Regatta.Cli.Files;
 using Regatta.Cli.Running;
 using Regatta.Client;
+using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Files;
@@ -21,9 +22,11 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
     /// <summary>The files that differ from the released content. Their keys lack the prefix.</summary>
     public KeyDiff[] ChangedFiles => [.. NetChanges.Select(change => change with { Key = _folder.RelativeKey(change.Key) })];
 
+    private IEnumerable<KeyDiff> DraftWrites => plan.Changes.Select(change => change with { Key = _folder.FullKey(change.Key) });
+
     /// <summary>For each key, the draft's unreleased change and then the planned one.</summary>
-    private ILookup<ByteString, KeyDiff> StepsByKey => field ??= unreleased.Changes
-        .Concat(plan.Changes.Select(change => change with { Key = _folder.FullKey(change.Key) })).ToLookup(static change => change.Key);
+    private ILookup<ByteString, KeyDiff> StepsByKey =>
+        field ??= unreleased.Changes.Concat(DraftWrites).ToLookup(static change => change.Key);
 
     private IEnumerable<KeyDiff> NetChanges => StepsByKey.Select(static steps => steps.First() with { NewValue = steps.Last().NewValue })
         .Where(static change => change.OldValue != change.NewValue).OrderBy(static change => change.Key, KeyDiff.KeyComparer);
@@ -64,10 +67,12 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
         bool IsManaged(ByteString key) => key.Span.StartsWith(folder.Prefix.Span) && !plan.IsIgnored(folder.RelativeKey(key));
     }
 
+    /// <param name="client">The client that has read the draft. Its session fails if the draft is replaced.</param>
     /// <param name="writeDraft">Writes the planned changes to the draft, and returns the draft's revision.</param>
     /// <param name="wait">True to wait for the release to end, and to fail if it does not complete successfully.</param>
     public async Task RunAsync(
-        ConfirmationPrompt confirmation, ReleaseStatus status, Func<Task<ulong>> writeDraft, bool wait, CancellationToken token)
+        RegattaClient client, ConfirmationPrompt confirmation, ReleaseStatus status, Func<Task<ulong>> writeDraft, bool wait,
+        CancellationToken token)
     {
         ByteString[] hotfixKeys = [.. status.Hotfixes.Where(static fix => !fix.IsLifted).Select(static fix => fix.Key)];
         KeyDiff[] changes = [.. NetChanges.ExceptBy(hotfixKeys, static change => change.Key)];
@@ -79,7 +84,15 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
         if (hotfixKeys.Length > 0)
             notes.Add($"warning: the hotfix of {FormatKeys(table, hotfixKeys)} stays until you run "
                 + $"`{table.FormatCommand("hotfix", "KEY", "--lift")}`");
-        if (!await table.ShowAndConfirmAsync(confirmation, status, changes, notes, prompt: StepsByKey.Count > 0, token))
+        ReleasePreflight? preflight =
+            changes.Length > 0 ? await table.PreflightAsync(DraftWrites, confirmation.IsDryRun(run), token) : null;
+        notes.AddRange(preflight?.UserNotices ?? []);
+        CommandException? refusal = preflight?.GetError(AdviseOption);
+        bool isConfirmed =
+            await table.ShowAndConfirmAsync(confirmation, status, changes, notes, prompt: refusal is null && StepsByKey.Count > 0, token);
+        if (refusal is not null)
+            throw refusal;
+        if (!isConfirmed)
             return;
 
         // Check again: someone may have started a release while the user was reviewing the plan.
@@ -88,29 +101,64 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
         if (changes.Length == 0)
             await run.Context.StandardError.WriteLineAsync("nothing to release: the table already matches the files");
         else
-            status = await StartAsync(revision, token);
+            status = await StartAsync(client, revision, token);
         await (wait && changes.Length > 0
             ? new ReleaseProgressPoller(run, table).PrintProgressUntilDoneAsync(status, token)
             : table.PrintAsync(status));
     }
 
-    private async Task<ReleaseStatus> StartAsync(ulong revision, CancellationToken token)
+    private string AdviseOption(string option) =>
+        (plan.Changes.Length > 0 ? $"apply them to the table {table.DraftTableName} without --release, and " : "")
+        + $"run `{table.FormatCommand("start", option)}`";
+
+    private async Task<ReleaseStatus> StartAsync(RegattaClient client, ulong revision, CancellationToken token)
     {
-        if (revision > plan.BaseState.Revision + 1)
-            throw ReleaseNotStartedError("someone else wrote to the draft after the plan was made");
+        string refusal = "someone else wrote to the draft after the plan was made";
         try
         {
-            return await table.StartReleaseAsync(new StartReleaseRequest { DraftRevision = (long)revision }, token);
+            if (revision <= plan.BaseState.Revision + 1)
+                return await table.StartReleaseAsync(new StartReleaseRequest { DraftRevision = (long)revision }, token);
         }
         catch (RegattaException e) when (e.Kind is not (FailureKind.OutcomeUnknown or FailureKind.Applied))
         {
-            throw ReleaseNotStartedError(e.Message);
+            refusal = e.Message;
         }
+
+        // The draft is a table of its own, so the write and the start are not atomic. Something has changed since the preflight.
+        throw plan.Changes.Length == 0 || await TryUndoAsync(client, revision, token)
+            ? new CommandException(
+                ExitCode.Failed, $"no release was started: {refusal}", "this command left no change in the draft; fix this and apply again")
+            : new CommandException(
+                ExitCode.Applied, $"the files were written to {table.DraftTableName}, but this command started no release: {refusal}",
+                $"fix this and apply again, or review the draft with `{table.FormatCommand("start")}`");
     }
 
-    private CommandException ReleaseNotStartedError(string reason) => new(
-        ExitCode.Applied, $"the files are in {table.DraftTableName}, but no release was started: {reason}",
-        $"fix this and apply again, or review the draft with `{table.FormatCommand("start")}`");
+    /// <summary>Restores the keys that this command wrote to the draft at the revision, except those that have changed since.</summary>
+    private async Task<bool> TryUndoAsync(RegattaClient client, ulong revision, CancellationToken token)
+    {
+        try
+        {
+            // Someone else may have released the files, and a follower site's status can lag.
+            ReleaseStatus status = await table.GetStatusAsync(token);
+            long lastStarted = (await table.PreflightAsync([], isDryRun: true, token)).LastStartedRevision
+                ?? status.Releases.Max(static release => release.DraftRevision);
+            // A restored value would look like a deliberate edit of a hotfix.
+            if (lastStarted >= (long)revision
+                || status.Hotfixes.IntersectBy(DraftWrites.Select(static write => write.Key), static fix => fix.Key).Any())
+                return false;
+            KeyFolderSnapshot current = await KeyFolderSnapshot.ReadAsync(client, _folder, Consistency.Global, token);
+            KeyDiff[] undo =
+            [
+                .. plan.Changes.Where(change => current.GetModRevision(change.Key) == (change.NewValue is null ? 0 : (long)revision))
+                    .Select(static change => new KeyDiff(change.Key, change.NewValue, change.OldValue)),
+            ];
+            return (await client.Kv.TxnAsync(new FileApplyTxnBuilder(current, undo).Request, token)).Succeeded;
+        }
+        catch (RegattaException)
+        {
+            return false;
+        }
+    }
 
     private static string FormatKeys(TableReleaseClient table, ByteString[] keys) =>
         FileApplyPlan.FormatShortList([.. keys.Select(table.RootFolder.FormatKey)]);

@@ -26,7 +26,7 @@ internal static class ApplyFilesCommand
         Flag noValidate = new("--no-validate", "Store the .json, .jsonc, .yaml and .yml files of a directory even if they do not parse.");
         Flag lenientJson = new("--lenient-json", "Allow comments, trailing commas and a byte order mark in .json files, as in .jsonc.");
         Flag release = new("--release",
-            "For a table with staged releases: write to its draft, and start a release. Writes nothing if a release is in progress, "
+            "For a table with staged releases: write to its draft, and start a release. Writes nothing if the release is refused, "
                 + "or if the draft has unreleased changes to other keys.");
         Flag wait = new("--wait",
             "With --release: wait for a release in progress first, and then follow this one. Exits with 0 when it completes or if there "
@@ -67,7 +67,7 @@ internal static class ApplyFilesCommand
             FileApplyTxnBuilder transaction = new(plan.BaseState, plan.Changes);
             ApplyTxnSizeCheck sizeCheck = new(plan, transaction);
             await sizeCheck.ThrowIfTooLargeAsync(client, token);
-            await (fileRelease?.RunAsync(confirmation, status!, CommitAsync, run.Get(wait), token) ?? ApplyAsync());
+            await (fileRelease?.RunAsync(client, confirmation, status!, CommitAsync, run.Get(wait), token) ?? ApplyAsync());
 
             async Task ApplyAsync()
             {

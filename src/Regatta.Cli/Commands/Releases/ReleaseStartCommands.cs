@@ -1,5 +1,4 @@
 using System.CommandLine;
-using Regatta.Cli.Files;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Protocol.V1Ext;
@@ -15,26 +14,29 @@ internal static class ReleaseStartCommands
         Flag insist = new("--insist", "Start even if this repeats all changes of a release that was aborted or rolled back.");
         Command command = new("start",
             "Release the draft's changes to the first ring. Shows them and asks for confirmation. Releases nothing if the draft changes "
-                + "in the meantime. With --dry-run, only shows the changes and the guards that they violate. Exits with 1 if the release "
-                + "is refused, even with --dry-run.") { name, overrideGuards, insist, common.WriteMessageOption };
+                + "in the meantime. Exits with 1 if the release is refused, even with --dry-run.")
+        {
+            name, overrideGuards, insist, common.WriteMessageOption,
+        };
         ConfirmationPrompt confirmation = new(command);
         return common.SetAction(command, async (run, token) =>
         {
             TableReleaseClient table = new(run, run.Get(name));
             ReleaseStatus status =
                 await (confirmation.IsDryRun(run) ? table.GetStatusAsync(token) : table.RequireNoActiveReleaseAsync(token));
-            ReleaseChanges diff = await table.DiffAsync(new ReleaseDiffRequest(), token);
+            StartReleaseRequest request = new() { OverrideGuards = run.Get(overrideGuards), Insist = run.Get(insist) };
+            ReleaseChanges diff = await table.DiffAsync(new ReleaseDiffRequest { CheckStart = request }, token);
             if (diff.Changes.Count == 0)
             {
                 string problem = string.Join("\n  ", diff.UserNotices.Prepend("nothing to release"));
                 throw new CommandException(ExitCode.Failed, problem, $"write your changes to {table.DraftTableName} first");
             }
 
-            StartReleaseRequest request =
-                new() { DraftRevision = diff.FirstPage.DraftRevision, OverrideGuards = run.Get(overrideGuards), Insist = run.Get(insist) };
-            CommandException? error = table.GetInProgressError(status) ?? GetStartError(diff.FirstPage, request);
-            bool isConfirmed =
-                await table.ShowAndConfirmAsync(confirmation, status, diff.Changes, diff.UserNotices, prompt: error is null, token);
+            request.DraftRevision = diff.FirstPage.DraftRevision;
+            ReleasePreflight preflight = new(diff.FirstPage, request, confirmation.IsDryRun(run));
+            CommandException? error = table.GetInProgressError(status) ?? preflight.GetError(static option => $"add {option}");
+            bool isConfirmed = await table.ShowAndConfirmAsync(
+                confirmation, status, diff.Changes, diff.UserNotices.Concat(preflight.UserNotices), prompt: error is null, token);
             if (error is not null)
                 throw error;
             if (isConfirmed)
@@ -75,17 +77,4 @@ internal static class ReleaseStartCommands
                 await table.PrintAsync(await run.Client.Releases.RollbackAsync(request, token));
         });
     }
-
-    /// <summary>
-    /// Returns an error if the server would refuse to start the release, and null otherwise. The CLI duplicates the server's check because
-    /// a dry run never sends the start request.
-    /// </summary>
-    private static CommandException? GetStartError(ReleaseDiff diff, StartReleaseRequest request) =>
-        diff.Violations.Count > 0 && !request.OverrideGuards
-            ? new(ExitCode.Failed, "a guard refused the release: the changes break a safety rule of the release plan",
-                "fix the draft, or add --override-guards")
-        : diff.RepeatedFailure.Length > 0 && !request.Insist
-            ? new(ExitCode.Failed, $"these changes have failed before: {KeyFileTree.EscapeForDisplay(diff.RepeatedFailure)}",
-                "fix them, or add --insist to release them anyway")
-        : null;
 }

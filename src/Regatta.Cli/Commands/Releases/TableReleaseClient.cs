@@ -14,8 +14,7 @@ namespace Regatta.Cli.Commands.Releases;
 /// <param name="FirstPage">The first page, which has the fields that describe the whole diff.</param>
 internal sealed record ReleaseChanges(IReadOnlyList<KeyDiff> Changes, IReadOnlyList<KeyDiff> PreviouslyFailed, ReleaseDiff FirstPage)
 {
-    public IEnumerable<string> UserNotices => FirstPage.Warnings.Select(static text => "warning: " + text)
-        .Concat(FirstPage.Violations.Select(static text => "guard violated: " + text)).Select(KeyFileTree.EscapeForDisplay);
+    public IEnumerable<string> UserNotices => FirstPage.Warnings.Select(static text => "warning: " + KeyFileTree.EscapeForDisplay(text));
 }
 
 internal sealed class TableReleaseClient(CommandInvocation run, string name)
@@ -70,6 +69,7 @@ internal sealed class TableReleaseClient(CommandInvocation run, string name)
             pages.Add(await client.Releases.DiffAsync(new ReleaseDiffRequest(request) { Table = name, AfterKey = after }, token));
             if (pages[^1].DraftRevision != pages[0].DraftRevision)
                 throw DraftChangedError();
+            request = new ReleaseDiffRequest(request) { CheckStart = null };
         }
         while (pages[^1].More);
 
@@ -79,6 +79,19 @@ internal sealed class TableReleaseClient(CommandInvocation run, string name)
 
         static KeyDiff ToChange(ValueChange change) =>
             new(change.Key, change.HasBefore ? change.Before : null, change.HasAfter ? change.After : null);
+    }
+
+    /// <summary>Asks whether a release could start after these writes to the draft. Changes nothing.</summary>
+    public async Task<ReleasePreflight> PreflightAsync(IEnumerable<KeyDiff> writes, bool isDryRun, CancellationToken token)
+    {
+        using RegattaClient client = LongRunningCall.CreateClient(run, DraftDiffTimeout);
+        ReleaseDiffRequest request = new() { Table = name, Limit = 1, CheckStart = new(), DraftWrites = { writes.Select(ToWrite) } };
+        ReleaseDiff answer = await client.Releases.DiffAsync(request, token);
+        // 1.0.0-rc.1 ignores the writes, so its answer is about other content.
+        return new ReleasePreflight(answer.StartCheck is null ? new ReleaseDiff() : answer, request.CheckStart, isDryRun);
+
+        static ValueChange ToWrite(KeyDiff write) =>
+            write.NewValue is null ? new() { Key = write.Key } : new() { Key = write.Key, After = write.NewValue };
     }
 
     public CommandException DraftChangedError() =>

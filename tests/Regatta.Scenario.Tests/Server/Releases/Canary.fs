@@ -48,11 +48,15 @@ let labWith (fleet: Fleet) (plan: string) =
         return node
     }
 
-/// The CI job, for a commit with these files.
-let runCiJob (fleet: Fleet) (node: Node) (files: (string * string) list) =
+/// A new directory with these files.
+let checkout (fleet: Fleet) (files: (string * string) list) =
     let directory = Directory.CreateDirectory(fleet.Path(Path.GetRandomFileName())).FullName
     files |> List.iter (fun (name, value) -> File.WriteAllText(Path.Combine(directory, name), value))
-    (node.Run $"apply {directory} --release --wait --yes").WaitAsync(testTimeout, clock ())
+    directory
+
+/// The CI job, for a commit with these files.
+let runCiJob (fleet: Fleet) (node: Node) (files: (string * string) list) =
+    (node.Run $"apply {checkout fleet files} --release --wait --yes").WaitAsync(testTimeout, clock ())
 
 let expectExit (code: int) (pattern: string) (running: Task<Outcome>) : Task =
     task {

@@ -105,7 +105,9 @@ let private applied =
         let put, delete = "kv put -t default@draft theirs 1", "kv del -t default@draft theirs"
         user.RunWithRace(apply, "plan:", [ put ], ExitCode.Failed, "theirs changed after the plan")
         user.Do delete
-        user.RunWithRace(apply, "plan:", [ put; delete ], ExitCode.Applied, "someone else wrote to the draft")
+        user.RunWithRace(apply, "plan:", [ put; delete ], ExitCode.Failed, "someone else wrote to the draft")
+        user.ExpectContent("default@draft", "a=1")
+        user.Do "kv put -t default@draft a 2"
         user.Do put
         user.ExpectContent("default@canary", "a=1")
 
@@ -141,13 +143,22 @@ let private guarded =
         user.Write("plan.yaml", plan "lab")
         user.Do "release init default --plan ~/plan.yaml"
         user.Write("keys.yaml", "b: 1")
-        user.ExpectExit(ExitCode.Applied, "apply ~/keys.yaml --release --prune -y", "no release was started: a guard refused")
-        user.ExpectExit(ExitCode.Failed, "release start default --dry-run", "guard violated: ")
+        user.ExpectExit(ExitCode.Failed, "apply ~/keys.yaml --release --prune -y", "to the table default@draft without --release")
+        user.Do "apply ~/keys.yaml -t default@draft --prune -y"
         user.ExpectExit(ExitCode.Failed, "release start default --dry-run", "guard violated: ")
         user.ExpectExit(ExitCode.Failed, "release start default -y", "add --override-guards")
         user.ExpectContent("default", "a=1")
         user.ExpectOutput("release start default -y --override-guards", "Overridden: ")
         user.ExpectContent("default", "b=1"))
+
+let private refusedLate =
+    scenario "apply --release restores the draft if a guard is added after its checks" (fun user _ ->
+        user.Write("plan.yaml", "guards: { max-deleted: 0% }\nrings: [{ name: canary, sites: [lab] }, { name: world }]")
+        user.Write("keys.yaml", "{ b: 1, c: 1 }")
+        user.Do "kv put -t default@draft c unreleased"
+        let addGuard = "release init default --plan ~/plan.yaml"
+        user.RunWithRace("apply ~/keys.yaml --release --prune -y", "plan:", [ addGuard ], ExitCode.Failed, "left no change in the draft")
+        user.ExpectContent("default@draft", "a=1 c=unreleased"))
 
 let private cutOff =
     simulated "a release can be started at a follower site, and status names a site that missed the abort" (fun fleet ->
@@ -185,4 +196,4 @@ let private listing =
             wait (start [ $"[suggest:{line.Length}]"; line ] screen TextWriter.Null CancellationToken.None) |> ignore
             Expect.equal screen.Text expected typed)
 
-let tests = testList "commands" (reviewed :: List.map Tier.medium [ applied; watched; guarded; cutOff; listing ])
+let tests = testList "commands" (reviewed :: List.map Tier.medium [ applied; watched; guarded; refusedLate; cutOff; listing ])

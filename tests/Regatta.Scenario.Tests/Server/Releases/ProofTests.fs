@@ -23,7 +23,7 @@ let private retry =
             do! node.WaitForContent("default@canary", "added=1 pay=3OO")
             reader.Dispose()
             do! first |> expectExit 1 "1 of 1 readers of a changed key were lost"
-            do! runCiJob fleet node commit |> expectExit 6 @"(?s)failed before.*--insist.*were lost"
+            do! runCiJob fleet node commit |> expectExit 1 @"(?s)failed before.*were lost.*--insist"
             do! node.Run "release start default --dry-run" |> expectExit 1 "failed before"
 
             do! init fleet node "rings: [{ name: canary, sites: [lab], deadline: 3s }, { name: world }]"
