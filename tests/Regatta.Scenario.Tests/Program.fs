@@ -102,6 +102,7 @@ let private slowTests =
             Releases.ForwardingTests.tests
             Releases.PreflightTests.tests
             Releases.ProofTests.tests
+            Releases.SyncTests.tests
             Releases.RollbackTests.tests
             Releases.TeamTests.tests ] ]
 #endif

@@ -28,6 +28,7 @@ internal sealed class SyncedDirectory : IDisposable
     private const string StateDirectoryName = "..regatta";
 
     private const string LockFileName = "..lock";
+    private const string CandidateName = "..candidate";
     private const string TempLinkName = "..data_tmp";
 
     /// <summary>For more files, syncing the whole file system is faster, even though that also flushes other programs' data.</summary>
@@ -72,6 +73,9 @@ internal sealed class SyncedDirectory : IDisposable
 
     private string StateDirectory => Path.Join(Root, StateDirectoryName);
 
+    // Not at the top level, where programs watch for changes.
+    private string CandidateDirectory => Path.Join(StateDirectory, CandidateName);
+
     /// <summary>The name of the snapshot directory that the <c>..data</c> link points to, or null if nothing has been synced yet.</summary>
     private string? CurrentSnapshotName => new FileInfo(Path.Join(Root, DataLinkName)).LinkTarget;
 
@@ -80,6 +84,32 @@ internal sealed class SyncedDirectory : IDisposable
     public SyncState? LoadState() => CurrentSnapshotName is { } snapshot ? SyncState.Load(Path.Join(StateDirectory, snapshot), Root) : null;
 
     public void SaveState(SyncState state) => state.Save(Path.Join(StateDirectory, CurrentSnapshotName));
+
+    /// <summary>Whether these are the current files.</summary>
+    public bool Matches(Dictionary<string, ByteString> files) =>
+        CurrentSnapshotName is { } current && SnapshotMatches(Path.Join(Root, current), files);
+
+    /// <summary>Reads the current files. There must be a current snapshot.</summary>
+    public Dictionary<string, ByteString> ReadFiles()
+    {
+        string snapshot = Path.Join(Root, CurrentSnapshotName);
+        return ListFiles(snapshot)
+            .ToDictionary(file => Path.GetRelativePath(snapshot, file), static file => ByteString.CopyFrom(File.ReadAllBytes(file)));
+    }
+
+    /// <summary>Calls <paramref name="inspect"/> with a temporary copy of the files, so that nothing it writes can go live.</summary>
+    public async Task<T> InspectAsync<T>(Dictionary<string, ByteString> files, Func<string, Task<T>> inspect, CancellationToken token)
+    {
+        try
+        {
+            WriteFiles(CandidateDirectory, files, token);
+            return await inspect(CandidateDirectory);
+        }
+        finally
+        {
+            RemoveCandidate();
+        }
+    }
 
     /// <summary>Atomically replaces the directory's files and sync state, unless the files are unchanged.</summary>
     /// <param name="files">The file contents, indexed by their paths from <see cref="KeyFilePathMapper"/>.</param>
@@ -94,8 +124,7 @@ internal sealed class SyncedDirectory : IDisposable
                     + "and was not created by `regatta sync`", "move the existing file or directory elsewhere");
         }
 
-        bool hasChanged = newNames.Length > 0 || CurrentSnapshotName is not { } current
-            || !SnapshotMatches(Path.Join(Root, current), files);
+        bool hasChanged = newNames.Length > 0 || !Matches(files);
         try
         {
             if (hasChanged)
@@ -117,6 +146,7 @@ internal sealed class SyncedDirectory : IDisposable
     /// </summary>
     public void RemoveOldSnapshotsAndLinks()
     {
+        RemoveCandidate();
         string? current = CurrentSnapshotName;
         string[] names = ListNames(Root);
         // Fsync the ..data symlink first, or after a power loss it could point to a snapshot that is deleted below. An earlier process may
@@ -140,6 +170,12 @@ internal sealed class SyncedDirectory : IDisposable
     private static string[] ListNames(string directory) =>
         [.. new DirectoryInfo(directory).EnumerateFileSystemInfos().Select(static entry => entry.Name)];
 
+    private static string[] ListFiles(string snapshot)
+    {
+        EnumerationOptions options = new() { RecurseSubdirectories = true, AttributesToSkip = FileAttributes.ReparsePoint };
+        return Directory.Exists(snapshot) ? Directory.GetFiles(snapshot, "*", options) : [];
+    }
+
     /// <summary>Creates a world-readable directory. Keeps an inherited setgid bit, which determines the group of new files.</summary>
     private static void CreateReadableDirectory(string path)
     {
@@ -154,8 +190,7 @@ internal sealed class SyncedDirectory : IDisposable
     /// </summary>
     private bool SnapshotMatches(string snapshot, Dictionary<string, ByteString> files)
     {
-        EnumerationOptions options = new() { RecurseSubdirectories = true, AttributesToSkip = FileAttributes.ReparsePoint };
-        string[] existingFiles = Directory.Exists(snapshot) ? Directory.GetFiles(snapshot, "*", options) : [];
+        string[] existingFiles = ListFiles(snapshot);
         return existingFiles.Length == files.Count && existingFiles.All(file => Path.GetRelativePath(snapshot, file) is var path
             && files.TryGetValue(path, out ByteString? value)
             && File.GetUnixFileMode(file) == FileModes.GetMode(path)
@@ -170,21 +205,7 @@ internal sealed class SyncedDirectory : IDisposable
     {
         string name = string.Create(
             CultureInfo.InvariantCulture, $"..{_clock.GetUtcNow():yyyy_MM_dd_HH_mm_ss}.{RandomNumberGenerator.GetInt32(int.MaxValue)}");
-        string[] folders =
-            [.. files.Keys.SelectMany(KeyFilePathMapper.GetParents).Distinct().Prepend("").Select(path => Path.Join(Root, name, path))];
-        Array.ForEach(folders, CreateReadableDirectory);
-        foreach ((string path, ByteString value) in files)
-        {
-            token.ThrowIfCancellationRequested();
-            UnixFileMode mode = FileModes.GetMode(path);
-            using FileStream file = new(
-                Path.Join(Root, name, path),
-                new FileStreamOptions { Mode = FileMode.CreateNew, Access = FileAccess.Write, BufferSize = 0, UnixCreateMode = mode });
-            // Set the mode again, because the umask might have cleared some permission bits when the file was created.
-            File.SetUnixFileMode(file.SafeFileHandle, mode);
-            file.Write(value.Span);
-        }
-
+        string[] folders = WriteFiles(Path.Join(Root, name), files, token);
         if (files.Count <= MaxIndividualFsyncs || !FileSystem.TrySyncFileSystem(Root))
         {
             foreach (string path in files.Keys.Select(path => Path.Join(Root, name, path)))
@@ -199,6 +220,33 @@ internal sealed class SyncedDirectory : IDisposable
 
         state.Save(Path.Join(StateDirectory, name));
         return name;
+    }
+
+    /// <returns>The directories that it has created.</returns>
+    private string[] WriteFiles(string directory, Dictionary<string, ByteString> files, CancellationToken token)
+    {
+        string[] folders =
+            [.. files.Keys.SelectMany(KeyFilePathMapper.GetParents).Distinct().Prepend("").Select(path => Path.Join(directory, path))];
+        Array.ForEach(folders, CreateReadableDirectory);
+        foreach ((string path, ByteString value) in files)
+        {
+            token.ThrowIfCancellationRequested();
+            UnixFileMode mode = FileModes.GetMode(path);
+            using FileStream file = new(
+                Path.Join(directory, path),
+                new FileStreamOptions { Mode = FileMode.CreateNew, Access = FileAccess.Write, BufferSize = 0, UnixCreateMode = mode });
+            // Set the mode again, because the umask might have cleared some permission bits when the file was created.
+            File.SetUnixFileMode(file.SafeFileHandle, mode);
+            file.Write(value.Span);
+        }
+
+        return folders;
+    }
+
+    private void RemoveCandidate()
+    {
+        if (Directory.Exists(CandidateDirectory))
+            Directory.Delete(CandidateDirectory, recursive: true);
     }
 
     private void SwitchLinksToSnapshot(string snapshot, string[] newNames)

@@ -12,11 +12,11 @@ using Regatta.Storage;
 namespace Regatta.Cli.Commands.Files;
 
 /// <summary>
-/// The main loop of <c>regatta sync</c>: reads the keys, writes the files, runs the --exec hook, and waits for the next change. The watch
-/// serves only as a wake-up signal, so changes, compactions and restores are all handled by reading the keys again.
+/// The main loop of <c>regatta sync</c>: reads the keys, checks and writes the files, runs the --exec hook, and waits for the next change.
+/// The watch serves only as a wake-up signal, so changes, compactions and restores are all handled by reading the keys again.
 /// </summary>
 [UnsupportedOSPlatform("windows")]
-internal sealed class DirectorySyncLoop : IDisposable
+internal sealed class DirectorySyncLoop : IAsyncDisposable
 {
     private static readonly TimeSpan InitialBackoff = TimeSpan.FromMilliseconds(100);
     private static readonly TimeSpan MaxBackoff = TimeSpan.FromSeconds(10);
@@ -24,20 +24,24 @@ internal sealed class DirectorySyncLoop : IDisposable
     private readonly CommandInvocation _invocation;
     private readonly KeyFolder _folder;
     private readonly SyncedDirectory _directory;
-    private readonly SyncExecHook? _execHook;
+    private readonly SyncOptions _options;
     private readonly Session _consistencySession;
     private readonly RegattaClient _client;
     private readonly SyncReleaseAcknowledger _acknowledger;
+    private readonly DirectorySyncWatch _watch;
 
     /// <summary>The last problem that was reported for each step, so that retries do not flood the log.</summary>
     private readonly Dictionary<string, string> _lastErrorByStep = [];
     private bool _isStatusPrinted;
     private bool _tableWasReplaced;
-    private ulong _syncedRevision;
+    private ulong _readRevision;
 
-    public DirectorySyncLoop(CommandInvocation run, KeyFolder folder, SyncedDirectory directory, SyncExecHook? hook)
+    /// <summary>Why the --check command refused the files of <see cref="_readRevision"/>, or null if it did not.</summary>
+    private string? _checkFailure;
+
+    public DirectorySyncLoop(CommandInvocation run, KeyFolder folder, SyncedDirectory directory, SyncOptions options)
     {
-        (_invocation, _folder, _directory, _execHook) = (run, folder, directory, hook);
+        (_invocation, _folder, _directory, _options) = (run, folder, directory, options);
         SyncState? state = directory.LoadState();
         KeyFolder syncedFolder = state is null ? folder : new(ByteString.CopyFromUtf8(state.Table), ByteString.CopyFromUtf8(state.Prefix));
         if (syncedFolder != folder)
@@ -50,47 +54,64 @@ internal sealed class DirectorySyncLoop : IDisposable
         // Clean up after any earlier crash before connecting, so that leftover files are removed even if no node answers.
         directory.RemoveOldSnapshotsAndLinks();
         _consistencySession = Session.Resume(state?.Session ?? "");
-        string application = hook is null ? "" : $"sync@{Environment.MachineName}:{directory.Root}";
+        string application = options.AnswersReleases ? $"sync@{Environment.MachineName}:{directory.Root}" : "";
         _client = new RegattaClient(run.ConnectionOptions with { Session = _consistencySession, Application = application });
         _acknowledger = new SyncReleaseAcknowledger(_client, run.Table, application);
+        _watch = new DirectorySyncWatch(_client, _acknowledger, new StaleWatchWarning(run), run.Context.Clock);
     }
 
     public async Task RunOnceAsync(CancellationToken token)
     {
         await UpdateAsync(waitForKeys: false, token);
-        await RunHookAsync(sendAck: true, token);
+        await RejectIfCheckFailedAsync(token);
+        await RunExecHookAsync(sendAck: true, token);
     }
 
     public async Task RunAsync(CancellationToken token)
     {
-        await using DirectorySyncWatch watch = new(_client, _acknowledger, new StaleWatchWarning(_invocation), _invocation.Context.Clock);
         Backoff backoff = new(InitialBackoff, MaxBackoff, Random.Shared);
         while (true)
         {
-            bool isUpdated = await TryStepAsync("keeping the current files", UpdateAsync(waitForKeys: true, token), token);
+            bool isRead = await TryStepAsync("keeping the current files", UpdateAsync(waitForKeys: true, token), token);
+            await (isRead ? _watch.RestartAsync(_folder.CreateWatchAfter(_readRevision), token) : _watch.StopAsync());
+            bool isUpdated = isRead && await TryStepAsync("the new files were refused", RejectIfCheckFailedAsync(token), token);
             _isStatusPrinted &= isUpdated;
-            await watch.StopAsync();
-            Task changed = isUpdated ? watch.StartAsync(_folder.CreateWatchAfter(_syncedRevision), token) : Task.CompletedTask;
             // Run a pending --exec hook even if the update failed. The hook can still be pending from before a crash, and it needs only the
             // files already on disk.
-            bool isHookDone = await TryStepAsync("will retry", RunHookAsync(isUpdated, token), token);
-            if (isUpdated && isHookDone && await TryStepAsync("the watch ended, so sync reads the table again", changed, token))
+            bool isHookDone = await TryStepAsync("will retry", RunExecHookAsync(isUpdated, token), token);
+            if (isUpdated && isHookDone && await TryStepAsync("the watch ended, so sync reads the table again", _watch.Changed, token))
             {
                 backoff.Reset();
                 continue;
             }
 
-            _isStatusPrinted &= !changed.IsFaulted;
+            _isStatusPrinted &= !_watch.Changed.IsFaulted;
             await Task.Delay(backoff.Next(), _invocation.Context.Clock, token);
         }
     }
 
-    public void Dispose() => _client.Dispose();
+    public async ValueTask DisposeAsync()
+    {
+        await _watch.DisposeAsync();
+        _client.Dispose();
+    }
+
+    private static Dictionary<string, ByteString> ToFiles(KeyFolderSnapshot snapshot, Dictionary<ByteString, string> layout) =>
+        layout.ToDictionary(static file => file.Value, file => snapshot.Pairs[file.Key].Value);
 
     private async Task UpdateAsync(bool waitForKeys, CancellationToken token)
     {
         KeyFolderSnapshot snapshot = await ReadKeysAsync(token);
-        await RerunHookBeforeRollbackAsync(snapshot.Revision, token);
+        // Bad files are rejected without a delay, because a release does not wait for answers in its last ring.
+        if (_options.Splay is { } splay && await WouldReplaceWorkingFilesAsync(snapshot, token))
+        {
+            await _watch.RestartAsync(_folder.CreateWatchAfter(snapshot.Revision), token);
+            await Task.Delay(splay * Random.Shared.NextDouble(), _invocation.Context.Clock, token);
+            snapshot = await ReadKeysAsync(token);
+        }
+
+        await RerunHooksBeforeRollbackAsync(snapshot.Revision, token);
+        _checkFailure = null;
         // If there are no keys, update the directory only if it has been synced before. On the first sync, an empty result might mean a
         // mistyped prefix.
         if (snapshot.Pairs.Count > 0 || _directory.LoadState() is not null)
@@ -99,8 +120,18 @@ internal sealed class DirectorySyncLoop : IDisposable
             throw _folder.NoKeysError("sync");
         else if (!_isStatusPrinted)
             _invocation.Warn($"{_folder} has no keys; waiting for the first one", "check --prefix and --table");
-        (_syncedRevision, _isStatusPrinted, _tableWasReplaced) = (snapshot.Revision, true, false);
+        (_readRevision, _isStatusPrinted, _tableWasReplaced) = (snapshot.Revision, true, false);
     }
+
+    private async Task<bool> WouldReplaceWorkingFilesAsync(KeyFolderSnapshot snapshot, CancellationToken token)
+    {
+        Dictionary<string, ByteString> files = ToFiles(snapshot, KeyFilePathMapper.MapToPaths(snapshot.Pairs.Keys));
+        return LoadWorkingState() is not null && !_directory.Matches(files) && await CheckAsync(files, snapshot.Revision, token) is null;
+    }
+
+    /// <returns>How the --check command failed, or null if it succeeded or there is none.</returns>
+    private async Task<string?> CheckAsync(Dictionary<string, ByteString> files, ulong revision, CancellationToken token) =>
+        _options.Check is { } check ? await _directory.InspectAsync(files, copy => check.RunAsync(copy, revision, token), token) : null;
 
     private async Task PublishFilesAsync(KeyFolderSnapshot snapshot, CancellationToken token)
     {
@@ -114,10 +145,15 @@ internal sealed class DirectorySyncLoop : IDisposable
         }
 
         Dictionary<ByteString, string> layout = KeyFilePathMapper.MapToPaths(snapshot.Pairs.Keys);
+        Dictionary<string, ByteString> files = ToFiles(snapshot, layout);
+        if (_options.Check is not null && !_directory.Matches(files))
+            _checkFailure = await CheckAsync(files, snapshot.Revision, token);
+        if (_checkFailure is not null)
+            return;
+
         SyncState state =
             new(_invocation.Table, _folder.Prefix.ToStringUtf8(), snapshot.Revision, _consistencySession.Token, ExecPending: true);
-        bool hasSwitched = _directory.ReplaceFilesAtomically(
-            layout.ToDictionary(static file => file.Value, file => snapshot.Pairs[file.Key].Value), state, token);
+        bool hasSwitched = _directory.ReplaceFilesAtomically(files, state, token);
         if (!hasSwitched)
             _directory.SaveState(state with { ExecPending = _directory.LoadState()!.ExecPending });
         foreach (ByteString key in snapshot.Pairs.Keys.Where(key => !layout.ContainsKey(key)))
@@ -149,21 +185,27 @@ internal sealed class DirectorySyncLoop : IDisposable
         ? _invocation.PrintFieldsAsync(("revision", revision), ("keys", fileCount))
         : _invocation.Context.PrintLineAsync($"synced {AffectedKeyCount.Format(fileCount)} at revision {revision}");
 
-    private async Task RunHookAsync(bool sendAck, CancellationToken token)
+    private async Task RejectIfCheckFailedAsync(CancellationToken token)
     {
-        if (_execHook is null || _directory.LoadState() is not { } state)
+        if (_checkFailure is null)
             return;
-        if (state.ExecPending)
+        string reason = $"{_checkFailure} for revision {_readRevision}";
+        await RejectAsync(_readRevision, reason, token);
+        throw new CommandException(ExitCode.Failed, reason, "the directory is unchanged; correct the keys");
+    }
+
+    private async Task RunExecHookAsync(bool sendAck, CancellationToken token)
+    {
+        if (!_options.AnswersReleases || _directory.LoadState() is not { } state)
+            return;
+        if (state.ExecPending && _options.Exec is { } exec)
         {
-            try
+            if (await exec.RunAsync(_directory.Root, state.Revision, token) is { } failure)
             {
-                await _execHook.RunAsync(_directory.Root, state.Revision, token);
-            }
-            catch (CommandException e) when (sendAck)
-            {
-                await TryStepAsync(
-                    "could not report the failure", _acknowledger.ReportRejectedAsync(state.Revision, e.Message, token), token);
-                throw;
+                string reason = $"{failure} after revision {state.Revision} was synced";
+                if (sendAck)
+                    await RejectAsync(state.Revision, reason, token);
+                throw new CommandException(ExitCode.Failed, reason);
             }
 
             _directory.SaveState(state with { ExecPending = false });
@@ -173,27 +215,38 @@ internal sealed class DirectorySyncLoop : IDisposable
             await _acknowledger.ReportAcceptedAsync(state.Revision, token);
     }
 
-    /// <summary>
-    /// Before a rollback is applied, reruns the --exec hook on the current files, and rejects the current revision if the hook fails.
-    /// </summary>
+    private Task<bool> RejectAsync(ulong revision, string reason, CancellationToken token) =>
+        TryStepAsync("could not report the failure", _acknowledger.ReportRejectedAsync(revision, reason, token), token);
+
+    /// <summary>Before a rollback is applied, reruns the hooks on the current files, and rejects their revision if one fails.</summary>
     /// <remarks>
     /// The service that uses the files might have gone down since the hook last ran. Without this check, the hook would first fail on the
     /// rollback's files. That would count as a rejection of the rollback, and hold it up.
     /// </remarks>
-    private async Task RerunHookBeforeRollbackAsync(ulong nextRevision, CancellationToken token)
+    private async Task RerunHooksBeforeRollbackAsync(ulong nextRevision, CancellationToken token)
     {
-        if (_execHook is null || _directory.LoadState() is not { ExecPending: false } state || state.Revision == nextRevision
+        if (!_options.AnswersReleases || _checkFailure is not null || LoadWorkingState() is not { } state || state.Revision == nextRevision
             || await _acknowledger.ReportAcceptedAsync(state.Revision, token) is not { PrecedesRollback: true })
             return;
+        string? failure;
         try
         {
-            await _execHook.RunAsync(_directory.Root, state.Revision, token);
+            failure = _options.Check is null ? null : await CheckAsync(_directory.ReadFiles(), state.Revision, token);
+            failure ??= _options.Exec is { } exec ? await exec.RunAsync(_directory.Root, state.Revision, token) : null;
         }
-        catch (CommandException e)
+        // A hook that cannot run must not keep the rollback's files out.
+        catch (Exception e) when (e is CommandException or IOException)
         {
-            await TryStepAsync("could not report the failure", _acknowledger.ReportRejectedAsync(state.Revision, e.Message, token), token);
+            failure = e.Message;
         }
+
+        if (failure is not null)
+            await RejectAsync(state.Revision, failure, token);
     }
+
+    /// <summary>Returns null if there are no files yet, or the --exec command has not succeeded for them.</summary>
+    private SyncState? LoadWorkingState() =>
+        _directory.LoadState() is { } state && (_options.Exec is null || !state.ExecPending) ? state : null;
 
     private async Task<bool> TryStepAsync(string warningPrefix, Task step, CancellationToken token)
     {

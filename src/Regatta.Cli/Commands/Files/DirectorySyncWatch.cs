@@ -17,17 +17,24 @@ internal sealed class DirectorySyncWatch(
     /// </summary>
     private static readonly TimeSpan IdleTimeout = TimeSpan.FromSeconds(30);
 
-    private (CancellationTokenSource Stop, Task Running, Task Changed)? _activeWatch;
+    // Changes with shorter gaps form a burst. If the burst does not end, the files are still updated after MaxBurstDelay.
+    private static readonly TimeSpan QuietPeriod = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan MaxBurstDelay = TimeSpan.FromSeconds(5);
 
-    /// <summary>The caller must stop any earlier watch first.</summary>
-    /// <returns>A task that completes at the first change, or when the watch ends.</returns>
-    public Task StartAsync(CreateWatch request, CancellationToken token)
+    private (CancellationTokenSource Stop, Task Running, Task Changed)? _activeWatch;
+    private long _lastChangeAt;
+
+    /// <summary>Completes when it is time to read the keys again: after a change, or when the watch ends.</summary>
+    public Task Changed => _activeWatch?.Changed ?? Task.CompletedTask;
+
+    /// <summary>Replaces any earlier watch. Call it just after reading the keys.</summary>
+    public async Task RestartAsync(CreateWatch request, CancellationToken token)
     {
+        await StopAsync();
         CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(token);
         TaskCompletionSource firstChange = new(TaskCreationOptions.RunContinuationsAsynchronously);
         Task watchTask = RunAsync(request, firstChange, stop.Token);
-        _activeWatch = (stop, watchTask, Task.WhenAny(firstChange.Task, watchTask).Unwrap());
-        return _activeWatch.Value.Changed;
+        _activeWatch = (stop, watchTask, WaitForChangesAsync(firstChange.Task, watchTask, stop.Token));
     }
 
     public async Task StopAsync()
@@ -42,6 +49,24 @@ internal sealed class DirectorySyncWatch(
 
     public ValueTask DisposeAsync() => new(StopAsync());
 
+    /// <summary>A change after a quiet period is not delayed. Those that follow it closely are merged.</summary>
+    private async Task WaitForChangesAsync(Task firstChange, Task watchTask, CancellationToken token)
+    {
+        long startedAt = clock.GetTimestamp();
+        await await Task.WhenAny(firstChange, watchTask);
+        if (!firstChange.IsCompleted || clock.GetElapsedTime(startedAt) > QuietPeriod)
+            return;
+        while (true)
+        {
+            TimeSpan untilQuiet = QuietPeriod - clock.GetElapsedTime(Volatile.Read(ref _lastChangeAt));
+            TimeSpan untilLimit = MaxBurstDelay - clock.GetElapsedTime(startedAt);
+            TimeSpan delay = untilQuiet < untilLimit ? untilQuiet : untilLimit;
+            if (delay.TotalMilliseconds < 1)
+                return;
+            await Task.Delay(delay, clock, token);
+        }
+    }
+
     private async Task RunAsync(CreateWatch request, TaskCompletionSource firstChange, CancellationToken token)
     {
         using CancellationTokenSource idleTimeout = new(IdleTimeout, clock);
@@ -53,9 +78,14 @@ internal sealed class DirectorySyncWatch(
                 idleTimeout.CancelAfter(IdleTimeout);
                 staleWarning.WarnIfStale(message);
                 if (message.Events.Count > 0)
+                {
+                    Volatile.Write(ref _lastChangeAt, clock.GetTimestamp());
                     firstChange.TrySetResult();
+                }
                 else
+                {
                     await acknowledger.ResendAsync(linkedCts.Token);
+                }
             }
         }
         catch (OperationCanceledException) when (!token.IsCancellationRequested)

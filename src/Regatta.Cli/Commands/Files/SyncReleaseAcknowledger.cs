@@ -4,8 +4,7 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Cli.Commands.Files;
 
 /// <summary>
-/// Tells the server whether the <c>regatta sync --exec</c> command succeeded for a revision. Staged releases use these reports to decide
-/// whether to continue.
+/// Tells the server whether <c>regatta sync</c> could use a revision. Staged releases use these reports to decide whether to continue.
 /// </summary>
 internal sealed class SyncReleaseAcknowledger(RegattaClient client, string table, string application)
 {

@@ -140,7 +140,10 @@ internal sealed class ReaderLivenessTracker
             if (!(reader.IsWatcher || reader.IsPoller) || scope.GetReaderGroupId(id.Keys) is not { } groupId)
                 continue;
             ReaderGroup group = groups[groupId] = groups.GetValueOrDefault(groupId) ?? new ReaderGroup { Id = groupId };
-            bool hasBaked = reader.LastSeenAt(now) - reader.ReleaseReceivedAt >= scope.BakeTime;
+            // An application can receive a release long before it uses it, as `regatta sync --splay` does.
+            TimeSpan? acceptedAt = acks.FindAcceptanceTime(id);
+            TimeSpan? bakingSince = acceptedAt > reader.ReleaseReceivedAt ? acceptedAt : reader.ReleaseReceivedAt;
+            bool hasBaked = reader.LastSeenAt(now) - bakingSince >= scope.BakeTime;
             bool hasLeftEarly = reader is { WasClosedByServer: false, ReleaseReceivedAt: not null } && !hasBaked && !reader.IsActive(now);
             bool mayHaveCrashed = hasLeftEarly && reader is { IsWatcher: true, IsLongPoller: false }
                 && !watcherAddresses.Contains(id.Address);

@@ -8,6 +8,9 @@ internal sealed record ReleaseAck(string Application, string? RejectionReason, s
 {
     private const int MaxTextLength = 200;
 
+    /// <summary>When the application first gave this answer, by the monotonic clock.</summary>
+    public TimeSpan Since { get; init; }
+
     public static string SanitizeName(string application) =>
         application.Length == 0 ? "" : UntrustedText.SanitizeLine(application, MaxTextLength);
 
@@ -96,7 +99,9 @@ internal sealed class ReleaseAckTracker
         }
         else if (_nonBlockingAcksByApp.Count < MaxApplications && !_rejections.ContainsKey(ack.Application))
         {
-            _nonBlockingAcksByApp[ack.Application] = ack;
+            bool isRepeat = _nonBlockingAcksByApp.TryGetValue(ack.Application, out ReleaseAck? earlier)
+                && earlier.RejectionReason == ack.RejectionReason;
+            _nonBlockingAcksByApp[ack.Application] = isRepeat ? ack with { Since = earlier!.Since } : ack;
         }
 
         return true;
@@ -104,13 +109,19 @@ internal sealed class ReleaseAckTracker
 
     public ReleaseAckState GetState(ReaderId reader)
     {
-        string? name = reader.Application.Length > 0 ? reader.Application : _applicationByConnection.GetValueOrDefault(reader.Address);
+        string? name = FindApplication(reader);
         return name is null ? ReleaseAckState.AcceptedOrExempt
             : _rejections.ContainsKey(name) ? ReleaseAckState.Rejected
             : !_nonBlockingAcksByApp.TryGetValue(name, out ReleaseAck? ack) ? ReleaseAckState.Pending
             : ack.CanReject ? ReleaseAckState.AcceptedOrExempt
             : ReleaseAckState.AckedWithoutRejectRight;
     }
+
+    /// <summary>When the reader's application accepted the release, or null if it has not.</summary>
+    public TimeSpan? FindAcceptanceTime(ReaderId reader) =>
+        FindApplication(reader) is { } name && _nonBlockingAcksByApp.GetValueOrDefault(name) is { RejectionReason: null } ack
+            ? ack.Since
+            : null;
 
     public void WriteTo(TableFeedback feedback)
     {
@@ -121,4 +132,7 @@ internal sealed class ReleaseAckTracker
 
         static Rejection ToRejection(ReleaseAck ack) => new() { Application = ack.Application, Reason = ack.RejectionReason };
     }
+
+    private string? FindApplication(ReaderId reader) =>
+        reader.Application.Length > 0 ? reader.Application : _applicationByConnection.GetValueOrDefault(reader.Address);
 }

@@ -78,7 +78,7 @@ internal sealed class ReleaseFeedbackCollector(
         if (ack.RejectionReason is not null)
             LoadChanges(table);
         using (LockReaders(table, out TableFeedbackTracker readers))
-            return readers.RecordAck(revision, ack);
+            return readers.RecordAck(revision, ack with { Since = Now });
     }
 
     public List<TableFeedback> CreateReport()

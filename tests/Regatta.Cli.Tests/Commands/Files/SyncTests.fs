@@ -158,6 +158,56 @@ let private exec =
 
         Expect.equal (File.ReadAllText(shell.Path "log")) "1 x\n3 y\n" "the runs")
 
+let private check =
+    oneSite "--check sees new files before they go live, keeps refused ones out, and is retried" (fun shell ->
+        let script = $"cd $REGATTA_SYNC_DIR; touch litter; test ! -e {shell.Path String.Empty}/closed && grep -q good a"
+        shell.Write [ "check", script ]
+        let options = $"--check sh<~/check {hook shell}"
+        shell.Do "kv put a bad"
+        shell.ExpectFailure(ExitCode.Failed, $"sync ~/out --once {options}", "the --check command exited with code 1 for revision 1")
+        Expect.isEmpty (shell.Files "out") "the first files are checked, too"
+        // A crash during a check leaves its copy.
+        shell.Write [ "out/..regatta/..candidate/a", "bad" ]
+        List.iter shell.Do [ "kv put a good"; $"sync ~/out --once {options}" ]
+
+        using (new RunningSync(shell, $"~/out {options}")) (fun sync ->
+            shell.Do "kv put a bad"
+            sync.WaitForText "for revision 3"
+            shell.Write [ "closed", "" ]
+            shell.Do "kv put a good2"
+            sync.WaitForText "for revision 4"
+            Expect.equal (shell.Files "out") [ "a", "good" ] "while the check fails"
+            File.Delete(shell.Path "closed")
+            wait (Polling.until "the reload" (fun () -> File.ReadAllLines(shell.Path "log").Length > 1)))
+
+        Expect.equal (shell.Files "out", File.ReadAllText(shell.Path "log")) ([ "a", "good2" ], "2 good\n4 good2\n") "files and reloads")
+
+let private withoutShell =
+    oneSite "without /bin/sh, runs a program directly, and refuses to start if it cannot" (fun shell ->
+        Machine.needsRoot "hiding /bin/sh"
+        File.Copy("/bin/cp", shell.Path "cp")
+        shell.Write [ "script", "#!/bin/sh\n" ]
+        File.SetUnixFileMode(shell.Path "script", UnixFileMode.UserRead ||| UnixFileMode.UserExecute)
+        shell.Do "kv put a 1"
+
+        let sync (command: string) =
+            let hideShell = [ "-m"; "sh"; "-c"; "cd \"$0\" && mount -t tmpfs none /bin/ && exec \"$@\""; shell.Path ""; Build.regatta ]
+            let arguments = shell.Words $"sync out --once --endpoints {shell.Endpoint} --timeout 60s --exec"
+            Machine.run Launched.timeout "unshare" (hideShell @ arguments @ [ command ])
+
+        for command, reason in
+            [ "./cp a b && ./cp b c", "a shell's syntax"
+              "./cp \"$HOME\" b", "a shell's syntax"
+              "kill -HUP 1", "kill is not an executable file"
+              "./script", "needs /bin/sh" ] do
+            let refused = sync command
+            Expect.stringContains refused.Error reason command
+            Expect.equal (refused.ExitCode, Directory.Exists(shell.Path "out")) (ExitCode.Usage, false) command
+
+        let result = sync "./cp -v $REGATTA_SYNC_DIR/a \"copy & ${REGATTA_SYNC_REVISION}\""
+        Expect.equal (result.ExitCode, result.Out) (ExitCode.Ok, "synced 1 key at revision 1\n") result.Error
+        Expect.stringContains result.Error "-> 'copy & 1'" "the program's output")
+
 let private lagging =
     twoSites "never goes back to the revision of a lagging site, but follows its forced promotion" (fun leader follower cut ->
         follower.Do "kv put a 1"
@@ -218,4 +268,4 @@ let private failedDisk =
         Expect.equal (shell.Files "out") (shell.Files "in") "after the next run")
 
 let all =
-    testList "regatta sync" [ following; configMap; mistyped; modes; ownership; exec; lagging; Tier.medium killed; Tier.medium failedDisk ]
+    testList "regatta sync" [ following; configMap; mistyped; modes; ownership; exec; check; lagging; Tier.medium withoutShell; Tier.medium killed; Tier.medium failedDisk ]
