@@ -97,4 +97,7 @@ internal static class ReleaseMessageExtensions
 
     public static RingPlan RingOf(this ReleasePlan plan, string site) =>
         plan.Rings.FirstOrDefault(ring => ring.Sites.Any(pattern => Placement.Matches(pattern, site))) ?? plan.Rings[^1];
+
+    /// <summary>Unlike <c>Equals</c>, tells an absent optional field from one that is 0 or false.</summary>
+    public static bool IsSameAs(this ReleasePlan plan, ReleasePlan? other) => plan.ToByteString() == other?.ToByteString();
 }

@@ -207,7 +207,7 @@ internal sealed class ReleaseOperations(
     {
         await decisions.RefreshReleaseStateAsync(table, deadline);
         return staged.GetDecision(table) is { Phase: ReleasePhase.Idle } current && current.Planned > table.FirstRevision
-            && current.Plan.Equals(plan)
+            && current.Plan.IsSameAs(plan)
             ? current
             : null;
     }

@@ -103,7 +103,7 @@ internal sealed class StagedTableRestoreGuard(
     {
         if (backup is null || !IsStagedAs(backup, current.Table))
             yield return "turn off its staged releases";
-        else if (!backup.Plan.Equals(current.Plan))
+        else if (!backup.Plan.IsSameAs(current.Plan))
             yield return "replace its release plan";
         if (backup?.Releases.LastOrDefault(release => IsRolledBackSince(current, release)) is { } rolledBack)
             yield return $"bring back release {rolledBack.Id}, which was rolled back";

@@ -126,4 +126,12 @@ let private leniency =
             do! node.ExpectContent("default@world", "pay=200 pay.json=[1,]")
         })
 
-let tests = testList "preflight" [ guards; rights; deadCheck; leniency ] |> Tier.medium
+let private zeroSetting =
+    simulated "init stores a plan that differs only in a setting that is now zero" (fun fleet ->
+        task {
+            let! node = labWith fleet (rings + "guards: { max-growth: 50% }")
+            do! init fleet node (rings + "guards: { max-growth: 50%, max-deleted: 0% }")
+            do! expectRefusal node (checkout fleet [ "other", "1" ]) "deletes 1 of 1 keys"
+        })
+
+let tests = testList "preflight" [ guards; rights; deadCheck; leniency; zeroSetting ] |> Tier.medium
