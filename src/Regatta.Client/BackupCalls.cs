@@ -27,7 +27,7 @@ public sealed class BackupCalls
             (invoker, options) => new Backup.BackupClient(invoker).Copy(options), isWrite: false, token);
         try
         {
-            return new CopiedTable(call, (await call.SendAndReceiveAsync(new CopyRequest { Table = table }, token)).Files);
+            return new CopiedTable(call, _runner, (await call.SendAndReceiveAsync(new CopyRequest { Table = table }, token)).Files);
         }
         catch
         {
@@ -119,14 +119,16 @@ public sealed class BackupCalls
 public sealed class CopiedTable : IDisposable
 {
     private readonly DuplexCall<CopyRequest, CopyResponse> _call;
+    private readonly FailoverCallRunner _runner;
 
-    internal CopiedTable(DuplexCall<CopyRequest, CopyResponse> call, TableFiles files) => (_call, Files) = (call, files);
+    internal CopiedTable(DuplexCall<CopyRequest, CopyResponse> call, FailoverCallRunner runner, TableFiles files) =>
+        (_call, _runner, Files) = (call, runner, files);
 
     public TableFiles Files { get; }
 
     /// <summary>Downloads the given part of one of the snapshot's files.</summary>
     public async Task<ReadOnlyMemory<byte>> ReadAsync(FilePart part, CancellationToken token) =>
-        (await _call.SendAndReceiveAsync(new CopyRequest { Part = part }, token)).Data.Memory;
+        (await _call.SendAndReceiveAsync(new CopyRequest { Part = part, Token = _runner.GetRenewedToken() }, token)).Data.Memory;
 
     public void Dispose() => _call.Dispose();
 }

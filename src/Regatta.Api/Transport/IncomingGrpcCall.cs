@@ -100,6 +100,13 @@ internal sealed class IncomingGrpcCall : Call
 
     private IHeaderDictionary Headers => _http.Request.Headers;
 
+    /// <summary>Continues a stream with a renewed token. Authorize the call again afterwards.</summary>
+    public Task ReplaceBearerTokenAsync(string token)
+    {
+        Headers.Authorization = BearerScheme + token;
+        return _portPolicy.RefreshSigningKeysAsync(_context);
+    }
+
     public static string? BearerTokenOf(IHeaderDictionary headers) =>
         (string?)headers.Authorization is { } header && header.StartsWith(BearerScheme, StringComparison.OrdinalIgnoreCase)
             ? header[BearerScheme.Length..]

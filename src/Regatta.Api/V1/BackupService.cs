@@ -29,8 +29,8 @@ internal sealed class BackupService(
             CopyRequest first = await ReadNextAsync(requestStream, time, token);
             if (first.RequestCase != CopyRequest.RequestOneofCase.Table)
                 throw MissingTableMessageError.ToException();
-            await copies.CopyAsync(
-                IncomingGrpcCall.Of(context), first.Table, ReadPartsAsync(requestStream, token), responseStream.WriteAsync, token);
+            IncomingGrpcCall call = IncomingGrpcCall.Of(context);
+            await copies.CopyAsync(call, first.Table, ReadPartsAsync(call, requestStream, token), responseStream.WriteAsync, token);
         });
 
     public override Task Restore(IAsyncStreamReader<RestoreRequest> requestStream, IServerStreamWriter<RestoreResponse> responseStream,
@@ -71,10 +71,14 @@ internal sealed class BackupService(
         access.RestoreAsync(IncomingGrpcCall.Of(context), request.Access, request.DryRun);
 
     private async IAsyncEnumerable<FilePart> ReadPartsAsync(
-        IAsyncStreamReader<CopyRequest> requests, [EnumeratorCancellation] CancellationToken token)
+        IncomingGrpcCall call, IAsyncStreamReader<CopyRequest> requests, [EnumeratorCancellation] CancellationToken token)
     {
         while (await requests.MoveNextOrTimeoutAsync(time, token))
+        {
+            if (requests.Current.Token is { Length: > 0 } renewed)
+                await call.ReplaceBearerTokenAsync(renewed);
             yield return requests.Current.Part ?? throw MissingPartMessageError.ToException();
+        }
     }
 
     private static async Task<T> ReadNextAsync<T>(IAsyncStreamReader<T> requests, TimeProvider time, CancellationToken token) =>

@@ -52,6 +52,8 @@ internal sealed class BackupStreamer(
                 await SendAsync(new CopyResponse { Files = files });
                 await foreach (FilePart part in parts.WithCancellation(token))
                 {
+                    // Not AuthorizeStream, because the call's token can change too.
+                    access.Authorize(call, RequiredAccess.ReadAll(name));
                     ReadOnlyMemory<byte> data = await copy.ReadAsync(
                         (int)Math.Min(part.File, int.MaxValue), (long)Math.Min(part.Offset, long.MaxValue),
                         (int)Math.Min(part.Count, int.MaxValue), token);

@@ -6,6 +6,7 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Grpc.Core
+open Regatta.Client
 open Regatta.Scenario.Tests.Inviting
 open Regatta.Protocol
 open Regatta.Testing
@@ -103,6 +104,35 @@ let private restoreUnderWay =
             let! status = statusOf call.ResponseAsync
             Expect.equal status StatusCode.Unauthenticated "the restore"
             do! runWithToken root leader "kv get a" |> succeeds
+        })
+
+let private backupUnderWay =
+    onlySimulated "a backup that is under way ends with its token or its right, and continues with a renewed token" (fun fleet ->
+        task {
+            let! leader, root, guest = startWithAdmins fleet
+            let! renewed = runWithToken root leader "access token create guest --ttl 3h" |> output
+            let token = ref guest
+            let endpoints = [| Endpoint("127.0.0.1", leader.Ports.Clients) |]
+            use client = newClient (ClientOptions(Endpoints = endpoints, TokenSource = Func<string>(fun () -> token.Value)))
+            use! expiring = client.Backups.CopyAsync("default", CancellationToken.None)
+            use! renewing = client.Backups.CopyAsync("default", CancellationToken.None)
+
+            let expectRead expected (what: string) (copy: CopiedTable) =
+                task {
+                    try
+                        let! _ = copy.ReadAsync(V1Ext.FilePart(Count = 1u), CancellationToken.None)
+                        Expect.equal StatusCode.OK expected what
+                    with :? RegattaException as e ->
+                        Expect.equal e.Status expected what
+                }
+
+            do! expiring |> expectRead StatusCode.OK "with a valid token"
+            leader.SetClock(TimeSpan.FromHours 2.)
+            do! expiring |> expectRead StatusCode.Unauthenticated "with an expired token"
+            token.Value <- renewed
+            do! renewing |> expectRead StatusCode.OK "with a renewed token"
+            do! runWithToken root leader "access revoke guest *" |> succeeds
+            do! renewing |> expectRead StatusCode.PermissionDenied "without the right"
         })
 
 let private withdrawn =
@@ -236,5 +266,5 @@ let private certificateRequired =
 let tests =
     testList
         "stolen tokens"
-        ([ expiry; uploads; restoreUnderWay; successors; pruning ]
+        ([ expiry; uploads; restoreUnderWay; backupUnderWay; successors; pruning ]
          @ List.map Tier.medium [ withdrawn; restore; forgottenAdministrator; certificateRequired ])
