@@ -169,6 +169,9 @@ public sealed class Node
             Site.Cluster.Hosts.GetValueOrDefault(Id)?.OnDamage();
     }
 
+    /// <summary>While true, repairs of damaged tables wait.</summary>
+    public bool AreRepairsHeld { get => Site.Cluster.Disks[Id].AreRepairsHeld; set => Site.Cluster.Disks[Id].AreRepairsHeld = value; }
+
     /// <summary>The disk returns the right bytes again. The node must not run.</summary>
     public void UndoDamage(long groupId) => Site.Cluster.Disks[Id].Damage.Remove(groupId);
 

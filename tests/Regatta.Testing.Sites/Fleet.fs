@@ -56,6 +56,7 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
     member _.Endpoint = $"127.0.0.1:{ports.Clients}"
     member _.Rest = $"{scheme}://127.0.0.1:{ports.Rest}"
     member _.Data = machine.Data
+    member _.Simulated = machine.Simulated
     member _.Log = if child.IsSome then child.Value.Output else log.ToString()
     member _.V1 = (fst clients.Value).Current.Invoker
     member _.Etcd = (snd clients.Value).Current.Invoker

@@ -31,6 +31,8 @@ internal sealed class Disk
     /// <summary>Whether the tables' files hang, while the Raft log works.</summary>
     public bool AreTablesHung { get; set; }
 
+    public bool AreRepairsHeld { get; set; }
+
     /// <summary>It was restored from a copy, and no node has started from it since.</summary>
     public bool IsCopy { get; set; }
 

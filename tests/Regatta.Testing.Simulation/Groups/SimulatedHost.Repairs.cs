@@ -30,6 +30,8 @@ internal sealed partial class SimulatedHost : IGroupRepairs
 
     public async Task<string?> RepairAsync(long groupId, RepairUpstream? upstream, CancellationToken cancellationToken)
     {
+        while (Disk.AreRepairsHeld)
+            await UseDiskAsync(cancellationToken);
         SimulatedGroup? group = _groups.GetValueOrDefault(groupId);
         List<string> obstacles = [];
         foreach (long peer in Nodes.Remove(nodeId).OrderByDescending(other => other == group?.LeaderNodeId))

@@ -158,13 +158,16 @@ internal sealed class TableAdmin(
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
             CatalogueTable table = catalogue.Find(name) ?? throw ServerError.Invalid("table not found").ToException();
             await ThrowIfStagedAsync(name, deadline);
-            await deletionFence.AnnounceDeletionAsync(table, deadline.Token);
+            bool isMarked = await deletionFence.AnnounceDeletionAsync(table, deadline.Token);
             ProposalOutcome outcome = await gate.AwaitAndConfirmWitnessLeaseAsync(
                 catalogue.DeleteAsync(table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token), deadline);
             TxnResult deleted = outcome.ResultOrThrow<TxnResult>(deadline);
             // If the transaction failed, the table was deleted (and perhaps recreated) after the read above, so try again.
-            if (deleted.Succeeded)
-                return deleted.Revision;
+            if (!deleted.Succeeded)
+                continue;
+            if (!isMarked)
+                await deletionFence.ConfirmDeletionAsync(table, deadline.Token);
+            return deleted.Revision;
         }
     }
 }

@@ -1,4 +1,5 @@
 using Regatta.Core;
+using Regatta.Protocol.Channels;
 using Regatta.Protocol.Peer;
 using Regatta.RaftLog;
 using Regatta.Server.Catalogue;
@@ -27,12 +28,36 @@ internal sealed class TableDeletionFence(
     /// log. Every node is asked to propose the command, because this node's copy might be damaged. If too few nodes can open the table to
     /// form a quorum, the method succeeds without committing, so that a broken table can still be deleted.
     /// </summary>
+    /// <returns>Whether the command was committed. If not, call <see cref="ConfirmDeletionAsync"/> after changing the catalogue.</returns>
     /// <exception cref="ServerException">
     /// No node confirmed the commit, and the table might still have a quorum. The table stays usable.
     /// </exception>
-    public async Task AnnounceDeletionAsync(CatalogueTable table, CancellationToken cancellationToken)
+    public Task<bool> AnnounceDeletionAsync(CatalogueTable table, CancellationToken cancellationToken) =>
+        RetireAsync(table, table.ModRevision, cancellationToken);
+
+    /// <summary>
+    /// Waits until a table that was dropped without a marker can acknowledge no more writes. A repair may have given it a quorum again.
+    /// </summary>
+    /// <exception cref="ServerException">Too few nodes answered.</exception>
+    public async Task ConfirmDeletionAsync(CatalogueTable table, CancellationToken cancellationToken)
     {
-        RetireRequest request = new() { GroupId = table.GroupId, ListedAt = table.ModRevision };
+        try
+        {
+            await RetireAsync(table, catalogue.Group.Reader.Revision, cancellationToken);
+        }
+        catch (ServerException)
+        {
+            throw new ServerException(
+                ErrorKind.Unknown,
+                $"table '{table.Name}' was deleted or replaced, but some nodes may still accept writes to the former table; "
+                    + "run `regatta status --wait 1m` before you start its writers",
+                WriteOutcome.Applied);
+        }
+    }
+
+    private async Task<bool> RetireAsync(CatalogueTable table, long catalogueRevision, CancellationToken cancellationToken)
+    {
+        RetireRequest request = new() { GroupId = table.GroupId, ListedAt = catalogueRevision };
         using TimeLimit limit = new(RequestTimeout, time, cancellationToken);
         using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(limit.Token);
         Task<NodeResponse?>[] responses = [.. rpc.NodeIds.Select(node => SendAsync(node, request, cancellation.Token))];
@@ -46,7 +71,7 @@ internal sealed class TableDeletionFence(
             if (response.HasRetired && (response.Retired || --possibleVoters <= responses.Length / 2))
             {
                 await cancellation.CancelAsync();
-                return;
+                return response.Retired;
             }
         }
 
@@ -61,9 +86,12 @@ internal sealed class TableDeletionFence(
     /// </summary>
     public async Task<NodeResponse> HandleAsync(RetireRequest request, CancellationToken cancellationToken)
     {
+        await catalogue.Group.WaitForRevisionAsync(request.ListedAt, cancellationToken);
+        // Once the reconciler has dropped the table, no repair can bring it back.
+        if (catalogue.FindTombstone(request.GroupId) is not null && !groups.MustFetchBeforeStart(request.GroupId))
+            await reconciler.WaitForCatalogueRevisionAsync(request.ListedAt, cancellationToken);
         if (!groups.TryGet(request.GroupId, out _))
         {
-            await catalogue.Group.WaitForRevisionAsync(request.ListedAt, cancellationToken);
             using TimeLimit openLimit = new(OpenTimeout, time, cancellationToken);
             await reconciler.WaitForCatalogueRevisionAsync(request.ListedAt, openLimit.Token)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);

@@ -54,6 +54,46 @@ let private laggingNodeTest (operation: string) (command: string -> string) (ope
             Expect.isTrue hasLagged "a command ended while other nodes lagged"
         })
 
+let private repairedTableTest (operation: string) (command: string -> string) (openCount: int) =
+    onlySimulated $"a table that gets its majority back during {operation} confirms no write afterwards" (fun fleet ->
+        task {
+            let location = fleet.Path "backups"
+            let! nodes = siteWithBackup fleet location
+
+            // The command overtakes the other nodes only if it runs at the catalogue's Raft leader.
+            for node in nodes do
+                let others = List.except [ node ] nodes
+
+                for other in others do
+                    other.Simulated.AreRepairsHeld <- true
+                    other.DestroyTable "default"
+                    do! sleep 3000.
+                    other.Launch()
+                    do! untilPrints "cannot be opened" (fun () -> other.Run "kv get a")
+
+                let logged = fleet.Log.Length
+                let running = node.Run $"{command location} --timeout 60s"
+
+                while Regex.Count(fleet.Log.Substring logged, "opened at revision") < openCount && not running.IsCompleted do
+                    do! sleep 1.
+
+                node.DelayCommits("catalogue", lag * 10.)
+                do! sleep 500.
+                others |> List.iter (fun other -> other.Simulated.AreRepairsHeld <- false)
+                do! sleep 2000.
+                Expect.isFalse running.IsCompleted "the command has ended before the repair"
+                node.DelayCatalogue(lag * 2.)
+                // Another entry makes the catalogue commit again.
+                do! node.Run "access token create any" |> succeeds
+                do! succeeds running
+                let! write = others.Head.Run "kv put b late"
+                let! retained = node.Run "kv get b --consistency global"
+                Expect.isTrue (write.Code <> 0 || retained.Output.Contains "late") "an acknowledged write is kept"
+                do! sleep (lag * 10.).TotalMilliseconds
+                do! node.Run $"backup restore {location} --replace --yes" |> succeeds
+                do! sleep lag.TotalMilliseconds
+        })
+
 let private overtaken =
     onlySimulated "a session's write is refused if its table is created again while the write waits" (fun fleet ->
         task {
@@ -157,6 +197,8 @@ let tests =
         "retirement"
         [ laggingNodeTest "a deletion" (fun _ -> "table delete default --yes") 0
           laggingNodeTest "a restore" (fun location -> $"backup restore {location} --replace --yes") 3
+          repairedTableTest "a deletion" (fun _ -> "table delete default --yes") 0
+          repairedTableTest "a restore" (fun location -> $"backup restore {location} --replace --yes") 3
           overtaken
           imported
           Tier.medium abort
