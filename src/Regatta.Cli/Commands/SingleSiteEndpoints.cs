@@ -53,22 +53,32 @@ internal sealed record SingleSiteEndpoints(SiteReport Site, Endpoint[] Endpoints
         }
     }
 
-    // The operator means the site of the first endpoint. So each endpoint that was skipped must be explained by a node of this site: one
-    // that advertises that address, or one that is down, whose address its peers do not know.
+    // The operator means the site of the first endpoint. So each endpoint that was skipped must be the address of a node of this site.
     private async Task ThrowIfOutsideSiteAsync(EndpointSiteLookup[] skipped, ClientOptions connection, CancellationToken token)
     {
         using RegattaClient client = new(RestrictToSite(connection));
         IList<Member> members = (await client.Cluster.MembersAsync(token)).Members;
-        string[] advertisedUrls = [.. members.SelectMany(static member => member.ClientURLs)];
-        EndpointSiteLookup[] unknown =
-            [.. skipped.Where(response => !advertisedUrls.Any(url => url.EndsWith($"//{response.Endpoint}", StringComparison.Ordinal)))];
-        if (unknown.Length > members.Count(static member => member.ClientURLs.Count == 0))
+        if (skipped.FirstOrDefault(response => !IsMember(response.Endpoint, members)) is { } unknown)
         {
             throw new CommandException(
                 ExitCode.Unreachable,
-                $"cannot tell whether {unknown[0].Endpoint} is a node of {Site.Name}: {unknown[0].Error!.Message}; nothing was changed",
+                $"cannot tell whether {unknown.Endpoint} is a node of {Site.Name}: {unknown.Error!.Message}; nothing was changed",
                 $"if you mean {Site.Name}, put {Endpoints[0]} first in --endpoints");
         }
+    }
+
+    // Peers know only the Raft address of a node that is down. Its host is not enough, because a machine can run nodes of several sites.
+    private static bool IsMember(Endpoint endpoint, IList<Member> members)
+    {
+        Endpoint[] advertised = Parse(members.SelectMany(static member => member.ClientURLs));
+        Endpoint[] down = Parse(members.Where(static member => member.ClientURLs.Count == 0).SelectMany(static member => member.PeerURLs));
+        return advertised.Any(node => HasSameHost(node) && node.Port == endpoint.Port)
+            || (down.Any(HasSameHost) && advertised.Length > 0 && advertised.All(node => node.Port == endpoint.Port));
+
+        bool HasSameHost(Endpoint node) => node.Host.Equals(endpoint.Host, StringComparison.OrdinalIgnoreCase);
+
+        static Endpoint[] Parse(IEnumerable<string> urls) =>
+            [.. urls.Select(static url => Endpoint.TryParse(url, out Endpoint? parsed, out _) ? parsed : null).OfType<Endpoint>()];
     }
 
     private sealed record EndpointSiteLookup(Endpoint Endpoint, SiteReport? Site, RegattaException? Error);

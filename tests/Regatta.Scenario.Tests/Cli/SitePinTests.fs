@@ -42,12 +42,41 @@ let private mixed =
 let private silent =
     onlySimulated "a promotion whose first endpoint is down moves only to a node of the same site" (fun fleet ->
         task {
+            // Unlike the fleet's nodes, these have a machine each.
+            let world = fleet.LeaderSite(1, []).Head.Simulated.Site.World
+            let eu, us, asia = world.AddSite("eu", 1, true), world.AddSite("us", 3, false), world.AddSite("asia", 3, false)
+            do! eu.StartAsync()
+
+            for site in [ us; asia ] do
+                site.Options["replication.leader-address"] <- eu.Addresses
+                do! site.StartAsync()
+                do! sleep 5_000.
+                do! site.Nodes[0].StopAsync()
+
+            do! sleep 15_000.
+            use shell = us.NewClient "operator"
+
+            let promote (first: string) =
+                let endpoints = $"{first},{us.Nodes[1].Endpoint},{us.Nodes[2].Endpoint}"
+                shell.RunAsync([| "site"; "promote" |], readOnlyDict [ "REGATTA_ENDPOINTS", endpoints ])
+
+            for stranger in [ asia.Nodes[0].Endpoint; $"{us.Nodes[0].Machine.Address}:8543" ] do
+                let! refused = promote stranger
+                Expect.stringContains refused.Errors $"cannot tell whether {stranger} is a node of us" "another host or port"
+
+            let! promoted = promote us.Nodes[0].Endpoint
+            Expect.stringContains promoted.Errors "us is now the leader site" "with the endpoints of one site"
+        })
+
+let private sharedMachine =
+    onlySimulated "a promotion whose first endpoint is down on a shared machine names the endpoint to put first" (fun fleet ->
+        task {
             let! _, us, asia = threeSites fleet
             do! us[0].Stop()
             do! sleep 15_000.
             do! runAt [ us[0]; asia ] "site promote" |> expectFailure $"cannot tell whether {us[0].Endpoint} is a node of asia"
-            let! promoted = runAt us "site promote"
-            Expect.stringContains promoted.Errors "us is now the leader site" "with the endpoints of one site"
+            do! runAt us "site promote" |> expectFailure $"put {us[1].Endpoint} first"
+            do! runAt [ us[1]; us[0]; us[2] ] "site promote" |> succeeds
         })
 
 let private redirected =
@@ -69,4 +98,4 @@ let private redirected =
             Expect.equal code 1 "the exit code"
         })
 
-let tests = testList "one site per command" [ mixed; silent; redirected ]
+let tests = testList "one site per command" [ mixed; silent; sharedMachine; redirected ]

@@ -158,7 +158,15 @@ let private failovers =
                   inject us[0]
                   do! eu.Run "table create more" |> succeeds
                   do! sleepSeconds 15
-                  do! runAll (runAt us) [ "site promote --yes"; "kv put k 1" ]
+
+                  // These nodes share a machine, so the address of a silent one does not tell its site. See SitePinTests.
+                  if us[0].Simulated.IsPaused then
+                      do! runAt us "site promote --yes" |> expectFailure $"put {us[1].Endpoint} first"
+                      do! runAt (us.Tail @ [ us[0] ]) "site promote --yes" |> succeeds
+                  else
+                      do! runAt us "site promote --yes" |> succeeds
+
+                  do! runAt us "kv put k 1" |> succeeds
               })
 
           onlySimulated $"a client that waits for a lock gets it if its node {name}" (fun fleet ->
