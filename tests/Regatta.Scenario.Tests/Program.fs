@@ -8,6 +8,7 @@ open Regatta.Scenario.Tests
 let private tests =
     [ RevisionTests.tests
       RetirementTests.tests
+      DiscardedTableTests.tests
       SessionTests.tests
       ArrivalTests.tests
       ForcedPromotionTests.tests

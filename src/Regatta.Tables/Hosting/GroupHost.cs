@@ -196,8 +196,8 @@ public sealed class GroupHost : IGroupHost
 
     public ValueTask DropAsync(long groupId, CancellationToken cancellationToken) => _lifecycle.DropAsync(groupId, cancellationToken);
 
-    public ValueTask<string> QuarantineAsync(long groupId, long epoch, CancellationToken cancellationToken) =>
-        _lifecycle.QuarantineAsync(groupId, epoch, cancellationToken);
+    public ValueTask<string> QuarantineAsync(long groupId, long epoch, GroupSpec? closedSpec, CancellationToken cancellationToken) =>
+        _lifecycle.QuarantineAsync(groupId, epoch, closedSpec, cancellationToken);
 
     public Task<InstallCommand> StageRemoteSnapshotAsync(
         long groupId, RemoteSnapshotRpc remote, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken) =>

@@ -131,7 +131,7 @@ internal sealed partial class GroupLifecycle(
     }
 
     /// <inheritdoc cref="IGroupHost.QuarantineAsync"/>
-    public async ValueTask<string> QuarantineAsync(long groupId, long epoch, CancellationToken cancellationToken)
+    public async ValueTask<string> QuarantineAsync(long groupId, long epoch, GroupSpec? closedSpec, CancellationToken cancellationToken)
     {
         GroupSlot slot = await groups.LockAsync(groupId, cancellationToken).ConfigureAwait(false);
         using SemaphoreScope held = new(slot.LifecycleLock);
@@ -139,8 +139,11 @@ internal sealed partial class GroupLifecycle(
         {
             slot.Group = null;
             await group.DisposeAsync().ConfigureAwait(false);
-            if (epoch > 0 && slot.Storage is { Store.Revision: > 0 and var last } storage)
-                new ReplacedHistory(slot.Spec!.Name, 1, last, 0, context.Time.GetUtcNow()) { Epoch = epoch }.Write(storage.Directory);
+            RecordDiscarded(slot.Spec!, slot.Storage!, epoch);
+        }
+        else if (closedSpec is not null)
+        {
+            await Task.Run(() => ReplayAndRecordDiscardedAsync(closedSpec, epoch), CancellationToken.None).ConfigureAwait(false);
         }
 
         slot.OpenFailure = null;
@@ -282,6 +285,32 @@ internal sealed partial class GroupLifecycle(
             .ConfigureAwait(false);
     }
 
+    private void RecordDiscarded(GroupSpec spec, RocksGroupStorage storage, long epoch)
+    {
+        if (epoch > 0 && storage.Store.Revision is > 0 and var last)
+            new ReplacedHistory(spec.Name, 1, last, 0, context.Time.GetUtcNow()) { Epoch = epoch }.Write(storage.Directory);
+    }
+
+    /// <summary>After a crash, the last writes are only in the log. Peers may have dropped the group, so no leader replays it.</summary>
+    private async Task ReplayAndRecordDiscardedAsync(GroupSpec spec, long epoch)
+    {
+        // An interrupted move deletes the log only after the record is written.
+        if (ReadCurrentCopyId(spec.GroupId) is not { } copyId)
+            return;
+        try
+        {
+            using RocksGroupStorage storage =
+                RocksGroupStorage.Open(spec, directory, copyId, environment, options.Changelog, static () => false);
+            await OfflineGroups.ApplyAllAsync(spec, storage, context.Log, directory).ConfigureAwait(false);
+            storage.Flush();
+            RecordDiscarded(spec, storage, epoch);
+        }
+        catch (Exception e) when (e is StorageCorruptionException or StorageRefusedException or InvalidDataException)
+        {
+            LogUnreadable(spec.Name, spec.GroupId, e.Message);
+        }
+    }
+
     /// <summary>Returns null if the Raft log has no record of the group.</summary>
     private UInt128? ReadCurrentCopyId(long groupId) => context.Log.ReadHardState(groupId)?.TableCopyId;
 
@@ -318,6 +347,10 @@ internal sealed partial class GroupLifecycle(
         if (context.FailStop.Cause is { } cause)
             group.Current.Abort(cause);
     }
+
+    [LoggerMessage(Level = LogLevel.Warning,
+        Message = "Discarded table {Table} (group {Group}) cannot be read, so `regatta site surplus` does not list its writes: {Reason}")]
+    private partial void LogUnreadable(string table, long group, string reason);
 
     [LoggerMessage(Level = LogLevel.Critical, Message = "Node must stop: {Cause}")]
     private partial void LogFailStop(string cause);

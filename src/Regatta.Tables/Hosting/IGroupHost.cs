@@ -187,8 +187,9 @@ public interface IGroupHost : IAsyncDisposable
     /// The new leader site's epoch, if the table is quarantined because that site does not have it. Otherwise 0. See
     /// <see cref="ReplacedHistory.Epoch"/>.
     /// </param>
+    /// <param name="closedSpec">For a group that does not run. Without it, that group is not among <see cref="ReplacedCopies"/>.</param>
     /// <returns>The directory that contains the group now.</returns>
     /// <exception cref="IOException">The group could not be moved; its id is still in use.</exception>
     /// <exception cref="InvalidDataException">The group's log is damaged; its id is still in use.</exception>
-    ValueTask<string> QuarantineAsync(long groupId, long epoch, CancellationToken cancellationToken);
+    ValueTask<string> QuarantineAsync(long groupId, long epoch, GroupSpec? closedSpec, CancellationToken cancellationToken);
 }

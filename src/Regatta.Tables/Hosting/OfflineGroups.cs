@@ -60,7 +60,7 @@ public sealed class OfflineGroups : IDisposable
             spec with { KeepsHistory = keepsHistory }, _directory, hardState.TableCopyId, _environment, MinChangelogLimits,
             static () => false);
         // Applying stops at an entry that installs a missing snapshot. The table keeps the state that it had before that entry.
-        if (!await ApplyAllAsync(spec, storage).ConfigureAwait(false) && storage.Store.Revision == 0)
+        if (!await ApplyAllAsync(spec, storage, _log, _directory).ConfigureAwait(false) && storage.Store.Revision == 0)
             return null;
         storage.Flush();
         AppliedState flushed = storage.Flushed;
@@ -127,16 +127,16 @@ public sealed class OfflineGroups : IDisposable
     }
 
     /// <returns>False if an entry could not be applied because it installs a snapshot that is missing from this node.</returns>
-    private async Task<bool> ApplyAllAsync(GroupSpec spec, RocksGroupStorage storage)
+    internal static async Task<bool> ApplyAllAsync(GroupSpec spec, RocksGroupStorage storage, RaftLogStore log, NodeDirectory directory)
     {
         AppliedState applied = storage.Store.Applied;
-        EntryLog entries = new(_log, spec.GroupId);
+        EntryLog entries = new(log, spec.GroupId);
         entries.Open(applied);
         await entries.CommitAsync(entries.LastIndex, CancellationToken.None).ConfigureAwait(false);
         using FailStop failStop = new();
         Applier applier = new(
             entries, storage, new AppliedProgress(applied.Index, applied.Revision), new RevisionViewRequests(storage.Store), failStop,
-            spec.Name, _directory.Identity.SiteId, new GroupOptions().MaxApplyBatchBytes, static _ => { });
+            spec.Name, directory.Identity.SiteId, new GroupOptions().MaxApplyBatchBytes, static _ => { });
         applier.ApplyAllCommitted();
         return failStop.Cause is { } cause ? throw new InvalidDataException(cause) : !applier.IsAwaitingSnapshot;
     }

@@ -331,4 +331,4 @@ type FaultyHost(inner: IGroupHost) =
 
             if this.KeepOnDrop then ValueTask.CompletedTask else inner.DropAsync(groupId, token)
 
-        member _.QuarantineAsync(groupId, epoch, token) = inner.QuarantineAsync(groupId, epoch, token)
+        member _.QuarantineAsync(groupId, epoch, spec, token) = inner.QuarantineAsync(groupId, epoch, spec, token)

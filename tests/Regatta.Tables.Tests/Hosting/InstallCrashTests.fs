@@ -373,7 +373,7 @@ let private endings =
                   do!
                       task {
                           use node = new Node(path)
-                          let! _ = awaitResult (node.Host.QuarantineAsync(group, 0L, CancellationToken.None).AsTask())
+                          let! _ = awaitResult (node.Host.QuarantineAsync(group, 0L, null, CancellationToken.None).AsTask())
                           ()
                       }
 

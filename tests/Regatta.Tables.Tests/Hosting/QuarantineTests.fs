@@ -13,7 +13,7 @@ open Regatta.RaftLog.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.NodeGroups
 
-let private quarantine (node: Node) = awaitResult (node.Host.QuarantineAsync(10001L, 0L, CancellationToken.None).AsTask())
+let private quarantine (node: Node) = awaitResult (node.Host.QuarantineAsync(10001L, 0L, null, CancellationToken.None).AsTask())
 
 /// A node that has crashed with 20 puts in group 10001, some of them flushed and compacted.
 let private crashed (directory: TemporaryDirectory) =
@@ -74,6 +74,20 @@ let tests =
                   Expect.equal quarantined (directory.Sub "quarantine/10001") "where it is"
                   restoreQuarantined quarantined (other.Sub "back")
                   do! expectIntact (other.Sub "back")
+              }
+
+          taskCase "is listed with its unflushed writes if it is discarded after a crash"
+          <| fun () ->
+              task {
+                  use directory = new TemporaryDirectory()
+                  do! crashed directory
+                  use node = new Node(directory.Path)
+                  let spec = Regatta.Tables.GroupSpec(10001L, "table10001", Regatta.Core.Incarnation(history, 10001L))
+                  let! _ = awaitResult (node.Host.QuarantineAsync(10001L, 1L, spec, CancellationToken.None).AsTask())
+                  let copy = Seq.exactlyOne node.Host.ReplacedCopies
+                  let handle, table = node.Host.OpenReplacedCopy copy
+                  use _ = handle
+                  Expect.equal (copy.History.LastRevision, table.Revision) (20L, 20L) "the listed and the readable revisions"
               }
 
           taskCase "does not replace an earlier one with the same number"

@@ -112,15 +112,17 @@ internal sealed partial class SimulatedHost(
         (group = _groups.GetValueOrDefault(groupId)) is not null;
 
     public async ValueTask DropAsync(long groupId, CancellationToken cancellationToken) =>
-        await QuarantineAsync(groupId, epoch: 0, cancellationToken);
+        await QuarantineAsync(groupId, epoch: 0, closedSpec: null, cancellationToken);
 
-    public async ValueTask<string> QuarantineAsync(long groupId, long epoch, CancellationToken cancellationToken)
+    public async ValueTask<string> QuarantineAsync(long groupId, long epoch, GroupSpec? closedSpec, CancellationToken cancellationToken)
     {
         if (_groups.Remove(groupId, out SimulatedGroup? group))
             group.Abort();
         await UseDiskAsync(cancellationToken);
-        if (epoch > 0 && group?.Replica is { Applied.Revision: > 0 and var last } replica)
-            Disk.Quarantine(groupId, replica.Store.State, new(replica.Spec.Name, 1, last, 0, machine.GetUtcNow()) { Epoch = epoch });
+        GroupSpec? spec = group?.Replica.Spec ?? (Disk.Damage.ContainsKey(groupId) ? null : closedSpec);
+        MemoryState? state = group?.Replica.Store.State ?? Disk.Tables.GetValueOrDefault(groupId)?.Logged;
+        if (epoch > 0 && spec is not null && state is { Position.Revision: > 0 and var last })
+            Disk.Quarantine(groupId, state, new(spec.Name, 1, last, 0, machine.GetUtcNow()) { Epoch = epoch });
         Disk.Tables.Remove(groupId);
         Disk.Damage.Remove(groupId);
         if (!cluster.Disks.Values.Any(disk => disk.Tables.ContainsKey(groupId)))

@@ -257,19 +257,20 @@ internal sealed partial class TableReconciler(
         return _tablesOverLimit.IsEmpty ? missing : [.. missing.Except(_tablesOverLimit)];
     }
 
-    private async Task<ServedTable> StartAsync(CatalogueTable table, bool skipDivergenceCheck, CancellationToken cancellationToken)
-    {
-        Incarnation incarnation = new(catalogue.HistoryId, table.IncarnationNumber);
-        // Use the final name even if the table is still hidden during a restore. The Raft group is not restarted when the restore ends, and
-        // it uses this name to label any writes that it discards.
-        GroupSpec spec = new(table.GroupId, table.FinalName, incarnation)
+    // Uses the final name even if the table is still hidden during a restore. The Raft group is not restarted when the restore ends, and
+    // it uses this name to label any writes that it discards.
+    private GroupSpec CreateSpec(CatalogueTable table) =>
+        new(table.GroupId, table.FinalName, new Incarnation(catalogue.HistoryId, table.IncarnationNumber))
         {
             KeepsHistory = options.HasEtcdPort(table.FinalName),
-            ServesBeforeHistoryCheck = skipDivergenceCheck,
         };
+
+    private async Task<ServedTable> StartAsync(CatalogueTable table, bool skipDivergenceCheck, CancellationToken cancellationToken)
+    {
+        GroupSpec spec = CreateSpec(table) with { ServesBeforeHistoryCheck = skipDivergenceCheck };
         ITableGroup group = await host.StartAsync(spec, cancellationToken);
         LogStarted(table.Name, table.GroupId, group.Reader.Revision);
-        return new ServedTable(table.Name, incarnation, new DeletionAwareGroup(group, catalogue), options.RaftNodeId)
+        return new ServedTable(table.Name, spec.Incarnation, new DeletionAwareGroup(group, catalogue), options.RaftNodeId)
         {
             FirstRevision = table.FirstRevision,
             GoShardId = table.GoShardId,
@@ -341,7 +342,9 @@ internal sealed partial class TableReconciler(
         {
             try
             {
-                LogQuarantined(groupId, await host.QuarantineAsync(groupId, catalogue.Epoch.Number, cancellationToken));
+                long epoch = catalogue.Epoch.Number;
+                GroupSpec? closedSpec = epoch > 0 && !host.TryGet(groupId, out _) ? FindDiscardedSpec(groupId) : null;
+                LogQuarantined(groupId, await host.QuarantineAsync(groupId, epoch, closedSpec, cancellationToken));
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
