@@ -161,7 +161,7 @@ let private failovers =
 
                   // These nodes share a machine, so the address of a silent one does not tell its site. See SitePinTests.
                   if us[0].Simulated.IsPaused then
-                      do! runAt us "site promote --yes" |> expectFailure $"put {us[1].Endpoint} first"
+                      do! runAt us "site promote --yes" |> Inviting.expectFailure $"put {us[1].Endpoint} first"
                       do! runAt (us.Tail @ [ us[0] ]) "site promote --yes" |> succeeds
                   else
                       do! runAt us "site promote --yes" |> succeeds
