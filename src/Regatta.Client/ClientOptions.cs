@@ -89,6 +89,9 @@ public sealed record ClientOptions
     /// <summary>If set, nodes of other sites refuse the calls that change a site.</summary>
     internal ByteString? ExpectedSiteId { get; init; }
 
+    /// <summary>If true, nodes only check unary calls, and send empty replies. This does not apply to streams.</summary>
+    internal bool IsDryRun { get; init; }
+
     /// <summary>Creates options with the given endpoints and default values for everything else.</summary>
     /// <param name="endpoints">A comma-separated list of nodes, each as <c>HOST:PORT</c> or <c>https://HOST:PORT</c>.</param>
     /// <exception cref="FormatException">An endpoint is malformed, or the list is empty.</exception>

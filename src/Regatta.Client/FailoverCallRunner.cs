@@ -131,9 +131,14 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
     internal static bool CanFailOver(RpcException e, bool isWrite) =>
         BrokenCall.NeverSent(e) || (RpcErrors.IsUnavailable(e) && (!isWrite || WriteOutcomes.Of(e) == WriteOutcome.NotApplied));
 
+    private static UnaryCall<TReply> ToDryRun<TReply>(UnaryCall<TReply> call) =>
+        (invoker, callOptions) => call(DryRunInterceptor.Wrap(invoker), callOptions);
+
     private Task<TReply> UnaryAsync<TReply>(
         UnaryCall<TReply> call, Session? session, bool isWrite, TimeSpan? timeout, CancellationToken token, ByteString? readTable = null)
     {
+        if (options.IsDryRun)
+            (call, isWrite) = (ToDryRun(call), false);
         CallTelemetry? telemetry = CallTelemetry.Begin();
         Task<TReply> sendTask = SendAsync(call, session, isWrite, timeout, readTable, telemetry, token);
         return telemetry?.AwaitAndEndSpanAsync(sendTask) ?? sendTask;

@@ -4,6 +4,7 @@ using Google.Protobuf.Reflection;
 using Grpc.Core;
 using Regatta.Api.Messages;
 using Regatta.Core;
+using Regatta.Protocol.Channels;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog.Log;
@@ -186,8 +187,9 @@ internal sealed class GrpcLeaderSiteForwarder(
 
     public async Task<IMessage> ForwardReleaseCallAsync(ForwardedCall call, IMessage request, CallDeadline deadline)
     {
+        string suffix = call.ClientCall.IsDryRun ? DryRunInterceptor.MethodSuffix : "";
         MethodDescriptor descriptor = Releases.Descriptor.Methods
-            .Single(rpc => call.ClientCall.MethodName.Equals($"{rpc.Service.Name}.{rpc.Name}", StringComparison.OrdinalIgnoreCase));
+            .Single(rpc => call.ClientCall.MethodName.Equals($"{rpc.Service.Name}.{rpc.Name}{suffix}", StringComparison.OrdinalIgnoreCase));
         Marshaller<IMessage> marshaller = new(
             static (message, output) => output.Complete(message.ToByteArray()), ParserOf(descriptor.OutputType.Parser));
         Method<IMessage, IMessage> method = new(MethodType.Unary, descriptor.Service.FullName, descriptor.Name, marshaller, marshaller);

@@ -27,6 +27,9 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
     public async Task<TReply> WriteAsync<TReply>(
         ForwardedCall call, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> method, CallDeadline deadline)
     {
+        if (call.ClientCall.IsDryRun)
+            await ReadAsync(call, (node, options) => method(DryRunInterceptor.Wrap(node), options), deadline);
+        call.ClientCall.EndIfDryRun();
         LeaderSiteCallRouter attempts = CreateRouter(new CallRelayOptions(HopCount: 0, IsIdempotent: false, leadership.Upstream.Epoch));
         while (true)
         {

@@ -23,7 +23,7 @@ internal static class ApiServiceRegistration
         .Add<CallGuard>().Add<StreamShutdownCanceller>().Add<HealthService>().Add<StalenessTrailers>().Add<KvHttpHandlers>()
         .Add<V1Services>().Add<KvService>().Add<LeaseService>().Add<TablesService>().Add<SiteService>()
         .Add<AccessService>().Add<BackupService>().Add<HistoryService>().Add<ImportService>().Add<MaintenanceService>()
-        .Add<QuotaService>()
+        .Add<QuotaService>().Add<DryRunMethods>()
         .Add<ReleaseService>()
         .Add<InvitationsService>()
         .AddSingleton(provider => provider.Create<ClusterService>(

@@ -14,7 +14,7 @@ namespace Regatta.Node.Composition;
 internal sealed partial class GrpcPorts(
     PortCallPolicy v1Port, V1Services v1, ReplicationServices replication, ReplicationPortAdmission admission, EtcdPorts etcd,
     GrpcServers servers, PortFactory factory, NodeAddresses addresses, NodeCertificates certificates, NodeOptions options,
-    ILogger<GrpcPorts> logger)
+    DryRunMethods dryRuns, ILogger<GrpcPorts> logger)
     : IHostedService
 {
     public ClientConnections ClientPortConnections { get; } = factory.CreateClientConnections();
@@ -40,13 +40,19 @@ internal sealed partial class GrpcPorts(
 
         addresses.ArePortsBound = true;
         addresses.ApiAddress = await servers.StartAsync(
-            "api.address", options.ApiAddress, certificates.ApiSecurity, V1, v1.AddTo, ClientPortConnections, http: null,
+            "api.address", options.ApiAddress, certificates.ApiSecurity, V1, AddClientServices, ClientPortConnections, http: null,
             cancellationToken);
         foreach (EtcdPort etcdPort in options.Etcd.Ports)
             addresses.SetEtcdPort(etcdPort.Table, await etcd.StartAsync(etcdPort, V1, ClientPortConnections, cancellationToken));
     }
 
     public Task StopAsync(CancellationToken cancellationToken) => servers.StopAsync(cancellationToken);
+
+    private void AddClientServices(IGrpcServiceRegistry port)
+    {
+        v1.AddTo(port);
+        port.Add(dryRuns.BindAll);
+    }
 
     [LoggerMessage(
         LogLevel.Warning,

@@ -13,7 +13,7 @@ namespace Regatta.Node.Composition;
 internal sealed class ReplicationServices(
     ReplicationLogService log, SnapshotService snapshots, ReplicationMetadataService metadata, InvitationsService invitations, KvService kv,
     TablesService tables, EtcdForwardedService forwarded, ReleaseService releases, CallRelayPolicy relayed, LeaderSiteCallRunner leaderSite,
-    ReplyMemoryReserver replies)
+    ReplyMemoryReserver replies, DryRunMethods dryRuns)
 {
     public void AddTo(IGrpcServiceRegistry plain)
     {
@@ -26,5 +26,6 @@ internal sealed class ReplicationServices(
         port.Add(binder => Protocol.V1.Tables.BindService(binder, tables));
         port.Add(binder => Protocol.V1Ext.Etcd.BindService(binder, forwarded));
         port.Add(binder => Protocol.V1Ext.Releases.BindService(binder, releases));
+        port.Add(dryRuns.BindForwarded);
     }
 }

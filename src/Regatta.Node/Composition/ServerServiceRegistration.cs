@@ -81,6 +81,7 @@ internal static class ServerServiceRegistration
 
     private static IServiceCollection AddMembers(this IServiceCollection services, NodeOptions options) => services
         .Add<PeerRpcClient>().Add<NodeAdminClient>().Add<NodeAddresses>().Add<TableHashing>().Add<ReplicaHashComparison>()
+        .Add<DryRunProposals>()
         .Add<TableCapacityCheck>().AddSingleton<INodeAdminClient>(static provider => provider.Get<NodeAdminClient>())
         .AddSingleton(provider => provider.Create<MembershipAdmin>(
             (IEnumerable<KeyValuePair<long, string>> nodes) =>

@@ -26,7 +26,7 @@ public sealed partial class TablePuller
     /// Null if the request is accepted, in which case the puller keeps trying until the table is replaced. Otherwise the reason why the
     /// table cannot be replaced.
     /// </returns>
-    public string? AllowAdoptingLeaderSiteCopy()
+    public string? AllowAdoptingLeaderSiteCopy(bool isDryRun = false)
     {
         long revision = group.Reader.Revision;
         if (revision == 0 || Volatile.Read(ref _divergedRevision) != revision)
@@ -39,7 +39,8 @@ public sealed partial class TablePuller
                     + "its replication";
         }
 
-        Volatile.Write(ref _adoptionApprovedRevision, revision);
+        if (!isDryRun)
+            Volatile.Write(ref _adoptionApprovedRevision, revision);
         return null;
     }
 

@@ -108,6 +108,32 @@ internal abstract class Call
     /// <summary>What the call changes, for its line of the audit log. Must not contain keys or values.</summary>
     public string? AuditDetail { get; set; }
 
+    /// <summary>Whether the call makes all its checks, but must change nothing.</summary>
+    public bool IsDryRun { get; private set; }
+
+    /// <summary>Runs the call's handler until it reaches <see cref="EndIfDryRun"/>. Throws if the handler refuses the call.</summary>
+    public async Task DryRunAsync(Func<Task> handler)
+    {
+        IsDryRun = true;
+        // The handler reads the message only when it writes.
+        _ = CommitMessage;
+        try
+        {
+            await handler();
+        }
+        catch (DryRunPassedException)
+        {
+            // All checks have passed.
+        }
+    }
+
+    /// <summary>Call this after the last check and before the first change. In a dry run, it does not return.</summary>
+    public void EndIfDryRun()
+    {
+        if (IsDryRun)
+            throw new DryRunPassedException();
+    }
+
     /// <summary>Call this before sending the result to the client. Idempotent.</summary>
     /// <param name="error">The call's error, or null if it succeeded.</param>
     public Task WriteAuditEntryAsync(ServerError? error)
@@ -116,6 +142,9 @@ internal abstract class Call
         AuditCallback = null;
         return audit?.Invoke(error) ?? Task.CompletedTask;
     }
+
+    // An exception, so that no caller can go on to the steps that follow a commit.
+    private sealed class DryRunPassedException : Exception;
 }
 
 /// <summary>Reserves from the node's budget. The memory stays reserved until the client has received the reply.</summary>

@@ -48,8 +48,8 @@ internal sealed class PeerRequestHandler(
         { HasWithdrawn: true } => CancelRequest(request.Withdrawn),
         { Following: not null } => new() { Following = following.GetLocalStatus() },
         { Catalogue: not null } => new() { Catalogue = follower.PauseGate.GetPauseVerdict() },
-        { Adopt: { } adopt } =>
-            following.StartAdoptingLeaderSiteCopy(tables.GetEvenIfSyncing(adopt.Table)) is { } error
+        _ when (request.Adopt ?? request.AdoptDryRun) is { } adopt =>
+            following.StartAdoptingLeaderSiteCopy(tables.GetEvenIfSyncing(adopt.Table), isDryRun: request.Adopt is null) is { } error
                 ? throw error.ToException()
                 : new() { Adopt = new() },
         { Reach: { } reach } => new() { Reach = new() { Reaches = await CanPullAsync(reach.Table.ToStringUtf8(), token) } },

@@ -63,8 +63,13 @@ internal sealed class ReleaseOperations(
             async Task BeginAsync(ReleaseStateMachine next)
             {
                 next.BeginUnstaging();
-                if (request.DiscardDraft || drafts.FindDraft(table.Name) is null)
-                    return;
+                if (!request.DiscardDraft && drafts.FindDraft(table.Name) is not null)
+                    await RequireUnchangedDraftAsync(next);
+                call.EndIfDryRun();
+            }
+
+            async Task RequireUnchangedDraftAsync(ReleaseStateMachine next)
+            {
                 DraftChanges draft = await drafts.CompareAsync(next.Table, next.Decision, writes: [], deadline);
                 next.Decision.RemovableDraft = draft.Revision;
                 if (draft.Changes.Count > 0)
@@ -292,6 +297,7 @@ internal sealed class ReleaseOperations(
             async Task ApplyStepAsync(ReleaseStateMachine next)
             {
                 await step(table, next, deadline);
+                call.EndIfDryRun();
                 // Set the audit detail before the commit, so that it is logged even if the commit's outcome is unknown.
                 call.AuditDetail = FormatAuditDetail(next.NewEvents.FirstOrDefault(), next.Decision);
             }

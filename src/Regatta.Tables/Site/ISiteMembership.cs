@@ -33,4 +33,8 @@ public interface ISiteMembership
     /// <exception cref="OperationCanceledException">The call was cancelled, but the change might still take effect.</exception>
     /// <exception cref="TimeoutException">No leader confirmed the change in time, but it might still take effect.</exception>
     Task<string?> RemoveAsync(int id, CancellationToken cancellationToken);
+
+    /// <summary>Returns why a change would be refused, as this node sees the site, or null. Changes nothing.</summary>
+    /// <param name="address">The address of a node to add, or empty for a removal.</param>
+    Task<string?> CheckChangeAsync(int id, string address, CancellationToken cancellationToken);
 }

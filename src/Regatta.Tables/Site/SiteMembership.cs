@@ -17,6 +17,8 @@ namespace Regatta.Tables.Site;
 /// </remarks>
 public sealed class SiteMembership : ISiteMembership
 {
+    private const string NoLeaderReason = "the site has no leader that this node can reach";
+
     public const long CatalogueGroupId = 1;
 
     private const int MaxNodes = 7;
@@ -84,6 +86,11 @@ public sealed class SiteMembership : ISiteMembership
     public Task<string?> RemoveAsync(int id, CancellationToken cancellationToken) =>
         SubmitChangeAsync(new NodeChangeRequest(id, ""), cancellationToken);
 
+    public async Task<string?> CheckChangeAsync(int id, string address, CancellationToken cancellationToken) =>
+        Catalogue is { } catalogue && (await catalogue.ReadBarrierAsync(cancellationToken).ConfigureAwait(false)).Succeeded
+            ? (CheckSupported() ?? Plan(catalogue, new NodeChangeRequest(id, address)).Refusal)?.Reason
+            : NoLeaderReason;
+
     /// <summary>Handles a request to add or remove a node, which another node has forwarded.</summary>
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
     internal async Task<ReadOnlyMemory<byte>> HandleAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
@@ -100,7 +107,7 @@ public sealed class SiteMembership : ISiteMembership
     private async Task<string?> SubmitChangeAsync(NodeChangeRequest change, CancellationToken cancellationToken)
     {
         long startedAt = _context.Time.GetTimestamp();
-        string reason = "the site has no leader that this node can reach";
+        string reason = NoLeaderReason;
         while (_context.Time.GetElapsedTime(startedAt) < _context.Options.LeaderWaitTimeout)
         {
             if (Catalogue is { } catalogue && catalogue.IsLeader())
@@ -136,9 +143,16 @@ public sealed class SiteMembership : ISiteMembership
         throw new TimeoutException(reason);
     }
 
-    private Task<Refusal?> ChangeAsync(TableGroup catalogue, NodeChangeRequest change, CancellationToken cancellationToken) =>
-        ChangeAsync(catalogue, list => change.Address.Length > 0 ? Add(list, change.NodeId, change.Address) : Remove(list, change.NodeId),
-            cancellationToken);
+    private Refusal? CheckSupported() =>
+        _network is null ? new Refusal("this node runs without a Raft network, so nodes cannot be added or removed")
+        : _context.Options.Engine.CanChangeMembers ? null
+        : new Refusal($"raft.engine {_context.Options.Engine} does not support adding or removing nodes");
+
+    private (NodeList Next, Refusal? Refusal) Plan(TableGroup catalogue, NodeChangeRequest change)
+    {
+        NodeList list = NodeList.Decode(catalogue.Log.LatestMembers) ?? CreateInitialList();
+        return change.Address.Length > 0 ? Add(list, change.NodeId, change.Address) : Remove(list, change.NodeId);
+    }
 
     private (NodeList Next, Refusal? Refusal) Add(NodeList list, int id, string address)
     {
@@ -210,21 +224,17 @@ public sealed class SiteMembership : ISiteMembership
             id, node?.Address ?? _network?.Addresses.GetValueOrDefault(id) ?? "", state, voterGroupCount, groups.Length, isConnected);
     }
 
-    private async Task<Refusal?> ChangeAsync(
-        TableGroup catalogue, Func<NodeList, (NodeList Next, Refusal? Refusal)> change, CancellationToken cancellationToken)
+    private async Task<Refusal?> ChangeAsync(TableGroup catalogue, NodeChangeRequest change, CancellationToken cancellationToken)
     {
-        if (_network is null)
-            return new Refusal("this node runs without a Raft network, so nodes cannot be added or removed");
-        if (!_context.Options.Engine.CanChangeMembers)
-            return new Refusal($"raft.engine {_context.Options.Engine} does not support adding or removing nodes");
+        if (CheckSupported() is { } unsupported)
+            return unsupported;
         using SemaphoreScope held = await ChangeLock.EnterAsync(cancellationToken).ConfigureAwait(false);
-        NodeList list = NodeList.Decode(catalogue.Log.LatestMembers) ?? CreateInitialList();
-        (NodeList next, Refusal? refusal) = change(list);
+        (NodeList next, Refusal? refusal) = Plan(catalogue, change);
         if (refusal is not null)
             return refusal;
         try
         {
-            await _network.ListenAsync(cancellationToken).ConfigureAwait(false);
+            await _network!.ListenAsync(cancellationToken).ConfigureAwait(false);
         }
         catch (IOException e)
         {

@@ -32,6 +32,8 @@ internal sealed partial class SimulatedHost : ISitePeerRpc, ISiteMembership
 
     public Task<string?> RemoveAsync(int id, CancellationToken cancellationToken) => Fixed;
 
+    public Task<string?> CheckChangeAsync(int id, string address, CancellationToken cancellationToken) => Fixed;
+
     public string GetAddress(long nodeId) => options.Site?.Members.GetValueOrDefault(nodeId) ?? "";
 
     public void SetHandler(Func<ReadOnlyMemory<byte>, CancellationToken, Task<ReadOnlyMemory<byte>>> handler) => _answer = handler;

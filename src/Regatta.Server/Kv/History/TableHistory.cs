@@ -32,7 +32,7 @@ internal abstract record DiffTarget
 internal sealed class TableHistory(
     Authorizer access, ServedTables tables, INodeAdminClient site, WriteGate gate, TableDiffer comparison, ReadScheduler scheduler,
     WriteOriginStamper origins, ReadOnlyCheck readOnly, QuotaCheck quotas, RingAlias alias, CallDeadlinePool deadlines, TimeProvider time,
-    SessionConsistency sessions, RevisionLogPager log)
+    SessionConsistency sessions, RevisionLogPager log, DryRunProposals dryRuns)
 {
     private const int PageBytes = 1 << 20;
 
@@ -111,6 +111,7 @@ internal sealed class TableHistory(
         {
             TableCommand revert = origins.Stamp(CreateRevertTxn(remaining), call);
             using IDisposable? reservation = await quotas.AdmitAsync(call, table, revert, deadline);
+            await dryRuns.EndIfDryRunAsync(call, table.Group, revert, deadline);
             ProposalOutcome outcome =
                 await gate.AwaitAndConfirmWitnessLeaseAsync(table.Group.ProposeAsync(revert, deadline.Token), deadline);
             TxnResult result = outcome.ResultOrThrow<TxnResult>(deadline);

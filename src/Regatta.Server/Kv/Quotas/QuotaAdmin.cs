@@ -15,7 +15,7 @@ namespace Regatta.Server.Kv.Quotas;
 /// </summary>
 internal sealed class QuotaAdmin(
     Authorizer access, TableCatalogue catalogue, ServedTables served, WriteGate gate, QuotaCache quotas, TableSizeMonitor sizes,
-    CallDeadlinePool deadlines, TimeProvider time)
+    DryRunProposals dryRuns, CallDeadlinePool deadlines, TimeProvider time)
 {
     private const int MaxIdentityLength = 512;
 
@@ -40,7 +40,7 @@ internal sealed class QuotaAdmin(
         // Deleting a table does not delete its quota. So an existing quota can be changed or removed even if the table is gone.
         if (catalogue.Find(quota.Table) is null && quotas.Current.MaxBytesOf(quota.Table) is null)
             throw ServerError.TableNotFound.ToException();
-        return await ChangeAsync(QuotaRecords.ToCommand(quota), deadline);
+        return await ChangeAsync(call, QuotaRecords.ToCommand(quota), deadline);
     }
 
     public async Task<QuotaChanged> SetAsync(Call call, WriteRate rate)
@@ -55,7 +55,7 @@ internal sealed class QuotaAdmin(
             throw ServerError.Invalid("a write rate limit cannot apply to a group; name one identity, or * for all identities")
                 .ToException();
         using CallDeadline deadline = deadlines.Start(call);
-        return await ChangeAsync(QuotaRecords.ToCommand(rate), deadline);
+        return await ChangeAsync(call, QuotaRecords.ToCommand(rate), deadline);
     }
 
     /// <summary>
@@ -92,8 +92,9 @@ internal sealed class QuotaAdmin(
             throw NotLeaderSiteError.ToException();
     }
 
-    private async Task<QuotaChanged> ChangeAsync(TableCommand change, CallDeadline deadline)
+    private async Task<QuotaChanged> ChangeAsync(Call call, TableCommand change, CallDeadline deadline)
     {
+        await dryRuns.EndIfDryRunAsync(call, catalogue.Group, change, deadline);
         ProposalOutcome outcome =
             await gate.AwaitAndConfirmWitnessLeaseAsync(catalogue.Group.ProposeAsync(change, deadline.Token), deadline);
         return outcome.Result is PutResult or DeleteRangeResult

@@ -30,7 +30,8 @@ internal sealed class QuotaCheck(
         if (quotaSet.IsEmpty)
             return default;
         long writtenBytes = WriteGrowth.WrittenBytes(command, table.Group.Reader);
-        if (!quotaSet.Rates.IsEmpty && (writtenBytes > 0 || command is GrantLeaseCommand))
+        // A dry run must not use up the rate that the real write needs.
+        if (!quotaSet.Rates.IsEmpty && !call.IsDryRun && (writtenBytes > 0 || command is GrantLeaseCommand))
             ThrowIfRateExceeded(quotaSet, access.GetCaller(call).Name, writtenBytes);
         if (writtenBytes == 0 || quotaSet.MaxBytesOf(table.Name) is not { } maxBytes)
             return default;

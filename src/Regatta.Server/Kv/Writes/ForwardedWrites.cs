@@ -23,6 +23,8 @@ internal sealed class ForwardedWrites(
         if (command is not GrantLeaseCommand)
             router.ThrowIfStalled(table);
         await replies.ReserveForwardedAsync(call, table, command);
+        if (forwarded.IsToGoRegatta && call.IsDryRun)
+            throw new ServerException(ErrorKind.Unimplemented, "the leader site runs Go Regatta, which has no dry runs");
         if (forwarded.IsToGoRegatta)
             return await goWrites.ForwardAsync(forwarded, command, deadline);
 

@@ -17,7 +17,7 @@ namespace Regatta.Server.Kv.Writes;
 internal sealed class LeaderSiteWrites(
     ServedTables tables, WriteGate gate, TxnWorkLimiter cost, SortedReads sorted, WriteOriginStamper origins,
     SessionConsistency sessions, LeaseAuthorizer leases, ReadOnlyCheck readOnly, QuotaCheck quotas, ReplyMemoryReserver replies,
-    ServerOptions options)
+    DryRunProposals dryRuns, ServerOptions options)
 {
     public async ValueTask<WriteResult> ProposeAsync(
         Call call, ByteString name, TableCommand command, long sessionRevision, CallDeadline deadline)
@@ -52,6 +52,7 @@ internal sealed class LeaderSiteWrites(
         if (command is not PutCommand)
             await cost.ThrowIfDeletesTooMuchAsync(reader, command, deadline);
         using IDisposable? reservation = await quotas.AdmitAsync(call, table, command, deadline);
+        await dryRuns.EndIfDryRunAsync(call, table.Group, command, deadline);
         ProposalOutcome outcome =
             await gate.AwaitAndConfirmWitnessLeaseAsync(table.Group.ProposeAsync(origins.Stamp(command, call), deadline.Token), deadline);
         CommandResult result = outcome.Result switch

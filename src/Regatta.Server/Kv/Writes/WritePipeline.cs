@@ -16,7 +16,8 @@ internal sealed class WritePipeline(
     public async ValueTask<WriteResult> ExecuteAsync(Call call, ByteString table, TableCommand command)
     {
         access.Authorize(call, table, command);
-        hotKeys.Record(table, command);
+        if (!call.IsDryRun)
+            hotKeys.Record(table, command);
         long startedAt = traffic.GetWriteStartTimestamp();
         long sessionRevision = await sessions.WaitForSessionTableAsync(call, table);
         RequestValidation.ThrowIfMalformed(table, command);

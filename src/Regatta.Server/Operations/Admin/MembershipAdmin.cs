@@ -52,6 +52,9 @@ internal sealed class MembershipAdmin(
                 "adding a node would leave a port unprotected; "
                 + $"first restart the node that you are connected to with secure settings: {exposed}")
                 .ToException();
+        if (call.IsDryRun && await membership.CheckChangeAsync((int)request.NodeId, request.Address, deadline.Token) is { } refusal)
+            throw ServerError.FailedPrecondition(refusal).ToException();
+        call.EndIfDryRun();
         try
         {
             int id = (int)request.NodeId;

@@ -43,7 +43,7 @@ internal sealed class TableAdmin(
 
         async ValueTask<bool> RunLocallyAsync(CallDeadline deadline)
         {
-            long revision = await DeleteAsync(name, deadline);
+            long revision = await DeleteAsync(call, name, deadline);
             await WaitForReconcileAsync(revision, deadline, $"table '{name}' is deleted; its data is still being removed");
             return true;
         }
@@ -151,13 +151,14 @@ internal sealed class TableAdmin(
         }
     }
 
-    private async Task<long> DeleteAsync(string name, CallDeadline deadline)
+    private async Task<long> DeleteAsync(Call call, string name, CallDeadline deadline)
     {
         while (true)
         {
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
             CatalogueTable table = catalogue.Find(name) ?? throw ServerError.Invalid("table not found").ToException();
             await ThrowIfStagedAsync(name, deadline);
+            call.EndIfDryRun();
             bool isMarked = await deletionFence.AnnounceDeletionAsync(table, deadline.Token);
             ProposalOutcome outcome = await gate.AwaitAndConfirmWitnessLeaseAsync(
                 catalogue.DeleteAsync(table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token), deadline);

@@ -145,9 +145,10 @@ internal sealed class TableMaintenance(
         {
             await table.Group.ReadBarrierOrThrowAsync(deadline);
             long revision = table.Group.Reader.Revision;
-            ServerError? error = await following.AdoptLeaderCopyAsync(table, deadline.Token);
+            ServerError? error = await following.AdoptLeaderCopyAsync(table, call.IsDryRun, deadline.Token);
             if (error is not null)
                 throw error.ToException();
+            call.EndIfDryRun();
             for (int failedChecks = 0; waitForCompletion && table.Group.Reader.Revision == revision;)
             {
                 await Task.Delay(AdoptRetryInterval, time, deadline.Token);
@@ -169,7 +170,8 @@ internal sealed class TableMaintenance(
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.ExpiredError("the table may still be adopted; check with `regatta status`");
+            throw deadline.ExpiredError(
+                call.IsDryRun ? "the dry run did not finish" : "the table may still be adopted; check with `regatta status`");
         }
     }
 

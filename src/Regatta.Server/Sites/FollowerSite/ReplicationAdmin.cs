@@ -70,14 +70,14 @@ internal sealed class ReplicationAdmin(
     /// </summary>
     /// <remarks>If the Raft leader is changing, retries until the deadline.</remarks>
     /// <returns>Null if the replacement has started, otherwise the error.</returns>
-    public async Task<ServerError?> AdoptLeaderCopyAsync(ServedTable table, CancellationToken deadline)
+    public async Task<ServerError?> AdoptLeaderCopyAsync(ServedTable table, bool isDryRun, CancellationToken deadline)
     {
         while (true)
         {
             ChangeWaiter next = new();
             next.Register(leaders.Changed, leadership.Changed);
             bool hasLeader = table.Group.LeaderNodeId != 0;
-            ServerError? error = await TryAdoptLeaderSiteCopyAsync(table, deadline);
+            ServerError? error = await TryAdoptLeaderSiteCopyAsync(table, isDryRun, deadline);
             if (error is not { GeneralKind: ErrorKind.Unavailable })
                 return error;
             await next.WaitAsync(hasLeader ? RetryDelay : Timeout.InfiniteTimeSpan, time, deadline);
@@ -94,33 +94,33 @@ internal sealed class ReplicationAdmin(
     /// <exception cref="ServerException">The table can no longer be replaced.</exception>
     public async Task<string?> RetryAdoptAsync(ServedTable table, CancellationToken deadline)
     {
-        if ((leadership.IsLeaderSite ? StartAdoptingLeaderSiteCopy(table) : follower.PauseGate.PauseError) is { } refusal)
+        if ((leadership.IsLeaderSite ? StartAdoptingLeaderSiteCopy(table, isDryRun: false) : follower.PauseGate.PauseError) is { } refusal)
             throw refusal.ToException();
         // Ignore the error, which can be temporary. A node that has just taken over the table's replication refuses the request until it
         // too has detected that the table has diverged.
-        _ = await AdoptLeaderCopyAsync(table, deadline);
+        _ = await AdoptLeaderCopyAsync(table, isDryRun: false, deadline);
         Following? status = (await GetSiteStatusAsync(deadline)).Tables.FirstOrDefault(row => row.Name == table.Name)?.Following;
         return status?.State is Following.Types.State.LeaderUnreachable or Following.Types.State.Refused ? status.Reason : null;
     }
 
     /// <summary>Works only on the table's Raft leader, which is the node that pulls its changes.</summary>
     /// <returns>Null if the replacement has started, otherwise the error.</returns>
-    public ServerError? StartAdoptingLeaderSiteCopy(ServedTable table) => leadership.IsLeaderSite
+    public ServerError? StartAdoptingLeaderSiteCopy(ServedTable table, bool isDryRun) => leadership.IsLeaderSite
         ? new ServerError(ErrorKind.FailedPrecondition,
             "`regatta table adopt` works only at a follower site, but this is the leader site; "
                 + "run it at the site whose copy of the table you want to replace with the leader site's")
-        : follower.AllowAdoptingLeaderSiteCopy(table.Group.GroupId);
+        : follower.AllowAdoptingLeaderSiteCopy(table.Group.GroupId, isDryRun);
 
     /// <summary>Asks the table's Raft leader, once, to replace the table with the leader site's copy.</summary>
     /// <returns>
     /// Null if the replacement has started, otherwise the error. <see cref="ErrorKind.Unavailable"/> means that no node can start it right
     /// now.
     /// </returns>
-    private async Task<ServerError?> TryAdoptLeaderSiteCopyAsync(ServedTable table, CancellationToken deadline)
+    private async Task<ServerError?> TryAdoptLeaderSiteCopyAsync(ServedTable table, bool isDryRun, CancellationToken deadline)
     {
         long puller = table.Group.LeaderNodeId;
         if (leadership.IsLeaderSite || puller == options.RaftNodeId)
-            return StartAdoptingLeaderSiteCopy(table);
+            return StartAdoptingLeaderSiteCopy(table, isDryRun);
         if (puller == 0)
             return new ServerError(
                 ErrorKind.Unavailable,
@@ -128,13 +128,16 @@ internal sealed class ReplicationAdmin(
                     + "check that a majority of the site's nodes are running, and try again");
         try
         {
-            NodeRequest request = new() { Adopt = new AdoptRequest { Table = ByteString.CopyFromUtf8(table.Name) } };
-            return PeerRpcClient.ErrorOf(await rpc.CallAsync(puller, request, deadline));
+            AdoptRequest adopt = new() { Table = ByteString.CopyFromUtf8(table.Name) };
+            NodeRequest request = isDryRun ? new() { AdoptDryRun = adopt } : new() { Adopt = adopt };
+            ServerError? error = PeerRpcClient.ErrorOf(await rpc.CallAsync(puller, request, deadline));
+            // An older node calls an unknown request invalid.
+            return isDryRun && error is { Kind: ErrorKind.InvalidArgument } ? error with { Kind = ErrorKind.Unimplemented } : error;
         }
         catch (IOException e)
         {
             return new ServerError(ErrorKind.Unavailable,
-                "`regatta table adopt` may or may not have taken effect (see `regatta status`), "
+                (isDryRun ? "the dry run failed, " : "`regatta table adopt` may or may not have taken effect (see `regatta status`), ")
                     + $"because the table's Raft leader, node {puller}, did not answer: {e.Message}");
         }
     }

@@ -97,7 +97,7 @@ internal sealed class SiteFollower
     public bool IsStreaming(long groupId) => _puller.Find(groupId)?.IsStreaming == true;
 
     /// <summary>Lets the leader site's copy replace a diverged table. See <see cref="TablePuller.AllowAdoptingLeaderSiteCopy"/>.</summary>
-    public ServerError? AllowAdoptingLeaderSiteCopy(long groupId)
+    public ServerError? AllowAdoptingLeaderSiteCopy(long groupId, bool isDryRun)
     {
         if (_catalogue.FollowsGoRegatta)
             return new ServerError(ErrorKind.FailedPrecondition, "`regatta table adopt` is not supported, because the leader site runs Go "
@@ -115,7 +115,7 @@ internal sealed class SiteFollower
             return new ServerError(ErrorKind.Unavailable,
                 "cannot adopt the table, because its replication is not running (its Raft leader may be changing); "
                     + "try again, and see `regatta status` if this persists");
-        return puller.AllowAdoptingLeaderSiteCopy() is { } error ? new ServerError(ErrorKind.FailedPrecondition, error) : null;
+        return puller.AllowAdoptingLeaderSiteCopy(isDryRun) is { } error ? new ServerError(ErrorKind.FailedPrecondition, error) : null;
     }
 
     /// <summary>

@@ -1,0 +1,67 @@
+using Google.Protobuf;
+using Google.Protobuf.WellKnownTypes;
+using Grpc.Core;
+using Regatta.Api.Transport;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server;
+using Regatta.Server.Calls;
+using Regatta.Server.Options;
+
+namespace Regatta.Api.V1;
+
+/// <summary>
+/// Serves the dry runs that <see cref="DryRunInterceptor"/> sends, with the handlers of the real methods. List a method only if every
+/// path of its handler reaches <see cref="Call.EndIfDryRun"/> before it changes anything.
+/// </summary>
+internal sealed class DryRunMethods(
+    KvService kv, TablesService tables, ReleaseService releases, HistoryService history, QuotaService quotas, SiteService site,
+    ServerOptions options)
+{
+    // UNIMPLEMENTED would mean that the node is too old for a dry run.
+    private static readonly ServerError TablesDisabledError = ServerError.FailedPrecondition(
+        "this node cannot delete tables, because its tables.enabled setting is false; set it to true, or use another node");
+
+    /// <summary>Binds the methods that follower sites forward.</summary>
+    public void BindForwarded(ServiceBinderBase binder)
+    {
+        Bind(binder, "regatta.v1.KV", nameof(kv.Txn), TxnRequest.Parser, kv.Txn);
+        Bind(binder, "regatta.v1.KV", nameof(kv.DeleteRange), DeleteRangeRequest.Parser, kv.DeleteRange);
+        Bind(binder, "regatta.v1.Tables", nameof(tables.Delete), DeleteTableRequest.Parser, (request, context) =>
+            options.TablesEnabled || IncomingGrpcCall.Of(context).IsFromSite
+                ? tables.Delete(request, context)
+                : throw TablesDisabledError.ToException());
+        Bind(binder, "regatta.v1ext.Releases", nameof(releases.Start), StartReleaseRequest.Parser, releases.Start);
+        Bind(binder, "regatta.v1ext.Releases", nameof(releases.Rollback), RollbackRequest.Parser, releases.Rollback);
+        Bind(binder, "regatta.v1ext.Releases", nameof(releases.Remove), RemoveReleasesRequest.Parser, releases.Remove);
+    }
+
+    public void BindAll(ServiceBinderBase binder)
+    {
+        BindForwarded(binder);
+        Bind(binder, "regatta.v1ext.History", nameof(history.Revert), PastState.Parser, history.Revert);
+        Bind(binder, "regatta.v1ext.Quotas", nameof(quotas.SetSize), SizeQuota.Parser, quotas.SetSize);
+        Bind(binder, "regatta.v1ext.Quotas", nameof(quotas.SetRate), WriteRate.Parser, quotas.SetRate);
+        Bind(binder, "regatta.v1ext.Site", nameof(site.Adopt), AdoptRequest.Parser, site.Adopt);
+        Bind(binder, "regatta.v1ext.Site", nameof(site.ChangeNode), ChangeNodeRequest.Parser, site.ChangeNode);
+    }
+
+    private static void Bind<TRequest>(
+        ServiceBinderBase binder, string service, string name, MessageParser<TRequest> parser,
+        Func<TRequest, ServerCallContext, Task> handler)
+        where TRequest : IMessage<TRequest> => binder.AddMethod(
+        new Method<object, object>(
+            MethodType.Unary, service, name + DryRunInterceptor.MethodSuffix, MarshallerOf(parser), MarshallerOf(Empty.Parser)),
+        (object request, ServerCallContext context) => RunAsync(IncomingGrpcCall.Of(context), () => handler((TRequest)request, context)));
+
+    private static Marshaller<object> MarshallerOf(MessageParser parser) => new(
+        static (message, output) => output.Complete(((IMessage)message).ToByteArray()),
+        input => parser.ParseFrom(input.PayloadAsReadOnlySequence()));
+
+    private static async Task<object> RunAsync(Call call, Func<Task> handler)
+    {
+        await call.DryRunAsync(handler);
+        return new Empty();
+    }
+}
