@@ -158,6 +158,22 @@ public sealed partial class BackupRepository(IBackupStorage storage, TimeProvide
         return problems;
     }
 
+    /// <summary>Checks the tables' files against their hashes, as a restore does. Returns the first problem, or null.</summary>
+    public async Task<string?> FindDamagedFileAsync(IEnumerable<BackedUpTable> tables, CancellationToken token)
+    {
+        BackupVerifier verifier = new(storage);
+        foreach (BackedUpTable table in tables)
+        {
+            foreach (BackedUpFile file in table.Files)
+            {
+                if (await verifier.FindDamageAsync(table, file, token) is { } problem)
+                    return problem;
+            }
+        }
+
+        return null;
+    }
+
     /// <exception cref="BackupException">A file is missing or damaged; nothing was changed.</exception>
     public async Task<RestoredTable> RestoreAsync(
         RestoreCall restore, BackedUpTable table, string name, bool replace, IProgress<BackupProgress> progress, CancellationToken token)

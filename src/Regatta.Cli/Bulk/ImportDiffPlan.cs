@@ -1,4 +1,5 @@
 using Google.Protobuf;
+using Regatta.Core;
 using Regatta.Protocol.Mvcc;
 
 namespace Regatta.Cli.Bulk;
@@ -32,6 +33,12 @@ internal sealed class ImportDiffPlan : IDisposable
     /// <summary>The number of keys with a lease. They belong to running programs, so the plan neither writes nor deletes them.</summary>
     public long SkippedLeasedKeyCount { get; private set; }
 
+    /// <summary>The table's size, as its quota counts it.</summary>
+    public long StoredBytes { get; private set; }
+
+    /// <summary>By how much the puts change <see cref="StoredBytes"/>.</summary>
+    public long GrowthBytes { get; private set; }
+
     public ByteString? LastComparedKey { get; private set; }
 
     public (int Bytes, long Line) LongestKey { get; private set; }
@@ -43,6 +50,8 @@ internal sealed class ImportDiffPlan : IDisposable
         while (_hasCurrentInputRecord && _sortedInput.Current.Key.Span.SequenceCompareTo(stored.Key.Span) < 0)
             AddCreate(token);
         bool isInInput = _hasCurrentInputRecord && _sortedInput.Current.Key.Span.SequenceEqual(stored.Key.Span);
+        long bytes = TableSizeCounter.SizeOfRecord(stored.Key.Span, stored.Value.Span);
+        StoredBytes += bytes;
         if (stored.Lease != 0)
             SkippedLeasedKeyCount++;
         else if (!isInInput)
@@ -50,7 +59,7 @@ internal sealed class ImportDiffPlan : IDisposable
         else if (_sortedInput.Current.Value.Span.SequenceEqual(stored.Value.Span))
             UnchangedCount++;
         else
-            AddPut(_sortedInput.Current with { ExistingModRevision = stored.ModRevision });
+            AddPut(_sortedInput.Current with { ExistingModRevision = stored.ModRevision }, replacedBytes: bytes);
         if (isInInput)
             _hasCurrentInputRecord = _sortedInput.MoveNext();
         LastComparedKey = stored.Key;
@@ -72,14 +81,15 @@ internal sealed class ImportDiffPlan : IDisposable
     private void AddCreate(CancellationToken token)
     {
         token.ThrowIfCancellationRequested();
-        AddPut(_sortedInput.Current);
+        AddPut(_sortedInput.Current, replacedBytes: 0);
         CreateCount++;
         _hasCurrentInputRecord = _sortedInput.MoveNext();
     }
 
-    private void AddPut(in ImportRecord record)
+    private void AddPut(in ImportRecord record, long replacedBytes)
     {
         Puts.Append(record);
+        GrowthBytes += TableSizeCounter.SizeOfRecord(record.Key.Span, record.Value.Span) - replacedBytes;
         if (record.Key.Length > LongestKey.Bytes)
             LongestKey = (record.Key.Length, record.InputLine);
         if (record.Value.Length > LongestValue.Bytes)

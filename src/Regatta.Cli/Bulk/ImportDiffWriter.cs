@@ -18,6 +18,9 @@ internal sealed class ImportDiffWriter(RegattaClient client, ByteString table, B
     private long _conflictCount;
     private ImportDiffFailure? _failure;
 
+    /// <summary>Whether the client only checks its writes, so that its replies say nothing about the compares.</summary>
+    public bool IsDryRun { get; init; }
+
     public long CreatedCount => Volatile.Read(ref _createdCount);
 
     public long UpdatedCount => Volatile.Read(ref _updatedCount);
@@ -126,7 +129,7 @@ internal sealed class ImportDiffWriter(RegattaClient client, ByteString table, B
                 async () => reply = await client.Kv.TxnAsync(request, CancellationToken.None)),
             _ => !HasFailed && !token.IsCancellationRequested);
         // The key can already be as planned, for example by an earlier attempt whose reply was lost.
-        if (!reply.Succeeded && !(batch.Length == 1 && batch[0].IsAlreadyApplied(reply.Responses[0].ResponseRange)))
+        if (!IsDryRun && !reply.Succeeded && !(batch.Length == 1 && batch[0].IsAlreadyApplied(reply.Responses[0].ResponseRange)))
             return false;
         foreach (GuardedKeyWrite change in batch)
             Interlocked.Increment(

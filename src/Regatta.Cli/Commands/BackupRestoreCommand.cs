@@ -2,6 +2,7 @@ using System.Collections.Immutable;
 using System.CommandLine;
 using Grpc.Core;
 using Regatta.Backups;
+using Regatta.Cli.Bulk;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Client;
@@ -57,8 +58,9 @@ internal static class BackupRestoreCommand
                 throw new CommandException(
                     ExitCode.Failed, $"cannot restore table {conflict.TargetName}, because it already exists; nothing was changed",
                     "restore under another name with --as, or replace it with --replace");
-            await DryRunAsync(
-                run, backups, steps.Where(step => step.ReplacesExisting && HasDraftOrRingTable(existingTables, step.TargetName)), token);
+            IEnumerable<PlannedTableRestore> checkedSteps = steps.Where(
+                step => confirmation.IsDryRun(run) || (step.ReplacesExisting && HasDraftOrRingTable(existingTables, step.TargetName)));
+            await DryRunAsync(run, backups, checkedSteps, run.Get(bump), token);
             // Always use the newest access rules. An older backup may contain rights and tokens that have since been revoked.
             RestoreAccessResponse access =
                 await RestoreAccessAsync(run, run.Get(withoutAccess) ? null : backupList.WithNewestAccessRules, isDryRun: true, token);
@@ -68,7 +70,13 @@ internal static class BackupRestoreCommand
             {
                 if (!await confirmation.ConfirmAsync(
                     run, await PlanAsync(run, backup, warnings, rulesBackup, steps, token), "replace", token))
+                {
+                    string? damage = await ProgressDisplay.RunAsync(
+                        run.Context, static () => "checking the backup's files", () => backups.FindDamagedFileAsync(selectedTables, token));
+                    if (damage is not null)
+                        throw new CommandException(ExitCode.Failed, damage, "choose another backup with --backup");
                     return;
+                }
             }
             else if (warnings.Length > 0)
             {
@@ -100,16 +108,17 @@ internal static class BackupRestoreCommand
         tables.Any(other => other.StartsWith(name + '@', StringComparison.Ordinal));
 
     /// <summary>
-    /// Does a dry run of each table's replacement, so that the command fails before changing anything if the site would refuse one of them.
+    /// Does a dry run of each table's restore, so that the command fails before changing anything if the site would refuse one of them.
     /// </summary>
     private static async Task DryRunAsync(
-        CommandInvocation run, BackupRepository backups, IEnumerable<PlannedTableRestore> steps, CancellationToken token)
+        CommandInvocation run, BackupRepository backups, IEnumerable<PlannedTableRestore> steps, ulong bump, CancellationToken token)
     {
-        RestoreCall call = (table, read, callToken) => run.Client.Backups.RestoreAsync(new(table) { DryRun = true }, read, callToken);
+        RestoreCall call = (table, read, callToken) =>
+            run.Client.Backups.RestoreAsync(new(table) { DryRun = true, BumpRevision = bump }, read, callToken);
         foreach (PlannedTableRestore step in steps)
         {
             await BackupProgressDisplay.ShowAsync(run.Context, progress =>
-                backups.RestoreAsync(call, step.Table, step.TargetName, replace: true, progress, token));
+                backups.RestoreAsync(call, step.Table, step.TargetName, step.ReplacesExisting, progress, token));
         }
     }
 

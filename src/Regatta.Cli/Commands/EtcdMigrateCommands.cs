@@ -74,8 +74,8 @@ internal sealed class EtcdMigrateCommands(CommonCliOptions common)
     private Command BuildFinish()
     {
         Flag dryRun = new("--dry-run",
-            "Only check, and exit with 1 if the check fails. During a migration, compares every key with etcd at the same revision. "
-                + "After it, checks that etcd has accepted no later writes.");
+            "Only check, and exit with 1 if the check fails. During a migration, compares every key with etcd at the same revision, "
+                + "and checks that no client writes to etcd. After it, checks that etcd has accepted no later writes.");
         Command command = new(
             "finish",
             "Complete the migration: copy the remaining changes and all leases, verify the table, and make it writable. Disconnect all "

@@ -55,14 +55,15 @@ internal static class LimitCommands
             if (confirmation.IsDryRun(run))
             {
                 await confirmation.ConfirmAsync(run, [$"set {limit} of {name} to {text}"], name, token);
+                await run.CheckAsync(SetAsync);
                 return;
             }
 
-            if (size is not null)
-                await run.Client.Quotas.SetSizeAsync(size, token);
-            if (rate is not null)
-                await run.Client.Quotas.SetRateAsync(rate, token);
+            await SetAsync(run.Client);
             await run.PrintFieldsAsync(("limit", limit), ("subject", name), ("value", text));
+
+            Task SetAsync(RegattaClient client) =>
+                size is null ? client.Quotas.SetRateAsync(rate!, token) : client.Quotas.SetSizeAsync(size, token);
         });
     }
 

@@ -79,7 +79,11 @@ internal static class SiteNodeCommands
             await run.PinSiteAsync(token);
             ulong id = run.Get(nodeId);
             if (!await confirmation.ConfirmAsync(run, DescribeRemoval(id, await ListNodesAsync(run, token)), $"{id}", token))
+            {
+                await run.CheckAsync(client => client.Site.ChangeNodeAsync(id, "", token));
                 return;
+            }
+
             await PrintAsync(run, await RemoveAsync(run, id, token));
         });
     }

@@ -39,19 +39,13 @@ internal static class TableCommands
             string table = run.Get(name);
             string? id = await FindIdAsync();
             AffectedKeyCount keys = await AffectedKeyCount.ReadAsync(run, table, KeySelection.All, Consistency.Global, token);
-            // The server refuses to delete a staged table, so a dry run must fail too. The server makes an exception for a damaged table,
-            // so skip this check if the keys could not be counted.
-            string baseName = table.Split('@')[0];
-            if (confirmation.IsDryRun(run) && keys.IsKnown && await run.IsStagedAsync(baseName, token))
-            {
-                throw new CommandException(
-                    ExitCode.Failed, $"table '{baseName}' uses staged releases, so it cannot be deleted",
-                    $"run `regatta release remove {baseName}` first to turn staged releases off");
-            }
-
             string[] plan = [$"delete table {table}, which has {keys}, at every site", "only a backup can bring it back"];
             if (!await confirmation.ConfirmAsync(run, plan, table, token))
+            {
+                await run.CheckAsync(client => client.Tables.DeleteAsync(table, token));
                 return;
+            }
+
             string? currentId = await FindIdAsync();
             if (currentId != id)
                 throw new CommandException(ExitCode.Failed,
@@ -97,7 +91,11 @@ internal static class TableCommands
             string table = run.Get(name);
             await run.PinSiteAsync(token);
             if (!await confirmation.ConfirmAsync(run, await DescribeAdoptionAsync(run, table, token), table, token))
+            {
+                await run.CheckAsync(client => client.Site.AdoptAsync(table, token));
                 return;
+            }
+
             AdoptResponse reply = await LongRunningCall.RunAsync(
                 run, $"fetching table {table}", client => client.Site.AdoptAsync(table, token), LongRunningCall.TableFetchTimeout);
             await run.PrintFieldsAsync(("adopted", table), ("given_up_revision", reply.Header.Revision));

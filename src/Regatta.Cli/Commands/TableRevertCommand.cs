@@ -1,5 +1,6 @@
 using System.CommandLine;
 using Google.Protobuf;
+using Regatta.Cli.Bulk;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
@@ -58,7 +59,8 @@ internal static class TableRevertCommand
         CommandInvocation run, PastState state, ConfirmationPrompt confirmation, CancellationToken token)
     {
         string table = state.Table.ToStringUtf8();
-        await RequireLeaderSiteAsync(run, confirmation.IsDryRun(run), token);
+        if (!confirmation.IsDryRun(run))
+            await RequireLeaderSiteAsync(run, token);
         List<CompareResponse> pages = await LongRunningCall.RunAsync(
             run, $"comparing table {table}", client => client.History.CompareAsync(state, token).ToListAsync(token).AsTask());
         Difference[] differences = [.. pages.SelectMany(static page => page.Differences)];
@@ -67,6 +69,11 @@ internal static class TableRevertCommand
         {
             ConfirmationPrompt.PrintPlan(run, plan);
             await PrintDifferencesAsync(run, differences);
+            await RequireLeaderSiteAsync(run, token);
+            await run.CheckAsync(
+                run.HasExplicitTimeout ? run.ConnectionOptions : LongRunningCall.WithoutTimeout(run.ConnectionOptions),
+                client => ProgressDisplay.RunAsync(
+                    run.Context, static () => "checking the revert", () => client.History.RevertAsync(state, token)));
             return;
         }
 
@@ -87,8 +94,8 @@ internal static class TableRevertCommand
         }
     }
 
-    /// <summary>Fails early at a follower site, which can plan a revert but cannot execute it. In a dry run, only warns.</summary>
-    private static async Task RequireLeaderSiteAsync(CommandInvocation run, bool isDryRun, CancellationToken token)
+    /// <summary>Fails at a follower site, which can plan a revert but cannot execute it.</summary>
+    private static async Task RequireLeaderSiteAsync(CommandInvocation run, CancellationToken token)
     {
         SitesResponse response = await run.Client.Site.SitesAsync(token);
         if (response.Sites[0].Leads)
@@ -97,9 +104,7 @@ internal static class TableRevertCommand
         string message = $"{response.Sites[0].Name} is a follower site, and a table can be reverted only at the leader site{leader}";
         string hint =
             "run the command with" + (run.SuggestedFlags.ForLeaderSite(response) ?? " the --context or --endpoints of the leader site");
-        if (!isDryRun)
-            throw new CommandException(ExitCode.Failed, message, hint);
-        run.Warn(message, hint);
+        throw new CommandException(ExitCode.Failed, message, hint);
     }
 
     private static string[] DescribePlan(string table, string sourceTable, CompareResponse firstPage, Difference[] differences)

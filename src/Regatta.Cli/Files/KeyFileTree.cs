@@ -59,13 +59,13 @@ internal sealed class KeyFileTree
         !ContentsByKey.ContainsKey(key) && KeyFilePathMapper.MapToPaths([key]).TryGetValue(key, out string? path)
         && _rules.IsIgnored(path, isDirectory: false);
 
-    /// <summary>Applies changes of keys to the directory by writing and deleting their files, one at a time.</summary>
+    /// <summary>Returns the files to write for changes of keys. A null value deletes the file.</summary>
     /// <param name="layout">Maps each key to the relative path of its file.</param>
     /// <exception cref="CommandException">
     /// A path to be written is blocked by a symbolic link, an ignored file, or a file that has no key in the table and is not being
-    /// deleted. Nothing was changed.
+    /// deleted.
     /// </exception>
-    public void ApplyChanges(IReadOnlyList<KeyDiff> changes, Dictionary<ByteString, string> layout)
+    public Dictionary<ByteString, ByteString?> PlanWrites(IReadOnlyList<KeyDiff> changes, Dictionary<ByteString, string> layout)
     {
         HashSet<string> folders = [.. layout.Values.SelectMany(KeyFilePathMapper.GetParents)];
         HashSet<string> files = [.. layout.Values];
@@ -83,6 +83,14 @@ internal sealed class KeyFileTree
                 : throw PathError(path, "is in the way of an exported file, and matches no key in the table", "delete it, or add --prune");
         }
 
+        ThrowOnSymlinks(writes.Keys.Select(key => layout.GetValueOrDefault(key) ?? _pathsByKey[key]));
+        return writes;
+    }
+
+    /// <summary>Writes and deletes the files of <see cref="PlanWrites"/>, one at a time.</summary>
+    public void ApplyWrites(Dictionary<ByteString, ByteString?> writes, Dictionary<ByteString, string> layout)
+    {
+        // A link can have appeared while the operator read the plan.
         ThrowOnSymlinks(writes.Keys.Select(key => layout.GetValueOrDefault(key) ?? _pathsByKey[key]));
         foreach (ByteString key in writes.Keys)
         {

@@ -128,7 +128,11 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
             ImportStatus status = await GetStatusAsync(token);
             ThrowIfSourceMismatch(status);
             if (status.FinishedRevision == 0)
-                return await _verifier.CompareAsync(long.MaxValue, token);
+            {
+                (long revision, long keys, _) = await CheckCutOverAsync(await etcd.GetRevisionAsync(token), token);
+                return (revision, keys);
+            }
+
             await ThrowIfEtcdChangedAsync(status, ExitCode.Failed, token);
             return (status.FinishedRevision, null);
         },
@@ -253,14 +257,21 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
         status = await CatchUpAsync(status, lastRevision, token);
         if (status.FinishedRevision > 0)
             return status;
-        IReadOnlyDictionary<long, long> leases = await etcd.GetLeaseTtlsAsync(await etcd.ListLeaseIdsAsync(token), token);
-        (long revision, long keys) = await _verifier.CompareAsync(long.MaxValue, token);
-        if (await _verifier.FindEtcdWritesAfterAsync(lastRevision, token) is { } writes)
-            throw CreateError($"clients are still writing to etcd: {writes}", "the import is not finished; stop them, and run this again");
+        (long revision, long keys, IReadOnlyDictionary<long, long> leases) = await CheckCutOverAsync(lastRevision, token);
         ReportProgress($"verified {keys} keys at revision {revision}; etcd has {leases.Count} leases");
         return await client.Imports.FinishAsync(
             new ImportFinishRequest { Table = table, Incarnation = status.Incarnation, Revision = revision },
             leases.Select(static lease => new LeaseInfo { Id = lease.Key, TtlSeconds = lease.Value }), token);
+    }
+
+    private async Task<(long Revision, long Keys, IReadOnlyDictionary<long, long> Leases)> CheckCutOverAsync(
+        long lastRevision, CancellationToken token)
+    {
+        IReadOnlyDictionary<long, long> leases = await etcd.GetLeaseTtlsAsync(await etcd.ListLeaseIdsAsync(token), token);
+        (long revision, long keys) = await _verifier.CompareAsync(long.MaxValue, token);
+        if (await _verifier.FindEtcdWritesAfterAsync(lastRevision, token) is { } writes)
+            throw CreateError($"clients are still writing to etcd: {writes}", "the import is not finished; stop them, and run this again");
+        return (revision, keys, leases);
     }
 
     private async Task ThrowIfEtcdChangedAsync(ImportStatus status, int exitCode, CancellationToken token)

@@ -71,9 +71,10 @@ internal static class ExportCommand
         List<string> plan = [$"files in {root}, from {state}: {report.ChangeCountsText}", .. notes];
         if (!prune && tree.ContentsByKey.Keys.Any(key => !state.Pairs.ContainsKey(key)))
             plan.Add("keeping the files that have no key; --prune deletes them");
+        Dictionary<ByteString, ByteString?> writes = tree.PlanWrites(changes, layout);
         if (!await report.ConfirmAsync(confirmation, plan, prompt: changes.Any(static change => change.OldValue is not null), token))
             return;
-        tree.ApplyChanges(changes, layout);
+        tree.ApplyWrites(writes, layout);
         await report.PrintResultAsync(state.Revision);
     }
 

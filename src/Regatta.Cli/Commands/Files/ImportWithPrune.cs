@@ -1,5 +1,6 @@
 using System.Globalization;
 using Google.Protobuf;
+using Grpc.Core;
 using Regatta.Cli.Bulk;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
@@ -40,7 +41,12 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
         await WithProgressAsync("comparing", records.KeyCountUpperBound, () => plan.Puts.Count + plan.UnchangedCount, () =>
             DiffTableWithInputAsync(plan, token));
         if (!await ConfirmAsync(plan, token))
+        {
+            await ThrowIfOverQuotaAsync(plan, token);
+            await _invocation.CheckAsync(dryRunClient => CheckWritesAsync(dryRunClient, plan, concurrency, token));
             return;
+        }
+
 
         ImportDiffWriter writer = new(client, _invocation.TableNameUtf8, policy, concurrency);
         long changeCount = plan.Puts.Count + plan.Deletes.Count;
@@ -56,6 +62,42 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
             ("unchanged", plan.UnchangedCount), ("skipped", writer.ConflictCount + plan.SkippedLeasedKeyCount));
         if (failure is not null)
             throw TranslateError(failure, token);
+    }
+
+    private async Task CheckWritesAsync(RegattaClient dryRunClient, ImportDiffPlan plan, int concurrency, CancellationToken token)
+    {
+        ImportDiffWriter writer = new(dryRunClient, _invocation.TableNameUtf8, policy, concurrency) { IsDryRun = true };
+        ImportDiffFailure? failure = await WithProgressAsync(
+            "checking", plan.Puts.Count + plan.Deletes.Count, () => writer.ProcessedCount, () => writer.RunAsync(plan, token));
+        if (failure is not null)
+            throw failure.Error is RegattaException { Status: StatusCode.Unimplemented } ? failure.Error : TranslateError(failure, token);
+    }
+
+    /// <summary>A node checks each batch of a dry run against the unchanged table, so it cannot see that their sum is too large.</summary>
+    private async Task ThrowIfOverQuotaAsync(ImportDiffPlan plan, CancellationToken token)
+    {
+        long bytes = plan.StoredBytes + plan.GrowthBytes;
+        if (plan.GrowthBytes > 0 && await FindQuotaAsync(token) is { } maxBytes && bytes > maxBytes)
+        {
+            throw new CommandException(
+                ExitCode.Failed,
+                $"the import does not fit into the quota of table '{_invocation.Table}' ({maxBytes} bytes): "
+                    + $"it needs {bytes} bytes, because keys are deleted last",
+                $"use --replace, or raise the quota with `regatta limit set table-size {_invocation.Table} SIZE`");
+        }
+    }
+
+    private async Task<long?> FindQuotaAsync(CancellationToken token)
+    {
+        try
+        {
+            return (await client.Quotas.ListAsync(token)).Sizes.FirstOrDefault(quota => quota.Table == _invocation.Table)?.MaxBytes;
+        }
+        catch (RegattaException e) when (e.Kind == FailureKind.Refused)
+        {
+            _invocation.Warn($"the table's size quota was not checked: {e.Message}");
+            return null;
+        }
     }
 
     private Task<T> WithProgressAsync<T>(string phase, long total, Func<long> getCompleted, Func<Task<T>> work) => ProgressDisplay.RunAsync(
@@ -163,6 +205,6 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
         return new CommandException(
             code == ExitCode.Applied ? ExitCode.OutcomeUnknown : code,
             subject + message,
-            $"the table may have only some of the changes; {hint}");
+            import.Confirmation.IsDryRun(_invocation) ? "nothing was changed" : $"the table may have only some of the changes; {hint}");
     }
 }

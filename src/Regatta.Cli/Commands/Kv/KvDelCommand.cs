@@ -48,10 +48,14 @@ internal static class KvDelCommand
                 AffectedKeyCount keyCount =
                     await AffectedKeyCount.ReadAsync(
                         run, run.ConnectionOptions with { Session = session }, run.Table, keys, Consistency.Global, sessionAborted);
-                if (!await confirmation.ConfirmAsync(run, [.. DescribePlan(run.Table, keyCount)], run.Table, sessionAborted))
-                    return null;
                 // Counting the deleted keys requires read permission, which the user may lack.
                 request.Count |= !keyCount.IsPermissionDenied;
+                if (!await confirmation.ConfirmAsync(run, [.. DescribePlan(run.Table, keyCount)], run.Table, sessionAborted))
+                {
+                    await CheckAsync(run, request, sessionAborted);
+                    return null;
+                }
+
                 using RegattaClient client = new(LongRunningCall.WithStepTimeout(run) with { Session = session });
                 return await DeleteAsync(run, client, request, confirmation, sessionAborted);
             }
@@ -65,6 +69,22 @@ internal static class KvDelCommand
             yield return "if the node refuses so many keys in one revision, they are deleted in parts, which is not atomic";
     }
 
+    // Finding the parts needs the right to read, as counting does.
+    private static bool CanDeleteInParts(DeleteRangeRequest request, RegattaException refusal) =>
+        BatchedRangeDelete.IsTooLarge(refusal) && request is { Count: true, PrevKv: false };
+
+    private static async Task CheckAsync(CommandInvocation run, DeleteRangeRequest request, CancellationToken token)
+    {
+        try
+        {
+            await run.CheckAsync(client => client.Kv.DeleteRangeAsync(request, token));
+        }
+        catch (RegattaException e) when (CanDeleteInParts(request, e))
+        {
+            run.Warn("these keys are too many for one revision, so they would be deleted in parts");
+        }
+    }
+
     private static async Task<DeleteRangeResponse> DeleteAsync(
         CommandInvocation run, RegattaClient client, DeleteRangeRequest request, ConfirmationPrompt confirmation, CancellationToken token)
     {
@@ -72,8 +92,7 @@ internal static class KvDelCommand
         {
             return await client.Kv.DeleteRangeAsync(request, token);
         }
-        // Finding the parts needs the right to read, as counting does.
-        catch (RegattaException e) when (BatchedRangeDelete.IsTooLarge(e) && request is { Count: true, PrevKv: false })
+        catch (RegattaException e) when (CanDeleteInParts(request, e))
         {
             string[] plan =
             [

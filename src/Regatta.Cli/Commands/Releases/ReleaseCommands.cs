@@ -63,11 +63,15 @@ internal static class ReleaseCommands
                 + "the plan and all earlier releases",
                 "watches of the table end, and their clients must read it again",
             ];
+            RemoveReleasesRequest request = new() { Table = table.TableName, DiscardDraft = run.Get(discard) };
             if (!await confirmation.ConfirmAsync(run, plan, table.TableName, token))
+            {
+                await run.CheckAsync(client => client.Releases.RemoveAsync(request, token));
                 return;
+            }
+
             using RegattaClient client = LongRunningCall.CreateClient(run, LongRunningCall.TableFetchTimeout);
-            await client.Releases.RemoveAsync(
-                new RemoveReleasesRequest { Table = table.TableName, DiscardDraft = run.Get(discard) }, token);
+            await client.Releases.RemoveAsync(request, token);
             await run.PrintFieldsAsync(("unstaged", table.TableName));
         });
     }

@@ -75,6 +75,8 @@ internal static class ReleaseStartCommands
                     $"warning: this aborts release {status.Release}; to take back only that one, use `{table.FormatCommand("abort")}`");
             if (await table.ShowAndConfirmAsync(confirmation, status, diff.Changes, notes, prompt: true, token))
                 await table.PrintAsync(await run.Client.Releases.RollbackAsync(request, token));
+            else
+                await run.CheckAsync(client => client.Releases.RollbackAsync(request, token));
         });
     }
 }

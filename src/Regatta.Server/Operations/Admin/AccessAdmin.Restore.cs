@@ -26,13 +26,8 @@ internal sealed partial class AccessAdmin
         using (CallDeadline deadline = deadlines.Start(call))
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         RestoreAccessResponse response = new();
-        AccessPolicy current = writer.ReadPolicy();
-        if (PlanChanges(current) is not [_, ..] plannedChanges)
-            return response;
-        if (isDryRun)
-            writer.ThrowIfLockoutRisk(current, plannedChanges, call);
-        else
-            await writer.ChangeAsync(PlanChanges, call);
+        if (PlanChanges(writer.ReadPolicy()).Length > 0)
+            await writer.ChangeAsync(PlanChanges, call, isDryRun);
         return response;
 
         TxnOp[] PlanChanges(AccessPolicy policy)

@@ -127,10 +127,14 @@ internal sealed partial class TableRestores(
         {
             if (!replaces && catalogue.Find(name) is not null)
                 throw AlreadyExistsError(name).ToException();
-            if (table.DryRun && await staged.FindDecisionAsync(catalogue.Find(name), cancellationToken) is null)
-                return null;
             long firstRevision =
                 breaks.GetBreakRevision(Math.Max(manifest.Applied.Revision, HighestKnownRevision(name)), table.BumpRevision);
+            if (table.DryRun && await staged.FindDecisionAsync(catalogue.Find(name), cancellationToken) is null)
+            {
+                await creator.ThrowIfNoCapacityAsync(cancellationToken);
+                return null;
+            }
+
             Decision? backupDecision = null;
             return customize(new PrefilledTableSpec(
                 name, firstRevision, Import: null,

@@ -25,7 +25,7 @@ namespace Regatta.Server.Operations.Imports;
 internal sealed class TableReplacements(
     TableImports imports, TableRestores restores, StagedTableRestoreGuard staged, TableCatalogue catalogue, IGroupHost groups,
     HistoryBreakProposer breaks, QuotaCheck quotas, ReadScheduler scheduler, CallDeadlinePool deadlines, ServerOptions options,
-    TimeProvider time)
+    PrefilledTableCreator creator, TimeProvider time)
 {
     /// <summary>Each build holds the index and filter of one file in memory.</summary>
     private const int MaxConcurrentBuilds = 4;
@@ -49,6 +49,7 @@ internal sealed class TableReplacements(
         receive = imports.AdmitEach(call, table.Name, receive);
         if (table.DryRun)
         {
+            await creator.ThrowIfNoCapacityAsync(cancellationToken);
             await ReadPagesAsync(cancellationToken).LastAsync(cancellationToken);
         }
         else

@@ -100,7 +100,7 @@ internal sealed partial class SiteAdmin(
         access.CheckTablesToken(call);
         SiteReport[] sites = [.. (await reports.ListAsync(call.Cancellation)).Sites];
         SiteChange change = new();
-        long revision = await rules.ChangeAsync(policy => plan(policy, sites, change = new()) is var ops && isDryRun ? [] : ops, call);
+        long revision = await rules.ChangeAsync(policy => plan(policy, sites, change = new()), call, isDryRun);
         change.Revision = (ulong)revision;
         return change;
     }

@@ -8,7 +8,7 @@ namespace Regatta.Server.Sites.LeaderSite;
 internal sealed partial class AccessWriter
 {
     /// <summary>Refuses a change that could leave no administrator with a lasting credential, or that would cut this node off.</summary>
-    public void ThrowIfLockoutRisk(AccessPolicy before, TxnOp[] changes, Call call)
+    private void ThrowIfLockoutRisk(AccessPolicy before, TxnOp[] changes, Call call)
     {
         AccessPolicy after = changes.Aggregate(before, AccessRecords.Apply);
         // This also stops the second of two administrators who revoke each other's keys at the same time.

@@ -96,7 +96,7 @@ internal sealed partial class AccessWriter(
     /// Changes the access rules or tokens in one transaction, and returns the catalogue's revision. Throws unless this is the leader site.
     /// </summary>
     /// <param name="planChanges">Computes the operations from the current rules and tokens. Called again after a concurrent change.</param>
-    public async Task<long> ChangeAsync(Func<AccessPolicy, TxnOp[]> planChanges, Call call)
+    public async Task<long> ChangeAsync(Func<AccessPolicy, TxnOp[]> planChanges, Call call, bool isDryRun = false)
     {
         gate.ThrowIfHoldingWrites();
         if (!leadership.IsLeaderSite)
@@ -115,6 +115,8 @@ internal sealed partial class AccessWriter(
                 ThrowIfLockoutRisk(policy, ops, call);
             ThrowIfHandoverIsAtRisk(policy, ops);
             ThrowIfLeaseIsAtRisk(policy, ops);
+            if (isDryRun)
+                return catalogue.Group.Reader.Revision;
             Compare unchanged =
                 TableCatalogue.ModRevisionEquals(AccessRecords.RulesVersionKey, version.Found ? version.Header.ModRevision : 0);
             TxnCommand transaction = new(

@@ -81,6 +81,10 @@ internal sealed partial class PrefilledTableCreator(
         }
     }
 
+    /// <summary>For a dry run: throws if a node of the site could not open one more table.</summary>
+    public Task ThrowIfNoCapacityAsync(CancellationToken cancellationToken) =>
+        admission.RunAsync(static () => Task.FromResult(true), cancellationToken);
+
     /// <summary>Fills a new table, which clients cannot see yet, with the files of another table.</summary>
     public async Task InstallFilesAsync(ITableGroup group, ISnapshotFileSet files, CancellationToken cancellationToken)
     {

@@ -85,6 +85,7 @@ internal sealed partial class PromotionCatchUp(
     public async Task<PromotionPlan> PlanAsync(PlanPromotionRequest request, CancellationToken deadline)
     {
         InventoryResult[] remotes = await inventory.QuerySitesAsync(alreadyQueried: [], request.SkipSites, deadline);
+        inventory.ThrowIfSkipsUnknownSite(request.SkipSites, remotes);
         InventoryResponse local = await inventory.GetWithLeaderSiteRevisionsAsync(deadline);
         TableCopyRanking copies = inventory.Compare(local, remotes, request.TrustSites);
         PromotionPlan plan = copies.CreatePlan(served.Snapshot.FaultsAndDamage());

@@ -16,7 +16,7 @@ namespace Regatta.Server.Sites.Promotions;
 internal sealed class SitePromoter(
     PromotionChecks checks, HandoverRequester handover, RecoveryDriver recovery, PromotionCatchUp catchUp, GoRegattaTakeover goHandover,
     PromotionCampaign candidacy, GossipScheduler rounds, Authorizer access, ServedTables served, NodeStallDetector progress,
-    CallDeadlinePool deadlines)
+    HistoryBreakProposer breaks, CallDeadlinePool deadlines)
 {
     private SemaphoreSlim Mutex { get; } = new(1);
 
@@ -28,7 +28,10 @@ internal sealed class SitePromoter(
         using CallDeadline deadline = deadlines.Start(call);
         try
         {
-            switch (await checks.FindCauseAsync(request.FromGoRegatta, request.BumpRevision, deadline))
+            RecoveryCause? cause = await checks.FindCauseAsync(request.FromGoRegatta, request.BumpRevision, deadline);
+            if (cause is not null)
+                breaks.ValidateBump(request.BumpRevision);
+            switch (cause)
             {
                 case RecoveryCause.GoTakeover:
                     return await goHandover.PlanAsync([], deadline.Token);
@@ -36,7 +39,9 @@ internal sealed class SitePromoter(
                     Task<PromotionPlan> plan = catchUp.PlanAsync(request, deadline.Token);
                     await Task.WhenAll(plan, request.WithoutWitnesses ? Task.CompletedTask : candidacy.CheckQuorumAsync(deadline.Token));
                     return new PromotionPlan(await plan) { Witnesses = { candidacy.WitnessNames } };
-                case var cause:
+                default:
+                    if (cause == RecoveryCause.Repromotion && !request.WithoutWitnesses)
+                        await candidacy.CheckQuorumAsync(deadline.Token);
                     return new PromotionPlan
                     {
                         Leads = true,

@@ -1,6 +1,7 @@
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
+using Regatta.Security;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Server.Sites.FollowerSite;
@@ -125,6 +126,19 @@ internal sealed class TableRevisionInventory(
             ? throw ServerError.Invalid($"--trust-sites names '{unknown}', which is not among the sites that this site tried to contact; "
                 + "use a name shown by `regatta site promote --force --dry-run`").ToException()
             : new TableCopyRanking(local, filtered);
+    }
+
+    /// <summary>With a mistyped name, a promotion would take data from the site that the operator wants to leave out.</summary>
+    public void ThrowIfSkipsUnknownSite(IList<string> skipped, IEnumerable<InventoryResult> remotes)
+    {
+        string[] asked = [.. remotes.Select(static node => node.Site).Distinct().Order(StringComparer.Ordinal)];
+        // A registered site that is not asked is skipped anyway.
+        if (skipped.Except(asked).Except(catalogue.AllSiteNodes().Select(static node => node.Name)).FirstOrDefault() is { } unknown)
+        {
+            throw ServerError.Invalid(
+                $"--skip-sites names '{UntrustedText.SanitizeLine(unknown)}', which this site does not know; leave it out"
+                + (asked.Length > 0 ? $", or choose from {NameList.FormatNames(asked)}" : "")).ToException();
+        }
     }
 
     private PromotionSourceTrust ReadTrust() =>
