@@ -147,7 +147,7 @@ internal static class AccessCommands
         {
             string newToken = run.Get(ttl) is { } lifetime
                 ? await run.Client.Access.CreateTokenAsync(
-                    run.Get(identity), DurationArgument.ParseCredentialLifetime(lifetime, "--ttl"), token)
+                    run.Get(identity), DurationArgument.Parse(lifetime, "--ttl", TimeSpan.FromSeconds(1), DurationArgument.MaxAge), token)
                 : await run.Client.Access.CreateTokenAsync(run.Get(identity), token);
             // The simple format prints only the token, so the output can be saved and passed to --token-file.
             await (run.GetFormat() == OutputFormat.Simple

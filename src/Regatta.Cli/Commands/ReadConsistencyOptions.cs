@@ -40,7 +40,7 @@ internal sealed class ReadConsistencyOptions
             Linearizable = consistency != Consistency.Local,
             MinRevision = run.Get(_minRevisionOption),
             MaxStalenessMs = run.Get(_maxStalenessOption) is { } staleness
-                ? (ulong)DurationArgument.Parse(staleness, _maxStalenessOption.Name).TotalMilliseconds
+                ? (ulong)DurationArgument.Parse(staleness, _maxStalenessOption.Name, max: TimeSpan.FromDays(365)).TotalMilliseconds
                 : 0,
         };
     }

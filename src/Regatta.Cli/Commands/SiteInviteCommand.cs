@@ -62,7 +62,7 @@ internal static class SiteInviteCommand
                 Upstream = { CommaList.Split(run.Get(upstream)) },
                 Forward = run.Get(forward),
                 Add = run.Get(add),
-                TtlMs = (ulong)DurationArgument.Parse(run.Get(ttl), ttl.Name).TotalMilliseconds,
+                TtlMs = (ulong)DurationArgument.Parse(run.Get(ttl), ttl.Name, max: TimeSpan.FromDays(1)).TotalMilliseconds,
             };
             InviteResponse reply = await run.Client.Access.InviteAsync(request, token);
             // The simple format prints only the tokens, in the form that --join-file reads.

@@ -1,54 +1,35 @@
-using System.Globalization;
 using Regatta.Cli.Running;
+using Regatta.Protocol;
 
 namespace Regatta.Cli.Input;
 
-/// <summary>Parses a duration argument: a number followed by ms, s, m or h.</summary>
-/// <remarks>
-/// The server has a separate duration parser for its options. Client commands do not reuse it, because loading the server's code would slow
-/// their startup.
-/// </remarks>
+/// <summary>Parses an argument with <see cref="DurationText"/>, and checks its range.</summary>
 internal static class DurationArgument
 {
-    private static readonly (string Suffix, double Seconds)[] Units = [("ms", 0.001), ("s", 1), ("m", 60), ("h", 3600)];
+    /// <summary>The limit for lifetimes and ages.</summary>
+    public static readonly TimeSpan MaxAge = TimeSpan.FromDays(3650);
 
+    private static readonly TimeSpan Min = TimeSpan.FromMilliseconds(1);
+
+    // Well below the longest delay of a timer.
+    private static readonly TimeSpan MaxWait = TimeSpan.FromDays(7);
+
+    /// <summary>Parses how long a command waits.</summary>
     /// <param name="option">The option's name, for the error message.</param>
-    /// <exception cref="CommandException">The text is not a duration.</exception>
-    public static TimeSpan Parse(string text, string option) => TryParse(text, out TimeSpan value)
+    /// <exception cref="CommandException">The text is not a duration, or is out of range.</exception>
+    public static TimeSpan Parse(string text, string option) => Parse(text, option, MaxWait);
+
+    public static TimeSpan Parse(string text, string option, TimeSpan max) => Parse(text, option, Min, max);
+
+    public static TimeSpan Parse(string text, string option, TimeSpan min, TimeSpan max) => TryParse(text, min, max, out TimeSpan value)
         ? value
         : throw CommandException.UsageError(
-            $"{option}: \"{text}\" is not a duration from 1ms to 24h", "use a value such as 500ms, 5s or 1m");
+            $"{option}: \"{text}\" is not a duration from {DurationText.Format(min)} to {DurationText.Format(max)}",
+            "use the units ms, s, m, h and d, as in 5s, 1m30s or 1d");
 
-    /// <summary>Parses the lifetime of a credential, which can also be a whole number of days.</summary>
-    /// <inheritdoc cref="Parse"/>
-    public static TimeSpan ParseCredentialLifetime(string text, string option)
-    {
-        string inHours = text.EndsWith('d') && ushort.TryParse(text[..^1], out ushort days) ? $"{days * 24}h" : text;
-        return TryParse(inHours, TimeSpan.FromSeconds(1), TimeSpan.FromDays(3650), out TimeSpan value)
-            ? value
-            : throw CommandException.UsageError(
-                $"{option}: \"{text}\" is not a duration from 1s to 3650d", "use a value such as 12h or 90d");
-    }
+    /// <summary>Parses a duration from 1 ms to <see cref="MaxAge"/>.</summary>
+    public static bool TryParse(string text, out TimeSpan value) => TryParse(text, Min, MaxAge, out value);
 
-    /// <summary>Parses a duration from 1 ms to 24 hours.</summary>
-    public static bool TryParse(string text, out TimeSpan value) =>
-        TryParse(text, TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(1), out value);
-
-    public static bool TryParse(string text, TimeSpan min, TimeSpan max, out TimeSpan value)
-    {
-        value = default;
-        foreach ((string suffix, double seconds) in Units)
-        {
-            if (!text.EndsWith(suffix, StringComparison.Ordinal))
-                continue;
-            ReadOnlySpan<char> digits = text.AsSpan(0, text.Length - suffix.Length);
-            if (!double.TryParse(digits, NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out double number))
-                continue;
-            if (!(number * seconds >= min.TotalSeconds && number * seconds <= max.TotalSeconds))
-                return false;
-            value = TimeSpan.FromSeconds(number * seconds);
-            return true;
-        }
-        return false;
-    }
+    public static bool TryParse(string text, TimeSpan min, TimeSpan max, out TimeSpan value) =>
+        DurationText.TryParse(text, out value, out _) && value >= min && value <= max;
 }

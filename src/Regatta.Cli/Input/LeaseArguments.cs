@@ -18,5 +18,5 @@ internal static class LeaseArguments
     /// <summary>Parses a duration as a lease TTL, rounded up to whole seconds.</summary>
     /// <exception cref="CommandException">The text is not a duration.</exception>
     public static long ParseTtlSeconds(string duration, string option) =>
-        (long)Math.Ceiling(DurationArgument.Parse(duration, option).TotalSeconds);
+        (long)Math.Ceiling(DurationArgument.Parse(duration, option, DurationArgument.MaxAge).TotalSeconds);
 }

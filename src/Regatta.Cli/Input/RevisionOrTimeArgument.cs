@@ -20,6 +20,6 @@ internal static class RevisionOrTimeArgument
             ? new PastState { TimeMs = time.ToUnixTimeMilliseconds() + (text.Contains('.', StringComparison.Ordinal) ? 0 : 999) }
             : throw CommandException.UsageError(
                 $"--to must be a revision, a time or a duration, not '{text}'",
-                "give a revision (1234), a time (2026-12-24T18:00:00Z), or a duration of up to 24h (90m means 90 minutes ago)");
+                "give a revision (1234), a time (2026-12-24T18:00:00Z), or a duration (90m means 90 minutes ago)");
     }
 }

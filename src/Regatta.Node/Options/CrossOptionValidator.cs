@@ -1,3 +1,4 @@
+using Regatta.Protocol;
 using Regatta.Security.Connections;
 using Regatta.Server;
 using Regatta.Server.Options;

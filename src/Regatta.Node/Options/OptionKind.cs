@@ -2,6 +2,7 @@ using System.Collections.Immutable;
 using System.Globalization;
 using System.Net;
 using Microsoft.Extensions.Logging;
+using Regatta.Protocol;
 using Regatta.Server.Options;
 
 namespace Regatta.Node.Options;

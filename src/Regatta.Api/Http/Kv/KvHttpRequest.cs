@@ -6,9 +6,9 @@ using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
 using Microsoft.AspNetCore.WebUtilities;
 using Regatta.Api.Transport;
+using Regatta.Protocol;
 using Regatta.Server;
 using Regatta.Server.Calls;
-using Regatta.Server.Options;
 
 namespace Regatta.Api.Http.Kv;
 

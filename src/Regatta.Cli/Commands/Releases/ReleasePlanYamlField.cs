@@ -52,8 +52,8 @@ internal sealed record ReleasePlanYamlField(string Name, ConfigElement Node)
         (Scalar is [.. var digits, '%'] ? ParseNumber(digits) : null) ?? throw TypeError("a whole percentage", "20%");
 
     public ulong AsMilliseconds() => DurationArgument.TryParse(Scalar ?? "", TimeSpan.Zero, TimeSpan.FromDays(365), out TimeSpan value)
-        ? (ulong)Math.Round(value.TotalMilliseconds)
-        : throw TypeError("a duration in ms, s, m or h", "10m");
+        ? (ulong)value.TotalMilliseconds
+        : throw TypeError("a duration of up to 365d", "10m");
 
     public CommandException CreateError(string problem, string hint) =>
         CommandException.UsageError($"{Node.SourceLocation}: {KeyFileTree.EscapeForDisplay(problem)}", KeyFileTree.EscapeForDisplay(hint));

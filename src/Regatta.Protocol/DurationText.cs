@@ -1,9 +1,10 @@
 using System.Globalization;
 using System.Text;
 
-namespace Regatta.Server.Options;
+namespace Regatta.Protocol;
 
-/// <summary>Parses and formats durations in Go's notation (100ms, 5s, 1m30s, 12h), extended by the unit d for days.</summary>
+/// <summary>Parses and formats durations in Go's notation (100ms, 1.5s, 1m30s, 12h), extended by the unit d for days.</summary>
+/// <remarks>The one parser for commands, node options, release plans and HTTP parameters. Rounds down to whole milliseconds.</remarks>
 internal static class DurationText
 {
     private static readonly (string Suffix, long Ticks)[] UnitSuffixes =
@@ -17,6 +18,8 @@ internal static class DurationText
         error = "must be a duration, such as 100ms, 5s, 1m30s or 7d";
         value = default;
         ReadOnlySpan<char> rest = text.AsSpan().Trim();
+        if (rest is ['+', ..])
+            rest = rest[1..];
         if (rest.IsEmpty)
             return false;
         long total = 0;
@@ -26,7 +29,7 @@ internal static class DurationText
                 return false;
             total += ticks;
         }
-        value = TimeSpan.FromTicks(total);
+        value = TimeSpan.FromTicks(total - (total % TimeSpan.TicksPerMillisecond));
         error = null;
         return true;
     }
@@ -48,8 +51,9 @@ internal static class DurationText
     private static bool TryReadComponent(ref ReadOnlySpan<char> rest, out long ticks)
     {
         ticks = 0;
-        int digits = rest.IndexOfAnyExceptInRange('0', '9');
-        if (digits <= 0 || !long.TryParse(rest[..digits], NumberStyles.None, CultureInfo.InvariantCulture, out long count))
+        int digits = rest.IndexOfAnyInRange('a', 'z');
+        if (digits <= 0
+            || !decimal.TryParse(rest[..digits].Trim(), NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out decimal count))
             return false;
         foreach ((string suffix, long unit) in UnitSuffixes)
         {
@@ -57,7 +61,7 @@ internal static class DurationText
                 continue;
             if (count > long.MaxValue / unit)
                 return false;
-            ticks = count * unit;
+            ticks = (long)(count * unit);
             rest = rest[(digits + suffix.Length)..];
             return true;
         }
