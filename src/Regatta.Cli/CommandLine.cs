@@ -23,6 +23,9 @@ internal static class CommandLine
         {
             // Stop the parser from expanding @FILE into arguments, because `kv put KEY @FILE` uses that syntax to read a value from a file.
             ParserConfiguration parser = new() { ResponseFileTokenReplacer = null };
+            // Only the command's name is kept: as an option's value, --help would not stop the command from running.
+            if (arguments is ["help", .. var topic])
+                arguments = [.. topic.TakeWhile(static word => !word.StartsWith('-')), "--help"];
             CommonCliOptions common = new(context);
             RootCommand root = CreateRootCommand(context, common, NeedsNodeOptions(arguments));
             if (await new TableAndKeyCompleter(root, parser, common, context).TryPrintAsync(arguments, interrupted))

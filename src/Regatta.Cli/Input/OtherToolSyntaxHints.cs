@@ -11,7 +11,7 @@ internal static class OtherToolSyntaxHints
             "`regatta table revert TABLE KEY` undoes a change to one key; without KEY, it reverts the whole table",
         ("regatta" or "regatta kv", "edit") => "use `regatta kv put KEY --edit`",
         ("regatta kv", "export" or "import") => $"use `regatta {word}`",
-        ("regatta", "version" or "help") => $"use `regatta --{word}`",
+        ("regatta", "version") => "use `regatta --version`",
         ("regatta context", "use") => "`regatta context set NAME` switches to a context",
         (_, "-t" or "--table") when command.Split(' ') is [_, "table" or "release" or "migrate", not "list"] =>
             $"the table is the first argument: `{command} TABLE`",
