@@ -42,9 +42,11 @@ internal static class NodeRunner
         bool areStarted = options.Count == 1;
         ReloadableSettings settings = new(options[0].LogLevel);
         // Nodes that start together cannot reach each other at first, so hide warnings unless startup takes unusually long.
+        // Likewise, the nodes of `regatta dev` lose each other when they stop together.
         using ILoggerFactory loggers = ConsoleLoggingSetup.CreateFactory(
             options[0], settings, context,
-            () => !Volatile.Read(ref areStarted) && clock.GetElapsedTime(startedAt) < StartupWarningMutePeriod);
+            () => (supervisor is not null && stop.IsCancellationRequested)
+                || (!Volatile.Read(ref areStarted) && clock.GetElapsedTime(startedAt) < StartupWarningMutePeriod));
         await using SettingsReloader? reloader = context.Sighup is { } sighup && readSettings is not null
             ? new(sighup, readSettings, options[0], settings, loggers.CreateLogger<SettingsReloader>())
             : null;
