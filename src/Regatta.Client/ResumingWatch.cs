@@ -90,7 +90,8 @@ internal sealed class ResumingWatch(
                 if (message.End is not { } end)
                     return message;
                 Status status = new(GetStatusCode(end), end.Reason);
-                throw new RpcException(status, [ErrorDetails.Trailer(status, end.ErrorReason)]);
+                Dictionary<string, string> metadata = new() { [ErrorDetails.TableKey] = request.Table.ToStringUtf8() };
+                throw new RpcException(status, [ErrorDetails.Trailer(status, end.ErrorReason, metadata)]);
             },
             route,
             token);

@@ -26,9 +26,8 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     public static readonly ServerError LeaseNotFound = new(ErrorKind.LeaseNotFound,
         "there is no such lease; it may have expired or been revoked");
 
-    // These two messages match Go Regatta's exactly, because its clients might compare the text.
+    // This message matches Go Regatta's exactly, because its clients might compare the text.
     public static readonly ServerError TableMustBeSet = Invalid("table must be set");
-    public static readonly ServerError TableNotFound = new(ErrorKind.TableNotFound, "table not found");
 
     /// <summary>Details of the error as name-value pairs, so that clients do not have to parse the message.</summary>
     public ImmutableSortedDictionary<string, string> Metadata { get; init; } = ImmutableSortedDictionary<string, string>.Empty;
@@ -52,6 +51,13 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     };
 
     public static ServerError Invalid(string message) => new(ErrorKind.InvalidArgument, message);
+
+    /// <summary>Go Regatta's clients might compare the message, so the name is in the metadata. A huge name is left out.</summary>
+    public static ServerError TableNotFound(string name)
+    {
+        ServerError error = new(ErrorKind.TableNotFound, ErrorDetails.TableNotFoundMessage);
+        return name.Length <= 2 * TableName.MaxLength ? error.With(ErrorDetails.TableKey, name) : error;
+    }
 
     public static ServerError OtherRing(long revision) =>
         new(ErrorKind.Compacted,

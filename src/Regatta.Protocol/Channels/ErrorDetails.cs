@@ -11,6 +11,11 @@ public static class ErrorDetails
 {
     internal const string MetadataName = "grpc-status-details-bin";
 
+    internal const string TableNotFoundMessage = "table not found";
+
+    /// <summary>The key in an error's metadata for the name of the table that was not found.</summary>
+    internal const string TableKey = "table";
+
     private const string Domain = "regatta";
 
     /// <summary>Creates the gRPC trailer that carries an error's status, reason code and metadata to the client.</summary>

@@ -39,7 +39,7 @@ internal sealed class QuotaAdmin(
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         // Deleting a table does not delete its quota. So an existing quota can be changed or removed even if the table is gone.
         if (catalogue.Find(quota.Table) is null && quotas.Current.MaxBytesOf(quota.Table) is null)
-            throw ServerError.TableNotFound.ToException();
+            throw ServerError.TableNotFound(quota.Table).ToException();
         return await ChangeAsync(call, QuotaRecords.ToCommand(quota), deadline);
     }
 

@@ -56,7 +56,8 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
     /// <exception cref="ServerException">The earlier pages are from another incarnation of the table.</exception>
     public WatchResumePoint GetWatchOrigin(ByteString table, in ReplyHeader page, ListCursor? cursor)
     {
-        Incarnation incarnation = sessions.IncarnationOf(table, page) ?? throw ServerError.TableNotFound.ToException();
+        Incarnation incarnation = sessions.IncarnationOf(table, page)
+            ?? throw ServerError.TableNotFound(table.ToStringUtf8()).ToException();
         WatchResumePoint origin = cursor?.WatchOrigin ?? new(incarnation, new WatchStart(page.Revision + 1, EventsToSkip: 0, Chain: null));
         return origin.Incarnation == incarnation ? origin : throw HistoryChangedError.ToException();
     }

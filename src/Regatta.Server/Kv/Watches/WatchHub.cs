@@ -184,7 +184,7 @@ internal sealed class WatchHub(
             new(watch.Id, ServerError.Unavailable(
                 "the table was removed or replaced on this node while the watch was waiting for its start revision; "
                 + "if the table still exists, start the watch again")),
-        _ => new(watch.Id, ServerError.TableNotFound),
+        _ => new(watch.Id, ServerError.TableNotFound(watch.Table.Name)),
     };
 
     public async ValueTask DisposeAsync()

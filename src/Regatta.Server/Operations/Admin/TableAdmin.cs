@@ -156,7 +156,8 @@ internal sealed class TableAdmin(
         while (true)
         {
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
-            CatalogueTable table = catalogue.Find(name) ?? throw ServerError.Invalid("table not found").ToException();
+            CatalogueTable table = catalogue.Find(name)
+                ?? throw (ServerError.TableNotFound(name) with { Kind = ErrorKind.InvalidArgument }).ToException();
             await ThrowIfStagedAsync(name, deadline);
             call.EndIfDryRun();
             bool isMarked = await deletionFence.AnnounceDeletionAsync(table, deadline.Token);
