@@ -9,11 +9,15 @@ using Regatta.Server.Calls;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Kv.Writes;
 using Regatta.Server.Options;
+using Regatta.Server.Sites;
 
 namespace Regatta.Api.Etcd;
 
-internal sealed class EtcdKvService(EtcdTableIdentity table, WritePipeline writes, ReadPipeline reads, EtcdOptions options) : KV.KVBase
+internal sealed class EtcdKvService(
+    EtcdTableIdentity table, WritePipeline writes, ReadPipeline reads, EtcdOptions options, WriteGate gate, TimeProvider time) : KV.KVBase
 {
+    private static readonly TimeSpan MinTimeForRetry = TimeSpan.FromMilliseconds(500);
+
     public override async Task<RangeResponse> Range(RangeRequest request, ServerCallContext context)
     {
         ThrowIfError(EtcdRequestValidator.Check(request));
@@ -27,13 +31,23 @@ internal sealed class EtcdKvService(EtcdTableIdentity table, WritePipeline write
         ThrowIfError(EtcdRequestValidator.Check(request));
         IncomingGrpcCall call = IncomingGrpcCall.Of(context);
         Query.Sorted query = new(EtcdRequestMapper.ToRangeQuery(request));
-        await reads.IterateAsync(call, table.Name, query, GetReadConsistency(call, request.Serializable), (read, cancellationToken) =>
+        FreshnessRequirement requirement = GetReadConsistency(call, request.Serializable);
+        try
+        {
+            await reads.IterateAsync(call, table.Name, query, requirement, SendAsync);
+        }
+        catch (ServerException e) when (NeededLeaderSite(call, requirement, e))
+        {
+            throw WithReadsHint(e, context);
+        }
+
+        Task SendAsync(ReadResult read, CancellationToken cancellationToken)
         {
             RangeResponse chunk = read.HasMorePages
                 ? EtcdResponseMapper.ToRangeStreamChunk(read.Page!)
                 : EtcdResponseMapper.ToRangeResponse(read.Page!, table.CreateResponseHeader(read.Header));
             return responseStream.WriteAsync(new RangeStreamResponse { RangeResponse = chunk }, cancellationToken);
-        });
+        }
     }
 
     public override async Task<PutResponse> Put(PutRequest request, ServerCallContext context)
@@ -97,11 +111,36 @@ internal sealed class EtcdKvService(EtcdTableIdentity table, WritePipeline write
         }
     }
 
-    private ValueTask<ReadResult> ReadAsync(Query query, bool isSerializable, ServerCallContext context)
+    private async ValueTask<ReadResult> ReadAsync(Query query, bool isSerializable, ServerCallContext context)
     {
         IncomingGrpcCall call = IncomingGrpcCall.Of(context);
-        return reads.ExecuteAsync(call, table.Name, query, GetReadConsistency(call, isSerializable));
+        FreshnessRequirement requirement = GetReadConsistency(call, isSerializable);
+        try
+        {
+            return await reads.ExecuteAsync(call, table.Name, query, requirement);
+        }
+        catch (ServerException e) when (NeededLeaderSite(call, requirement, e))
+        {
+            throw WithReadsHint(e, context);
+        }
     }
+
+    private bool NeededLeaderSite(IncomingGrpcCall call, in FreshnessRequirement requirement, ServerException failure) =>
+        requirement.Consistency == ReadConsistency.Global && !call.IsFromSite && !gate.IsLeaderSite
+        && failure.Error.Kind is ErrorKind.Unavailable or ErrorKind.DeadlineExceeded or ErrorKind.NotLeaderSite;
+
+    /// <summary>
+    /// etcd's Go client, which sends this header, repeats a failed read until its deadline, and then reports only "context deadline
+    /// exceeded". So its last attempt gets UNKNOWN, which it passes on to the user.
+    /// </summary>
+    private bool IsLastAttemptOfGoClient(ServerException failure, ServerCallContext context) =>
+        HttpCallContext.GetHttpContextOf(context).Request.Headers.ContainsKey("client-api-version") && context.Deadline != DateTime.MaxValue
+        && (failure.Error.Kind == ErrorKind.DeadlineExceeded || context.Deadline - time.GetUtcNow().UtcDateTime < MinTimeForRetry);
+
+    private ServerException WithReadsHint(ServerException failure, ServerCallContext context) => new(
+        IsLastAttemptOfGoClient(failure, context) ? ErrorKind.Unknown : failure.Error.Kind,
+        $"{failure.Message}. This read needs the leader site, because etcd.reads is global: set etcd.reads to site on this site's nodes, "
+            + "or ask for a serializable read (etcdctl --consistency=s)");
 
     // A read that another site has forwarded is always a global read, regardless of the etcd.reads option.
     private FreshnessRequirement GetReadConsistency(IncomingGrpcCall call, bool isSerializable) =>

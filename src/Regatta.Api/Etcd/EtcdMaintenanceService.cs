@@ -71,6 +71,7 @@ internal sealed class EtcdMaintenanceService(EtcdTableIdentity table, TableMaint
             Header = table.CreateResponseHeader(header),
             Hash = (uint)read.Chain.Value,
             CompactRevision = read.OldestRevision - 1,
+            HashRevision = request.Revision > 0 ? request.Revision : header.Revision,
         };
     }
 

@@ -13,6 +13,7 @@ using Regatta.Server.Kv.Writes;
 using Regatta.Server.Operations.Admin;
 using Regatta.Server.Operations.Backups;
 using Regatta.Server.Options;
+using Regatta.Server.Sites;
 using Regatta.Server.Sites.Members;
 using ReflectionAlpha = Grpc.Reflection.V1Alpha.ServerReflection;
 
@@ -21,9 +22,10 @@ namespace Regatta.Api.Etcd;
 internal sealed class EtcdServiceFactory(
     WritePipeline writes, ReadPipeline reads, LeaseOperations leases, LockAndElectionQueue queue, WatchHub watches,
     TableMaintenance maintenance, BackupStreamer copies, NodeAdminClient nodes, LocalRaftTerms terms, HealthService health,
-    StreamShutdownCanceller streams, RequireLeaderCheck leaders, Authorizer access, ServerOptions options)
+    StreamShutdownCanceller streams, RequireLeaderCheck leaders, Authorizer access, WriteGate gate, ServerOptions options,
+    TimeProvider time)
 {
-    public EtcdKvService CreateKvService(ByteString table) => new(CreateTableIdentity(table), writes, reads, options.Etcd);
+    public EtcdKvService CreateKvService(ByteString table) => new(CreateTableIdentity(table), writes, reads, options.Etcd, gate, time);
 
     public EtcdLeaseService CreateLeaseService(ByteString table) => new(CreateTableIdentity(table), leases, streams);
 

@@ -38,6 +38,7 @@ internal sealed partial class GrpcPorts(
             addresses.ReplicationUrl = options.ReplicationAdvertiseAddress ?? addresses.UrlOf(ReplicationAddress);
         }
 
+        addresses.PeersUseTls = certificates.PeerCertificates is not null;
         addresses.ArePortsBound = true;
         addresses.ApiAddress = await servers.StartAsync(
             "api.address", options.ApiAddress, certificates.ApiSecurity, V1, AddClientServices, ClientPortConnections, http: null,

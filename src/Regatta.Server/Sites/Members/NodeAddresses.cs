@@ -12,6 +12,9 @@ internal sealed class NodeAddresses(ServerOptions options, ISitePeerRpc link)
 {
     public ListenAddress ApiAddress { get; set; } = options.ApiAddress;
 
+    /// <summary>Whether the nodes of this site use TLS with each other.</summary>
+    public bool PeersUseTls { get; set; }
+
     public string AdvertisedUrl => options.ApiAdvertiseAddress.Length > 0
         ? options.ApiAdvertiseAddress
         : UrlOf(ApiAddress)?.GetLeftPart(UriPartial.Authority) ?? ApiAddress.ToString();

@@ -80,7 +80,10 @@ internal sealed class NodeAdminClient(
         url = await urlTask is { Length: > 0 } currentUrl ? currentUrl : url;
         _etcdMemberCache[(nodeId, table)] = (name, url);
         string[] urls = url.Length > 0 ? [url] : [];
-        return new Member { Id = member.Id, Name = name, PeerURLs = { member.PeerURLs }, ClientURLs = { urls } };
+        // etcd's tools parse these as URLs, and accept only etcd's own schemes.
+        IEnumerable<string> peerUrls = member.PeerURLs.Where(static address => address.Length > 0)
+            .Select(address => $"{(addresses.PeersUseTls ? "https" : "http")}://{address}");
+        return new Member { Id = member.Id, Name = name, PeerURLs = { peerUrls }, ClientURLs = { urls } };
     }
 
     public async Task<long> GetRevisionAtAsync(long nodeId, ServedTable table, DateTimeOffset time, CancellationToken deadline)
