@@ -47,6 +47,7 @@ internal sealed class HealthRequestHandler(
         HealthResponse health =
             HealthDiagnosis.Evaluate(local, [.. fleet.Sites.Skip(1)], sites, fleet.IsPartial, latest.Uptime, leadership.TimeSincePromotion);
         health.Warnings.AddRange(status.TokenExpiryWarnings(canReadAll ? null : access.GetCaller(call).Name));
+        health.Warnings.AddRange(reports.RebuiltSiteWarnings(fleet));
         health.Nodes.AddRange(site.Nodes);
         health.CheckedNodes.AddRange(site.CheckedNodes.Select(static node => (ulong)node));
         health.Tables.AddRange(DescribeTables(call, site.ReplicationStatus).OrderBy(static table => table.Name, StringComparer.Ordinal));

@@ -65,6 +65,14 @@ internal sealed class SiteHealthQueries(
         return response;
     }
 
+    /// <summary>Names the registered sites that a list leaves out as rebuilt. Such a site might only be cut off.</summary>
+    public IEnumerable<string> RebuiltSiteWarnings(SitesResponse list) => gossip.RegisteredNodes()
+        .ExceptBy(list.Sites.Select(static site => site.Id), static node => CommandProtoMapper.Id(node.Site))
+        .Where(node => !placements.IsForgotten(node.Site, node.SiteName) && list.Sites.Any(site => site.Name == node.SiteName))
+        .Take(MaxListedProblems)
+        .Select(static node => $"another site named '{node.SiteName}' is silent, and is not checked. If it still runs, rename it; "
+            + $"if it was replaced, run `regatta site forget {node.Site:N} --force`");
+
     /// <summary>Fetches the latest reports from other nodes, and returns all sites in the form that clients see.</summary>
     public async Task<SitesResponse> ListAsync(CancellationToken cancellationToken)
     {
