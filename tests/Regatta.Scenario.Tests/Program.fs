@@ -71,6 +71,10 @@ let private slowTests =
     [ FencingTests.tests
       PromotionTests.tests
       PlanTests.tests
+      DryRunTests.tests
+      StatusCommandTests.tests
+      EtcdReplyTests.tests
+      LostLeaderSiteTests.tests
       BackupDamageTests.tests
       NodeRemovalTests.tests
       LastDiskTests.tests

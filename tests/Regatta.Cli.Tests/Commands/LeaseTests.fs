@@ -43,6 +43,9 @@ let private leases =
                     code <- getResult.Code
 
                 Expect.equal code ExitCode.NotFound "it has ended"
+                let! long = outputOf (run [ "lease"; "grant"; "48h"; "--timeout"; "7d" ])
+                Expect.stringContains long "ttl_seconds 172800" "a lease of more than a day"
+                let! _ = outputOf (run [ "kv"; "put"; "d"; "1"; "--ttl"; "48h"; "--timeout"; "1m30s" ])
 
                 for arguments, code, reason in
                     [ [ "lease"; "list"; id ], ExitCode.Failed, "there is no such lease; it may have expired or been revoked"
@@ -54,7 +57,7 @@ let private leases =
                       [ "kv"; "put"; "a"; "1"; "--lease"; id; "--ttl"; "9s" ], ExitCode.Failed, "not both"
                       [ "kv"; "put"; "a"; "1"; "--ttl"; "9" ], ExitCode.Usage, "--ttl: \"9\" is not a duration"
                       [ "lease"; "list"; "x" ], ExitCode.Usage, "\"x\" is not a valid lease ID"
-                      [ "lease"; "grant"; "9s"; "-t"; "none" ], ExitCode.Failed, "table not found" ] do
+                      [ "lease"; "grant"; "9s"; "-t"; "none" ], ExitCode.Failed, "table not found: 'none'" ] do
                     let! result = run arguments
                     Expect.equal result.Code code $"%A{arguments}"
                     Expect.stringContains result.Errors reason $"%A{arguments}"

@@ -114,7 +114,12 @@ let private cutAndPromote (terminal: Terminal) =
                 "table revert default --to 0 --context dev-asia"
                 @"^regatta: asia .*\(eu\)\n.*--context dev-eu\n$"
 
-        do! terminal.ExpectOutput "table revert default --to 0 --context dev-asia --dry-run" "with --context dev-eu\nplan: "
+        do!
+            terminal.ExpectExit
+                ExitCode.Failed
+                "table revert default --to 0 --context dev-asia --dry-run"
+                "(?s)plan: .*with --context dev-eu\n"
+
         do! terminal.ExpectOutput "dev set asia cut" "asia +cut off"
         do! terminal.ExpectOutput "kv put --context dev-us color green" "^revision 2"
         do! terminal.ExpectStuckAt "asia" "blue"

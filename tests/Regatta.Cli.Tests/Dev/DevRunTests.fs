@@ -130,7 +130,9 @@ let private twoSites =
 
 /// As a process of its own: the log goes to the process's standard error.
 let private quiet =
-    testCaseTask "regatta dev --sites 2 does not warn of nodes that are still starting" (fun () ->
+    testCaseTask "regatta dev --sites 2 does not warn of nodes that are still starting, or that stop together" (fun () ->
+        Needs.unix "signals"
+
         withTempDirectory (fun directory ->
             task {
                 let start = ProcessStartInfo("dotnet", RedirectStandardOutput = true, RedirectStandardError = true)
@@ -154,11 +156,17 @@ let private quiet =
                     let! next = child.StandardOutput.ReadLineAsync()
                     line <- next
 
-                child.Kill()
+                // SIGTERM takes the path of Ctrl-C, and a process that was started in the background ignores SIGINT.
+                let stoppedAt = DateTime.UtcNow
+                Nodes.Machine.signal Nodes.Signal.terminate child.Id |> ignore
                 let! errors = errors
                 do! child.WaitForExitAsync()
                 Expect.equal line "ready" errors
                 Expect.isFalse (errors.Contains "refused") errors
+                Expect.equal child.ExitCode 0 errors
+
+                for logged in Regex.Matches(errors, @"(?m)^\S+Z(?= )") do
+                    Expect.isLessThan (DateTimeOffset.Parse logged.Value).UtcDateTime stoppedAt $"a line after the signal:\n{errors}"
             }))
 
 let private onPath =

@@ -249,12 +249,14 @@ let private refusals =
                         Expect.stringContains result.Errors part $"%A{arguments}"
                     }
 
-                do! expectRefused "table not found\n  see `regatta table list`" [ "kv"; "put"; "-t"; "nope"; "a"; "b" ]
+                do! expectRefused "table not found: 'nope'\n  see `regatta table list`" [ "kv"; "put"; "-t"; "nope"; "a"; "b" ]
                 do! expectRefused "key length exceeded max allowed value" [ "kv"; "put"; String('k', 1536 * 1024 + 1); "b" ]
                 do! expectRefused "limit must be a positive number" [ "kv"; "get"; "--all"; "--limit"; "-1" ]
                 do! expectRefused "table already exists" [ "table"; "create"; "default" ]
                 do! expectRefused "table name must be" [ "table"; "create"; "a/b" ]
-                do! expectRefused "table not found" [ "table"; "delete"; "nope" ]
+                do! expectRefused "table not found: 'nope'" [ "table"; "delete"; "nope" ]
+                do! expectRefused "table not found: 'nope'" [ "kv"; "watch"; "-t"; "nope"; "a" ]
+                do! expectRefused "table not found: 'nope'" [ "table"; "revert"; "default"; "--like"; "nope" ]
                 let! big = Run.atWithInput site (Array.zeroCreate (2 * 1024 * 1024 + 1)) [ "kv"; "put"; "a"; "-" ]
                 Expect.equal big.Code ExitCode.Failed "a value beyond the limit"
                 Expect.stringContains big.Errors "value length exceeded max allowed value" "why"

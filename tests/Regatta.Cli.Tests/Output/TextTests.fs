@@ -123,7 +123,10 @@ let private arguments =
               Expect.equal (parse "2m") (Some 120000.0) "m"
               Expect.equal (parse "1h") (Some 3600000.0) "h"
 
-              for wrong in [ ""; "5"; "s"; "-1s"; "0s"; "25h"; "1d" ] do
+              for text, seconds in [ "1m30s", 90.; "1d", 86400.; "48h", 172800.; "1d0.5h", 88200.; ".5s", 0.5; " +1 d", 86400. ] do
+                  Expect.equal (parse text) (Some(seconds * 1000.)) text
+
+              for wrong in [ ""; "5"; "s"; ".s"; "-1s"; "0s"; "1m30"; "1m-1s"; "1e3s"; "1,5s"; "1w"; "3651d"; String('9', 25) + "d" ] do
                   Expect.isNone (parse wrong) wrong)
 
           testCase "a correction is only suggested if a similar word exists" (fun () ->

@@ -15,6 +15,19 @@ let private expectUsage (site: FakeSite.Site) (part: string) (arguments: string 
         Expect.isEmpty site.State.Calls "nothing is sent"
     }
 
+let private helpCommand =
+    testCaseTask "`regatta help COMMAND` prints the command's help, and never runs it" (fun () ->
+        task {
+            use! site = FakeSite.start ()
+
+            for words, rest in [ [], []; [ "kv"; "put" ], []; [ "leader" ], []; [ "kv"; "del" ], [ "a"; "--" ] ] do
+                let! expected = Regatta.Testing.Sites.Commands.regatta (String.concat " " (words @ [ "--help" ]))
+                let! actual = Run.at site ("help" :: words @ rest)
+                Expect.equal (actual.Code, actual.Output.Trim()) (ExitCode.Ok, expected.Output.Trim()) $"%A{words}"
+
+            Expect.isEmpty site.State.Calls "nothing is sent"
+        })
+
 let private wrong =
     testCaseTask "A wrong command line is refused with exit code 2 and the reason, and sends nothing" (fun () ->
         task {
@@ -23,6 +36,7 @@ let private wrong =
             do! expectUsage site "`regatta` has no command kw; did you mean kv?" [ "kw" ]
             do! expectUsage site "specify exactly one of `KEY`" [ "kv"; "get" ]
             do! expectUsage site "KEY is missing\n  see `regatta kv put --help`" [ "kv"; "put" ]
+            do! expectUsage site "is not a duration from 1ms to 1d" [ "site"; "invite"; "shop"; "--ttl"; "48h" ]
             do! expectUsage site "either VALUE or --edit" [ "kv"; "put"; "a" ]
             do! expectUsage site "needs a command: set or list" [ "limit" ]
             do! expectUsage site "LIMIT must be site-tables, table-size or write-rate" [ "limit"; "list"; "x" ]
@@ -142,4 +156,4 @@ let private completion =
                 Expect.stringContains script.Output "[suggest:" shell
         })
 
-let all = testList "usage" [ wrong; dashes; version; completion ]
+let all = testList "usage" [ wrong; helpCommand; dashes; version; completion ]

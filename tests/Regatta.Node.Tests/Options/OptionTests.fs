@@ -73,6 +73,7 @@ let private refused =
       "limits.max-key-bytes", "1GiB", "limits.max-key-bytes must be from 1 to 65536, not 1073741824"
       "api.max-concurrent-streams", "0", "api.max-concurrent-streams must be from 1 to 1000000 calls, not 0"
       "api.default-deadline", "0s", "api.default-deadline must be from 1ms to 1h, not 0s"
+      "api.default-deadline", "1.5h", "api.default-deadline must be from 1ms to 1h, not 1h30m"
       "api.default-deadline", "5", "api.default-deadline must be a duration, such as 100ms, 5s, 1m30s or 7d, not \"5\""
       "api.address",
       "https://127.0.0.1:8443",
@@ -298,7 +299,7 @@ let tests =
                   (fun _ -> Seq.empty)
                   (fun milliseconds ->
                       let span = TimeSpan.FromMilliseconds(float milliseconds)
-                      let read, parsed, _ = DurationText.TryParse(DurationText.Format span)
+                      let read, parsed, _ = Regatta.Protocol.DurationText.TryParse(Regatta.Protocol.DurationText.Format span)
                       Expect.equal (read, parsed) (true, span) "read back")
 
           yield

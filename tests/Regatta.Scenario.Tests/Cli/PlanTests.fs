@@ -30,7 +30,9 @@ let private plans =
                 Expect.stringContains refused.Errors "--yes" command
                 Expect.stringContains refused.Errors planned command
                 let! dry = node.Run $"{command} --dry-run --yes"
-                Expect.equal dry.Code ExitCode.Ok $"{command}: {dry.Errors}"
+                // The leader site has nothing to adopt, and cannot lose its only node.
+                let isImpossible = command = "table adopt default" || command = "node remove 1"
+                Expect.equal dry.Code (if isImpossible then ExitCode.Failed else ExitCode.Ok) $"{command}: {dry.Errors}"
                 Expect.stringContains (dry.Output + dry.Errors) planned command
 
             let! deleted = node.Run "kv del a c --yes" |> output

@@ -83,6 +83,7 @@ let private exportAgain =
         Expect.equal (shell.Files "out") [ "a", "1"; "b", "1"; "mine/notes", "mine" ] "without --prune"
 
         List.iter shell.Do [ "kv put a/x 2"; "kv put mine 3" ]
+        shell.ExpectFailure(ExitCode.Usage, "export --dir ~/out --dry-run", "mine/notes is in the way")
         shell.ExpectFailure(ExitCode.Usage, "export --dir ~/out -y", "mine/notes is in the way of an exported file, and matches no key")
         shell.Do "export --dir ~/out --prune -y"
         Expect.equal (shell.Files "out") [ "a/%value", "1"; "a/x", "2"; "b", "1"; "mine", "3" ] "files and folders trade places"

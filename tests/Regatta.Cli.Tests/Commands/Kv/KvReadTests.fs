@@ -45,10 +45,10 @@ let private get =
                   expectOutput "{\"revision\":4,\"count\":0,\"more\":false,\"site\":\"home\"}\n" json
                   Expect.equal site.State.MaxStalenessMs 0UL "none was asked for"
 
-                  for wrong in [ "soon"; "0s"; "25h" ] do
+                  for wrong in [ "soon"; "0s"; "366d" ] do
                       let! refused = Run.at site [ "kv"; "get"; "b"; "--max-staleness"; wrong ]
                       Expect.equal refused.Code ExitCode.Usage wrong
-                      Expect.stringContains refused.Errors $"--max-staleness: \"{wrong}\" is not a duration from 1ms to 24h" wrong
+                      Expect.stringContains refused.Errors $"--max-staleness: \"{wrong}\" is not a duration from 1ms to 365d" wrong
               })
 
           testCaseTask "escapes control characters in values on a terminal" (fun () ->

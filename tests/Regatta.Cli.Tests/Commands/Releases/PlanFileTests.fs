@@ -22,8 +22,8 @@ let private everyField =
     testCase "every field is read with its line, and schemas are relative to the plan" (fun () ->
         let yaml =
             """rings:
-  - { name: canary, sites: [lab], bake: 10m, deadline: 1h }
-  - { name: europe, sites: ["eu-*"], bake: 48h, approve: true }
+  - { name: canary, sites: [lab], bake: 9m60s, deadline: 1h }
+  - { name: europe, sites: ["eu-*"], bake: 2d, approve: true }
   - { name: world }
 checks:
   - { prometheus: "http://p", query: up, min: 0, max: 1.5, allowed-failures: 2 }

@@ -16,6 +16,11 @@ let private itself =
             for node in site do
                 do! node.WaitForReady()
 
+            for node in site do
+                do! node.Run "node remove 3 --dry-run" |> succeeds
+                let! unknown = node.Run "node remove 4 --dry-run"
+                Expect.stringContains unknown.Errors "its nodes are 1, 2, 3" "a dry run for an unknown node"
+
             for id in [ 1; 2 ] do
                 let! listing = site[id - 1].Run $"node remove {id} --yes" |> output
                 let listedIds = [ 1..3 ] |> List.filter (fun other -> listing.Contains $":{site[other - 1].Ports.Raft}")

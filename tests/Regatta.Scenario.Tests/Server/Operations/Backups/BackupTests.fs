@@ -91,6 +91,8 @@ let private backUp (location: string) (key: string) (minutesAgo: int) (names: st
                         member _.Files =
                             V1Ext.TableFiles(
                                 FormatVersion = Regatta.Core.FormatVersion.Current,
+                                HistoryId = bytes (String('h', 16)),
+                                ChainHash = bytes (String('c', 16)),
                                 IsChecked = true,
                                 Epoch = uint64 site.Epoch,
                                 Revision = uint64 revision,

@@ -139,6 +139,10 @@ let private fenced =
                                 return e.Status.Detail.Contains "(the table is fenced)"
                         })
 
+            for node in relay do
+                let! dryRun = node.Run "table adopt default --dry-run"
+                Expect.equal (dryRun.Code, dryRun.Errors) (0, "") "a dry run, which leaves the table fenced"
+
             do! relay.Head.Run "table adopt --yes default" |> succeeds
             do! waitForInterruption "differ from this site's" shop
             do! shop.Run "table adopt --yes default" |> succeeds

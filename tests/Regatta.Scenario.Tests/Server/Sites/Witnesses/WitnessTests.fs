@@ -453,7 +453,7 @@ let private rights =
             do! untilPrints "Healthy" (fun () -> ca.RunAsRoot home "status")
             do! ca.RunAsRoot home "access grant edge * follow" |> succeeds
 
-            for line in [ "access grant standby * follow"; "site forget standby --force --yes" ] do
+            for line in [ "access grant standby * follow"; "site forget standby --force --dry-run"; "site forget standby --force --yes" ] do
                 do! ca.RunAsRoot home line |> expectFailure "would make the leader site stop accepting writes"
 
             use stolen = ca.Dial("edge", home.Ports.Replication)
