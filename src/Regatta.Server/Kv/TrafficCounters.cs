@@ -14,13 +14,17 @@ internal sealed class TrafficCounters(TimeProvider time)
 
     public TimeSpan TotalWriteTime => new(Interlocked.Read(ref _totalWriteTicks));
 
+    public LatencyHistogram WriteLatencies { get; } = new();
+
     public void RecordRead() => Interlocked.Increment(ref _readCount);
 
     public long GetWriteStartTimestamp() => time.GetTimestamp();
 
     public void RecordWrite(long startedAt)
     {
-        Interlocked.Add(ref _totalWriteTicks, time.GetElapsedTime(startedAt).Ticks);
+        TimeSpan latency = time.GetElapsedTime(startedAt);
+        WriteLatencies.Record(latency);
+        Interlocked.Add(ref _totalWriteTicks, latency.Ticks);
         Interlocked.Increment(ref _writeCount);
     }
 }

@@ -22,8 +22,9 @@ internal sealed class MetricSampler(TrafficCounters traffic, TimeProvider time)
     /// <summary>Adds a sample for the time since the previous call. The first call only reads the counters.</summary>
     public void Add(IEnumerable<SiteReport> sites)
     {
-        CounterSnapshot current =
-            new(time.GetTimestamp(), traffic.ReadCount, traffic.WriteCount, traffic.TotalWriteTime, Environment.CpuUsage.TotalTime);
+        CounterSnapshot current = new(
+            time.GetTimestamp(), traffic.ReadCount, traffic.WriteCount, traffic.TotalWriteTime, traffic.WriteLatencies.Snapshot(),
+            Environment.CpuUsage.TotalTime);
         if (_previousCounters is { } previous && current.Timestamp > previous.Timestamp)
             _samples = [.. _samples.TakeLast(MaxSamples - 1), CreateSample(previous, current, sites)];
         _previousCounters = current;
@@ -43,6 +44,10 @@ internal sealed class MetricSampler(TrafficCounters traffic, TimeProvider time)
         };
         if (writes > 0)
             sample.WriteLatencyMs = (current.WriteTime - previous.WriteTime).TotalMilliseconds / writes;
+        if (LatencyHistogram.Percentile(previous.WriteLatencies, current.WriteLatencies, 50) is { } median)
+            sample.WriteLatencyP50Ms = median.TotalMilliseconds;
+        if (LatencyHistogram.Percentile(previous.WriteLatencies, current.WriteLatencies, 99) is { } tail)
+            sample.WriteLatencyP99Ms = tail.TotalMilliseconds;
         sample.Sites.AddRange(sites.Where(static site => site.HasStalenessMs && !HealthDiagnosis.IsSilent(site))
             .Select(StalenessAtReport).OrderByDescending(static site => site.StalenessMs).Take(MaxSitesPerSample));
         return sample;
@@ -52,5 +57,6 @@ internal sealed class MetricSampler(TrafficCounters traffic, TimeProvider time)
     private static SiteStaleness StalenessAtReport(SiteReport site) =>
         new() { Name = site.Name, StalenessMs = site.StalenessMs - Math.Min(site.AgeMs, site.StalenessMs) };
 
-    private sealed record CounterSnapshot(long Timestamp, long ReadCount, long WriteCount, TimeSpan WriteTime, TimeSpan CpuTime);
+    private sealed record CounterSnapshot(
+        long Timestamp, long ReadCount, long WriteCount, TimeSpan WriteTime, long[] WriteLatencies, TimeSpan CpuTime);
 }

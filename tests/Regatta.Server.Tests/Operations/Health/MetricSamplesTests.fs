@@ -35,6 +35,21 @@ let tests =
               Expect.equal (busy.ReadsPerSecond, busy.WritesPerSecond, busy.WriteLatencyMs) (0.25, 0.5, 2000.) "with calls"
               Expect.equal (idle.ReadsPerSecond, idle.WritesPerSecond, idle.HasWriteLatencyMs) (0., 0., false) "without calls")
 
+          testCase "p50 and p99 are within 5% of those of the writes since the previous sample" (fun () ->
+              let time, traffic, samples = started ()
+
+              for latencies, p50, p99 in [ 9e6 :: 0. :: [ 2.0 .. 99.0 ], 50., 99.; [ 0.3; 700.; 0.3 ], 0.3, 700.; [], 0., 0. ] do
+                  for milliseconds in latencies do
+                      let write = traffic.GetWriteStartTimestamp()
+                      time.Advance(TimeSpan.FromMilliseconds(milliseconds: float))
+                      traffic.RecordWrite write
+
+                  time.Advance MetricSampler.Interval
+                  samples.Add []
+                  let sample = Seq.last samples.LastHourSamples
+                  Expect.floatClose { absolute = 0.; relative = 0.05 } sample.WriteLatencyP50Ms p50 "p50"
+                  Expect.floatClose { absolute = 0.; relative = 0.05 } sample.WriteLatencyP99Ms p99 "p99")
+
           testCase "only the last hour is kept" (fun () ->
               let time, _, samples = started ()
 
