@@ -81,8 +81,12 @@ internal sealed class IncomingGrpcCall : Call
         && (value is ["true"] ? true : throw ServerError.Invalid($"the header {ForwardedCallHeaders.AllowForwardHeader} must be true, "
             + "or left out").ToException());
 
-    public override string CommitMessage =>
-        RequestValidation.ValidateCommitMessage(Uri.UnescapeDataString(Headers[ForwardedCallHeaders.WriteMessageHeader].ToString()));
+    public override string CommitMessage
+    {
+        get => field
+            ?? RequestValidation.ValidateCommitMessage(Uri.UnescapeDataString(Headers[ForwardedCallHeaders.WriteMessageHeader].ToString()));
+        set;
+    }
 
     public override SessionToken? Session
     {

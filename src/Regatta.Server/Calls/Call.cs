@@ -78,7 +78,7 @@ internal abstract class Call
 
     /// <summary>The caller's description of its write, for the table's history. Empty if there is none.</summary>
     /// <exception cref="ServerException">The description is too long.</exception>
-    public abstract string CommitMessage { get; }
+    public abstract string CommitMessage { get; set; }
 
     public abstract IReplyMemoryBudget ReplyMemory { get; }
 

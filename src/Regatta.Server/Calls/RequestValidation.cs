@@ -12,7 +12,7 @@ namespace Regatta.Server.Calls;
 /// </summary>
 internal static class RequestValidation
 {
-    private const int MaxCommitMessageBytes = 1024;
+    public const int MaxCommitMessageBytes = 1024;
 
     public static void ThrowIfMalformed(ByteString table, TableCommand command)
     {

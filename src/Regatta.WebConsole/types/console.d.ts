@@ -52,7 +52,6 @@ interface PendingWrite {
   /** Set for a revert: the revision that has this value. */
   revision?: Int64
   warning?: string | false
-  message?: string
 }
 
 type Site = Omit<v1ext.SiteReport, 'ageMs'> & { ageMs?: number }

@@ -83,7 +83,7 @@ export async function keyPane(table, key, isReleased) {
   /** @param {KeyChange} change */
   function revert({ revision, record }) {
     const warning = isDirty && 'Your unsaved edits will be discarded.'
-    change({ verb: 'Revert', base: latest, value: record.value, revision, message: `Revert to revision ${revision}`, warning })
+    change({ verb: 'Revert', base: latest, value: record.value, revision, warning })
   }
 
   /** @param {AbortSignal} signal */

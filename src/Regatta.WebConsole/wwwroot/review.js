@@ -8,8 +8,8 @@ import { size } from './text.js'
 export const leasedKeyMessage = 'This key has a lease, so it cannot be edited here: saving it would stop it from expiring.'
 
 // 340 characters are at most 1,020 bytes; the limit is 1,024.
-/** @param {string} placeholder @param {string} [value] */
-export const messageInput = (placeholder, value) => element('input', { value, maxlength: 340, autofocus: true, placeholder })
+/** @param {string} placeholder */
+export const messageInput = placeholder => element('input', { maxlength: 340, autofocus: true, placeholder })
 
 /**
  * Shows how two values differ. A missing value means that the key does not exist.
@@ -34,12 +34,12 @@ export async function diffView(before, after) {
  * @param {PendingWrite} write
  * @returns The key's new record, null if it was deleted, or undefined if the user has cancelled.
  */
-export async function review(table, { verb, key, base, value, revision, warning, message = '' }) {
+export async function review(table, { verb, key, base, value, revision, warning }) {
   const warningNotice = notice('late')
   const problem = notice('bad')
   const area = element('div')
   const lease = element('p', { class: 'notice late' }, leasedKeyMessage)
-  const text = messageInput('Why are you making this change?', message)
+  const text = messageInput('Why are you making this change?')
   const cancel = button('Cancel', () => dialog.close())
   const submit = element('button', { class: value === null ? 'danger' : 'primary' }, warning ? `${verb} anyway` : verb)
   /** @type {DiffView} */ let view

@@ -23,7 +23,9 @@ let private history =
             let! token = output (leader.Run "access token create alice")
             do! succeeds (leader.Run $"access grant * * admin --token {token}")
             do! succeeds (leader.Run $"kv put a 2 -m 100%%41,größer --token {token}")
-            do! succeeds (follower.Run "table revert default a")
+            do! succeeds (follower.Run "table revert default a -m oops")
+            let longest = String('ü', 512)
+            do! succeeds (follower.Run $"table revert default a -m {longest}")
             let! refused = follower.Run $"kv put a 3 -m {String('ü', 513)}"
             Expect.stringContains refused.Errors "at most 1024 bytes" "a message that is too long"
 
@@ -32,7 +34,7 @@ let private history =
 
             Expect.equal
                 [ for row in rows -> row[2], row[4], row[5] ]
-                [ "-", "1", "through etcd"; "alice", "2", "100%41,größer"; "-", "1", "-" ]
+                [ "-", "1", "through etcd"; "alice", "2", "100%41,größer"; "-", "1", "Revert to revision 2: oops"; "-", "2", longest ]
                 "author, value and message"
 
             Expect.all rows (fun row -> row[1] <> "-") "every change has a time"

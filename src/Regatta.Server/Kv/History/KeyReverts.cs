@@ -85,6 +85,7 @@ internal sealed class KeyReverts(
 
         if (plan.Difference.Keys.Count == 0)
             return plan;
+        TableHistory.LabelRevert(call, $"revision {plan.Difference.EarlierRevision}");
         WriteResult result = await writes.ExecuteAsync(call, table, TableHistory.CreateRevertTxn(plan.Difference.Keys));
         return result.Result is TxnResult { Succeeded: true }
             ? (result.Header, plan.Difference)

@@ -1,3 +1,4 @@
+using System.Text;
 using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Core.Changes;
@@ -106,6 +107,7 @@ internal sealed class TableHistory(
             throw RaftErrors.ExpiredBeforeWrite(deadline);
         }
 
+        LabelRevert(call, state is DiffTarget.OtherTable other ? $"match table {other.Name}" : $"revision {diff.EarlierRevision}");
         KeyDifference[] remaining = [.. diff.Keys];
         while (remaining.Length > 0)
         {
@@ -178,6 +180,14 @@ internal sealed class TableHistory(
     {
         using CallDeadline deadline = deadlines.Start(call);
         await readOnly.ThrowIfReadOnlyAsync(tables.Get(name), deadline);
+    }
+
+    /// <summary>Marks the call's write as a revert in the table's log, unless the caller's message leaves no room for that.</summary>
+    public static void LabelRevert(Call call, string target)
+    {
+        string labelled = $"Revert to {target}" + (call.CommitMessage is { Length: > 0 } message ? $": {message}" : "");
+        if (Encoding.UTF8.GetByteCount(labelled) <= RequestValidation.MaxCommitMessageBytes)
+            call.CommitMessage = labelled;
     }
 
     /// <summary>The transaction applies only if no key has changed since the differences were computed.</summary>
