@@ -109,7 +109,8 @@ let private slowTests =
             Releases.ProofTests.tests
             Releases.SyncTests.tests
             Releases.RollbackTests.tests
-            Releases.TeamTests.tests ] ]
+            Releases.TeamTests.tests
+            Releases.OutputTests.tests ] ]
 #endif
 
 [<EntryPoint>]

@@ -18,17 +18,19 @@ internal static class TableListCommand
 
     public static Command Create(CommonCliOptions common)
     {
+        Flag all = new("--all", "Also list the drafts and rings of staged tables. Formats other than table always do.");
         Flag raft = new("--raft", "Show each table's Raft term and log on the node that answers.");
         Flag watch = new("--watch", "Repeat every second, until Ctrl-C.", "-w");
         Command command = new(
             "list",
             "List the tables with their leader, revision and size, and at a follower site their replication. "
-                + "This is the view of the node that answers. For a health check, use `regatta status`.") { raft, watch };
+                + "This is the view of the node that answers. For a health check, use `regatta status`.") { all, raft, watch };
         return common.SetAction(command, (run, token) =>
         {
+            bool showAll = run.Get(all) || run.GetFormat(OutputFormat.Table) != OutputFormat.Table;
             return run.Get(watch) ? run.RepeatUntilInterruptedAsync(ShowAsync, token) : ShowAsync();
 
-            Task ShowAsync() => run.Get(raft) ? ShowRaftAsync(run, token) : ShowTablesAsync(run, token);
+            Task ShowAsync() => run.Get(raft) ? ShowRaftAsync(run, showAll, token) : ShowTablesAsync(run, showAll, token);
         });
     }
 
@@ -47,7 +49,7 @@ internal static class TableListCommand
         ];
     }
 
-    private static async Task ShowTablesAsync(CommandInvocation run, CancellationToken token)
+    private static async Task ShowTablesAsync(CommandInvocation run, bool showAll, CancellationToken token)
     {
         try
         {
@@ -55,7 +57,8 @@ internal static class TableListCommand
             // An empty list can mean that the node has not received the catalogue of tables yet. ListAsync throws in that case.
             if (health.Tables.Count == 0)
                 await run.Client.Tables.ListAsync(token);
-            await run.PrintRowsAsync(OutputColumns, health.Tables.Select(ToRow));
+            TableFilter filter = new(health.Tables.Select(static table => table.Name), showAll);
+            await run.PrintRowsAsync(OutputColumns, health.Tables.Where(filter.Lists).Select(ToRow));
         }
         catch (RegattaException e) when (e.Status == StatusCode.Unimplemented)
         {
@@ -65,12 +68,14 @@ internal static class TableListCommand
         }
     }
 
-    private static async Task ShowRaftAsync(CommandInvocation run, CancellationToken token)
+    private static async Task ShowRaftAsync(CommandInvocation run, bool showAll, CancellationToken token)
     {
         StatusResponse reply = await run.Client.Cluster.StatusAsync(config: false, token);
+        TableFilter filter = new(reply.Tables.Keys, showAll);
         await run.PrintRowsAsync(
             RaftColumns,
-            reply.Tables.OrderBy(static entry => entry.Key, StringComparer.Ordinal).Select(static entry => ToRow(entry.Key, entry.Value)));
+            reply.Tables.Where(entry => filter.Counts(entry.Key) || entry.Value.Leader is "" or "0")
+                .OrderBy(static entry => entry.Key, StringComparer.Ordinal).Select(static entry => ToRow(entry.Key, entry.Value)));
     }
 
     private static object[] ToRow(string name, TableStatus table) =>

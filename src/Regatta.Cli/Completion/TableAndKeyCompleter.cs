@@ -38,13 +38,14 @@ internal sealed class TableAndKeyCompleter(RootCommand root, ParserConfiguration
         Func<string>? idToken = common.FindSignIn(parsed) is { } signIn ? () => signIn.IdToken : null;
         using CommandInvocation run = new(parsed, common, context) { IdTokenProvider = idToken };
         RegattaClient client = run.Client;
-        // The `release` commands take only plain table names, so do not suggest TABLE@draft or TABLE@RING for them.
-        bool isRelease = parsed.CommandResult.Parent is CommandResult { Command.Name: "release" };
+        // Suggest TABLE@draft and TABLE@RING only after the @. The `release` commands take only plain table names.
+        bool offersDrafts = prefix.Contains('@', StringComparison.Ordinal)
+            && parsed.CommandResult.Parent is not CommandResult { Command.Name: "release" };
         string tableName = parsed.CommandResult.Children.OfType<ArgumentResult>()
             .FirstOrDefault(static argument => argument.Argument.Name == "TABLE")?.Tokens is [var first] ? first.Value : run.Table;
         IEnumerable<string> names = IsTableArgument(symbol)
             ? (await client.Tables.ListAsync(token)).Tables.Select(static table => table.Name)
-                .Where(name => !isRelease || !name.Contains('@', StringComparison.Ordinal))
+                .Where(name => offersDrafts || !name.Contains('@', StringComparison.Ordinal))
             : await KvListCommand.ListChildrenAsync(
                 client, new() { Table = ByteString.CopyFromUtf8(tableName) }, ByteString.CopyFromUtf8(prefix), token)
                 .Take(MaxSuggestions).Select(static key => key.ToStringUtf8()).ToListAsync(token);

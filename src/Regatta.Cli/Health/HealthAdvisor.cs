@@ -37,7 +37,7 @@ internal sealed class HealthAdvisor(SuggestedConnectionFlags hints)
             Kind.LeaderSiteUnreachable when isLocalSite => ("If the leader site is lost for good", "site promote --force --dry-run"),
             Kind.NodeUnreachable => ("Start, reconnect or replace the node", "node list"),
             Kind.NotReady or Kind.Lagging or Kind.LeaderSiteUnreachable => ("See the affected tables", "table list"),
-            Kind.DiskLow => ("Add space, or find large tables and delete keys", "table list"),
+            Kind.DiskLow => ("Add space, or find large tables and delete keys", "table list --all"),
             Kind.DiskFailing => ("Check the node's disk. Replace it only if other nodes or sites have all its data", "node list"),
             Kind.Quota => ("Delete keys, or raise the quota", "limit list table-size"),
             Kind.Diverged when finding.Table.Length == 0 => ("See what a promotion would do", "site promote --force --dry-run"),

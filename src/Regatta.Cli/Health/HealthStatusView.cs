@@ -87,5 +87,6 @@ internal sealed class HealthStatusView
         _ => Health.CheckedNodes.Contains(node.NodeId) ? "up" : "unknown",
     };
 
-    public int CountTablesLedBy(SiteNode node) => Health.Tables.Count(table => table.Leader == node.NodeId);
+    public IEnumerable<string> GetTablesLedBy(SiteNode node) =>
+        Health.Tables.Where(table => table.Leader == node.NodeId).Select(static table => table.Name);
 }

@@ -45,5 +45,5 @@ internal static class MachineReadableStatus
             finding.NextStep.Command];
 
     private static (string, object?)[] ToFields(SiteNode node, HealthStatusView view) =>
-        [("node", node.NodeId), ("address", node.Address), ("state", view.StateOf(node)), ("leads", view.CountTablesLedBy(node))];
+        [("node", node.NodeId), ("address", node.Address), ("state", view.StateOf(node)), ("leads", view.GetTablesLedBy(node).Count())];
 }

@@ -28,12 +28,20 @@ internal sealed class NodeDiagnosticsBundle(Endpoint endpoint)
         NodeDiagnosticsBundle node = new(endpoint);
         using RegattaClient client = new(connection with { Endpoints = [endpoint] });
         await Task.WhenAll(
-            node.CollectFileAsync("health.json", async () => await client.Site.HealthAsync(token)),
+            node.CollectFileAsync("health.json", async () => Redact(await client.Site.HealthAsync(token))),
             node.CollectFileAsync("last-hour.json", async () => await client.Site.GetRecentMetricsAsync(token)),
             node.CollectFileAsync("members.json", async () => node.MemberList = await client.Cluster.MembersAsync(token)),
             node.CollectFileAsync("status.json", async () => node.ExtractMetricsAndLog(await client.Cluster.GetDiagnosticsAsync(token))),
             node.CollectFileAsync("timeline.json", async () => Redact(await client.Site.GetTimelineAsync(token))));
         return node;
+    }
+
+    // A release's message and warnings can quote keys and values.
+    private static HealthResponse Redact(HealthResponse health)
+    {
+        foreach (ReleaseStatus status in health.Releases)
+            status.Releases.Clear();
+        return health;
     }
 
     // The message of a release's step can quote values.

@@ -15,7 +15,7 @@ internal sealed class StatusCommand(CommandInvocation run, HealthAdvisor advisor
 
     public static Command Create(CommonCliOptions common)
     {
-        Flag all = new("--all", "List every problem, site and table, even if they do not fit on one screen.");
+        Flag all = new("--all", "List every problem, site, table, draft and ring, even if they do not fit on one screen.");
         ValueOption<string?> wait = new("--wait", "DURATION", "Wait up to this long for everything to be healthy, then print the status.");
         Flag watch = new("--watch", "Repeat every second, until Ctrl-C.", "-w");
         ValueOption<string?> sites = new("--sites", "SITES",

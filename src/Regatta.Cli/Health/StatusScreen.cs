@@ -13,9 +13,12 @@ internal sealed class StatusScreen(HealthStatusView view, BufferedOutput output,
 {
     private const int MaxProblemsShown = 5;
     private const int MaxSkippedChecksShown = 2;
+    private const int MaxReleasesShown = 3;
     private const int MaxSitesShown = 8;
     private const int MaxTablesShown = 5;
     private const string UnknownCell = "?";
+
+    private readonly TableFilter _tables = new(view.Health.Tables.Select(static table => table.Name), showAll);
 
     public void Write()
     {
@@ -25,17 +28,23 @@ internal sealed class StatusScreen(HealthStatusView view, BufferedOutput output,
         {
             Verdict.Healthy => $"Healthy: {UnitFormatter.FormatCount(health.Sites.Count, "site")}, "
                 + $"{UnitFormatter.FormatCount(health.Sites.Sum(static site => site.Nodes), "node")}, "
-                + $"{UnitFormatter.FormatCount(health.Tables.Count, "table")}.",
+                + $"{UnitFormatter.FormatCount(health.Tables.Count(table => _tables.Counts(table.Name)), "table")}.",
             Verdict.Unhealthy => $"Unhealthy: {UnitFormatter.FormatCount(problems.Length, "problem")}.",
             _ => "Unknown: no problem was found, but not everything could be checked.",
         });
         WriteFindings("PROBLEMS", problems, MaxProblemsShown);
         WriteFindings("NOT CHECKED", [.. view.Findings.Where(static finding => !finding.IsProblem)], MaxSkippedChecksShown);
+        WriteSection(health.Releases.OrderByDescending(static status => status.IsStuck).ToArray(), MaxReleasesShown, shown =>
+        {
+            foreach (ReleaseStatus status in shown)
+                WriteEscaped(new ReleaseSummary(status, now).GetHeadline(withCountdown: true));
+        });
         output.WriteLine("");
         new SiteListPrinter(view.Tree, now).Write(output, view.Sites, showAll ? view.Sites.Count : MaxSitesShown);
         WriteTable(["node", "raft address", "state", "leads"], health.Nodes.Select(ToRow), health.Nodes.Count);
         WriteTable(
-            ["table", "state", "revision", "size", "leader", "staleness"], SortWorstFirst(health.Tables).Select(ToRow), MaxTablesShown);
+            ["table", "state", "revision", "size", "leader", "staleness"],
+            SortWorstFirst(health.Tables.Where(_tables.Lists)).Select(ToRow), MaxTablesShown);
     }
 
     /// <summary>Sorts the least healthy tables first, comparing staleness in whole seconds. Ties go to the larger table.</summary>
@@ -55,7 +64,7 @@ internal sealed class StatusScreen(HealthStatusView view, BufferedOutput output,
     private object?[] ToRow(SiteNode node) =>
     [
         node.NodeId, node.Address.Length > 0 && view.Health.Nodes.Count > 1 ? node.Address : null, view.StateOf(node),
-        view.CountTablesLedBy(node),
+        view.GetTablesLedBy(node).Count(_tables.Counts),
     ];
 
     private void WriteFindings(string heading, HealthFindingView[] findings, int limit) => WriteSection(findings, limit, shown =>

@@ -43,6 +43,10 @@ internal static class ReleaseMessageExtensions
     public static Release? FindRelease(this Decision decision, long releaseId) =>
         decision.Releases.FirstOrDefault(candidate => candidate.Id == releaseId);
 
+    /// <inheritdoc cref="ReleaseNames.Name"/>
+    public static string NameOf(this Decision decision, long releaseId, bool withMessage) =>
+        ReleaseNames.Find(decision.Releases, decision.Log, releaseId).Name(withMessage);
+
     /// <summary>
     /// Whether the release state needs recovery: the table has had a history break since the state was written, or the leader site has
     /// changed while a release is in progress.

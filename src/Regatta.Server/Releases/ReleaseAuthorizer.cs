@@ -3,14 +3,13 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Releases.Judging;
+using static Regatta.Protocol.V1Ext.ReleaseNames;
 
 namespace Regatta.Server.Releases;
 
 /// <summary>Decides who may control a table's releases, and how much of their status each caller sees. Thread-safe.</summary>
 internal sealed class ReleaseAuthorizer(Authorizer access)
 {
-    private const string RedactedText = "(hidden: requires the right to read the whole table)";
-
     private static readonly AccessRights[] StatusRights = [AccessRights.Read, AccessRights.Release, AccessRights.Hotfix];
 
     public void AuthorizeStep(Call call, string table) =>
@@ -33,6 +32,9 @@ internal sealed class ReleaseAuthorizer(Authorizer access)
         if (access.CheckAndAudit(call, [RequiredAccess.OnAnyKey(right, table)]) is { } refusal)
             throw refusal.ToException();
     }
+
+    public bool CanSeeStatus(Call call, string table) =>
+        StatusRights.Any(right => access.Allows(call, RequiredAccess.OnAnyKey(right, table)));
 
     public string GetCallerName(Call call) => access.GetCaller(call).Name;
 

@@ -49,7 +49,7 @@ internal sealed class ReleaseOperations(
             if (!(await catalogue.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
                 throw deadline.ExpiredError(
                     "staged releases are turned off, but the draft may still exist; check with "
-                    + "`regatta table list`", WriteOutcome.Applied);
+                    + "`regatta table list --all`", WriteOutcome.Applied);
             return request.DiscardDraft || catalogue.Find(StagedTableNames.DraftOf(table.Name)) is not { } keptDraft
                 || table.Group.Reader.RevisionScheme.IsStaged
                 ? new RemoveReleasesResponse()
@@ -296,6 +296,7 @@ internal sealed class ReleaseOperations(
 
             async Task ApplyStepAsync(ReleaseStateMachine next)
             {
+                ReviewCheck.ThrowIfOutdated(request, next.Decision);
                 await step(table, next, deadline);
                 call.EndIfDryRun();
                 // Set the audit detail before the commit, so that it is logged even if the commit's outcome is unknown.

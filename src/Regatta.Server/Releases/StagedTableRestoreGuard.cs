@@ -106,7 +106,7 @@ internal sealed class StagedTableRestoreGuard(
         else if (!backup.Plan.IsSameAs(current.Plan))
             yield return "replace its release plan";
         if (backup?.Releases.LastOrDefault(release => IsRolledBackSince(current, release)) is { } rolledBack)
-            yield return $"bring back release {rolledBack.Id}, which was rolled back";
+            yield return $"bring back release {rolledBack.Name(withMessage: false)}, which was rolled back";
         string[] keys = [.. current.Hotfixes.Where(static fix => !fix.IsLifted).Except(backup?.Hotfixes ?? [])
             .Select(static fix => TextExcerpt.Quoted(fix.Key))];
         if (keys.Length > 0)

@@ -154,6 +154,23 @@ let private replication =
                 output
         })
 
+let private staged =
+    testCaseTask "counts drafts and rings only on request, and lists one that has a problem" (fun () ->
+        task {
+            let stale = Following(State = Following.Types.State.Following, StalenessMs = 9000UL)
+            let problems = [ TableHealth(table "a@broken", Fault = "damaged"); TableHealth(table "a@stale", Following = stale) ]
+            use! site = startWithHealth Verdict.Healthy [ leader ] ([ table "a"; table "a@draft"; table "gone@draft" ] @ problems)
+
+            for command in [ [ "status" ]; [ "table"; "list" ] ] do
+                for options in [ []; [ "--all" ]; [ "-o"; "json" ] ] do
+                    let! result = Run.at site (command @ options)
+                    let listed = [ for name in [ "a@draft"; "gone@draft"; "a@broken"; "a@stale" ] -> result.Output.Contains name ]
+                    Expect.equal listed [ not options.IsEmpty; true; true; true ] result.Output
+
+            let! status = Run.at site [ "status" ]
+            Expect.isMatch status.Output @"(?s) 2 tables\..* up +2\n" "the counts"
+        })
+
 let private watchFlagTest (command: string) =
     testCaseTask $"`{command} --watch` repeats every second until it is interrupted" (fun () ->
         task {
@@ -181,4 +198,13 @@ let private watchFlagTest (command: string) =
 let all =
     testList
         "status"
-        [ screen; many; commands; hostile; credentials; waits; replication; watchFlagTest "status"; watchFlagTest "table list" ]
+        [ screen
+          many
+          commands
+          hostile
+          credentials
+          waits
+          replication
+          staged
+          watchFlagTest "status"
+          watchFlagTest "table list" ]

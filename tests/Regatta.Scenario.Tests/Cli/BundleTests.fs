@@ -41,7 +41,8 @@ let private secrets =
                       $"release init flags --plan {plan}"
                       "kv put -t flags@draft planted-key planted-value"
                       "release start flags --yes -m planted-release"
-                      "release abort flags -m planted-reason" ]
+                      "release abort flags -m planted-reason"
+                      "release start flags --yes --insist -m planted-again" ]
 
             do! fleet.WaitForLog "planted-reason"
 

@@ -58,7 +58,8 @@ internal static class ReleaseCommands
             ReleaseStatus status = await table.RequireNoActiveReleaseAsync(token);
             string[] plan =
             [
-                $"table {table.TableName} keeps release {status.Stable} and its hotfixes; writes will reach all sites at once",
+                $"table {table.TableName} keeps release {status.NameOf(status.Stable)} and its hotfixes; "
+                + "writes will reach all sites at once",
                 $"delete {table.DraftTableName}{(run.Get(discard) ? " with any unreleased changes" : "")}, "
                 + "the plan and all earlier releases",
                 "watches of the table end, and their clients must read it again",

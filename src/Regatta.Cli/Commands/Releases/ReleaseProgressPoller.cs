@@ -1,3 +1,4 @@
+using Regatta.Cli.Health;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 using Regatta.Client;
@@ -15,14 +16,15 @@ internal sealed class ReleaseProgressPoller(CommandInvocation run, TableReleaseC
     public async Task PrintProgressUntilDoneAsync(ReleaseStatus status, CancellationToken token)
     {
         // Track the release by its ID, because it may end and another may start between two polls.
-        long id = ReleaseStatusView.GetLatestRelease(status).Id;
+        long id = ReleaseSummary.GetLatestRelease(status).Id;
+        string name = status.NameOf(id);
         OutputFormat format = run.GetFormat(OutputFormat.Table);
-        bool shouldRedraw = format == OutputFormat.Table && run.Context.OutputIsTerminal;
+        string[] shownLines = [];
         ReleaseStatus? previous = null;
         while (status.Release == id && !status.IsStuck)
         {
             // JSON output must be a single document, so it contains only the final status.
-            if (shouldRedraw || (format != OutputFormat.Json && GetProgressKey(status) != GetProgressKey(previous)))
+            if (format == OutputFormat.Table || (format != OutputFormat.Json && GetProgressKey(status) != GetProgressKey(previous)))
                 await ShowAsync();
             (previous, status) = (status, await PollAsync(status, token));
         }
@@ -30,20 +32,30 @@ internal sealed class ReleaseProgressPoller(CommandInvocation run, TableReleaseC
         await ShowAsync();
         if (status.Release == id)
             throw new CommandException(
-                ExitCode.Stuck, $"release {id} is stuck", $"run `{table.FormatCommand("status")}` to see why, and how to end the release");
+                ExitCode.Stuck, $"release {name} is stuck",
+                $"run `{table.FormatCommand("status")}` to see why, and how to end the release");
         State? outcome = status.Releases.FirstOrDefault(release => release.Id == id)?.State;
         if (outcome != State.Completed)
             throw new CommandException(
                 ExitCode.Failed,
-                $"release {id} was {(outcome == State.Aborted ? "aborted" : "lost or replaced before it completed")}; "
+                $"release {name} was {(outcome == State.Aborted ? "aborted" : "lost or replaced before it completed")}; "
                 + (outcome == State.Aborted ? "" : "a forced promotion can cause this; ") + $"see `{table.FormatCommand("status")}`");
 
-        // The parts of the status that trigger a reprint when they change. Not used if the screen is redrawn after every poll.
+        // The parts of the status that trigger a reprint when they change. Used only for the formats that scripts read.
         static (long?, ReleaseVerdict?) GetProgressKey(ReleaseStatus? snapshot) =>
             (snapshot?.Log[^1].Sequence, snapshot?.Judgement?.Verdict);
 
         async Task ShowAsync()
         {
+            if (format == OutputFormat.Table && !run.Context.OutputIsTerminal)
+            {
+                string[] lines = new ReleaseStatusView(status, table, run.Context.Clock.GetUtcNow()).GetProgressLines();
+                foreach (string line in lines.Except(shownLines))
+                    await run.Context.PrintLineAsync(line);
+                shownLines = lines;
+                return;
+            }
+
             await run.ClearScreenAsync();
             await table.PrintAsync(status);
         }
@@ -59,7 +71,7 @@ internal sealed class ReleaseProgressPoller(CommandInvocation run, TableReleaseC
         long id = status.Release;
         if (id == 0)
             return;
-        await run.Context.StandardError.WriteLineAsync($"waiting for release {id}, which is still in progress");
+        await run.Context.StandardError.WriteLineAsync($"waiting for release {status.NameOf(id)}, which is still in progress");
         while (status.Release == id && !status.IsStuck)
             status = await PollAsync(status, token);
     }
@@ -89,7 +101,8 @@ internal sealed class ReleaseProgressPoller(CommandInvocation run, TableReleaseC
             if (run.Context.Clock.GetUtcNow().ToUnixTimeMilliseconds() >= last.DeadlineMs)
                 throw new CommandException(
                     ExitCode.OutcomeUnknown,
-                    $"the outcome of release {last.Release} is unknown: no node reported a current status before the release's deadline; "
+                    $"the outcome of release {last.NameOf(last.Release)} is unknown: "
+                    + "no node reported a current status before the release's deadline; "
                     + $"check with `{table.FormatCommand("status")}`");
         }
     }

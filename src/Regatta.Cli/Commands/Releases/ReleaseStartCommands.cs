@@ -1,4 +1,5 @@
 using System.CommandLine;
+using Regatta.Cli.Health;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Protocol.V1Ext;
@@ -66,13 +67,13 @@ internal static class ReleaseStartCommands
             RollbackRequest request = new() { Table = table.TableName, To = diff.FirstPage.RollbackTo, Now = run.Get(now) };
             List<string> notes =
             [
-                diff.Changes.Count > 0 ? $"roll back to release {request.To}{(request.Now ? ", in all rings at once" : "")}"
-                    : $"nothing to roll back: the table has the content of release {request.To}, apart from hotfixes; "
+                diff.Changes.Count > 0 ? $"roll back to release {status.NameOf(request.To)}{(request.Now ? ", in all rings at once" : "")}"
+                    : $"nothing to roll back: the table has the content of release {status.NameOf(request.To)}, apart from hotfixes; "
                         + "--to selects an earlier release",
             ];
-            if (status.Release != 0 && ReleaseStatusView.GetLatestRelease(status).RollbackTo == 0)
-                notes.Add(
-                    $"warning: this aborts release {status.Release}; to take back only that one, use `{table.FormatCommand("abort")}`");
+            if (status.Release != 0 && ReleaseSummary.GetLatestRelease(status).RollbackTo == 0)
+                notes.Add($"warning: this aborts release {status.NameOf(status.Release)}; "
+                    + $"to take back only that one, use `{table.FormatCommand("abort")}`");
             if (await table.ShowAndConfirmAsync(confirmation, status, diff.Changes, notes, prompt: true, token))
                 await table.PrintAsync(await run.Client.Releases.RollbackAsync(request, token));
             else

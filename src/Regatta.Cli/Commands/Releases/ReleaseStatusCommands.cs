@@ -1,4 +1,5 @@
 using System.CommandLine;
+using Regatta.Cli.Health;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Client;
@@ -41,7 +42,10 @@ internal static class ReleaseStatusCommands
             if (run.Get(release) is not { } id)
             {
                 ReleaseStatus status = await table.GetStatusAsync(token);
-                await run.PrintRowsAsync(["time", "release", "event", "ring", "author", "message"], status.Log.Select(ToRow));
+                bool isForPeople = run.GetFormat(OutputFormat.Table) == OutputFormat.Table;
+                await run.PrintRowsAsync(
+                    ["time", "release", "event", "ring", "author", "message"],
+                    status.Log.Select(entry => ToRow(entry, isForPeople ? status.NameOf(entry.Release) : entry.Release)));
                 return;
             }
 
@@ -53,9 +57,9 @@ internal static class ReleaseStatusCommands
         });
     }
 
-    private static object?[] ToRow(ReleaseEvent entry) =>
+    private static object?[] ToRow(ReleaseEvent entry, object release) =>
     [
-        ResultPrinter.FormatTime(DateTimeOffset.FromUnixTimeMilliseconds(entry.TimeMs)), entry.Release > 0 ? entry.Release : null,
+        ResultPrinter.FormatTime(DateTimeOffset.FromUnixTimeMilliseconds(entry.TimeMs)), entry.Release > 0 ? release : null,
         StateNames.ToSnakeCase(entry.Kind), NullIfEmpty(entry.Ring), entry.HasAuthor ? NullIfEmpty(entry.Author) : "(automatic)",
         NullIfEmpty(entry.Message),
     ];
@@ -66,7 +70,7 @@ internal static class ReleaseStatusCommands
     {
         try
         {
-            return ReleaseStatusView.GetLatestRelease(status) is { State: State.Aborted, RollbackTo: 0 }
+            return ReleaseSummary.GetLatestRelease(status) is { State: State.Aborted, RollbackTo: 0 }
                 && (await table.DiffAsync(new ReleaseDiffRequest(), token)).Changes.Count == 0;
         }
         catch (RegattaException)

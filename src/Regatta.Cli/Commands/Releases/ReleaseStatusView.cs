@@ -10,9 +10,12 @@ namespace Regatta.Cli.Commands.Releases;
 /// <summary>Presents the status of a staged table: as a screen for people, and as fields for scripts.</summary>
 internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient table, DateTimeOffset now)
 {
+    private const string FollowPurpose = "To follow it";
+
     private static readonly string[] HealthEvidenceColumns = ["evidence", "ring", "verdict", "detail"];
 
-    private readonly Release _latestRelease = GetLatestRelease(status);
+    private readonly Release _latestRelease = ReleaseSummary.GetLatestRelease(status);
+    private readonly ReleaseSummary _summary = new(status, now);
 
     public (string, object?)[] Fields =>
     [
@@ -20,9 +23,9 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
         ("release", _latestRelease.Id),
         ("state", StateNames.ToSnakeCase(_latestRelease.State)),
         ("phase", StateNames.ToSnakeCase(status.Phase)),
-        ("ring", CurrentRing?.Name),
+        ("ring", _summary.CurrentRing?.Name),
         ("verdict", status.Judgement is { } judgement ? StateNames.ToSnakeCase(judgement.Verdict) : null),
-        ("bake_left_ms", RemainingBakeMs),
+        ("bake_left_ms", _summary.RemainingBakeMs),
         ("stuck", status.IsStuck),
         ("stable", status.Stable),
     ];
@@ -32,7 +35,7 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
         .. Fields,
         ("author", _latestRelease.Author),
         ("message", _latestRelease.Message),
-        ("abort_reason", AbortEvent?.Message),
+        ("abort_reason", _summary.AbortEvent?.Message),
         ("overridden_guards", _latestRelease.Overridden),
         ("warnings", _latestRelease.Warnings),
         ("deadline", DeadlineText),
@@ -43,26 +46,10 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
         ("next", SuggestNextCommands().Select(static step => ((string, object?)[])[("purpose", step.Purpose), ("command", step.Command)])),
     ];
 
-    private RingPlan? CurrentRing => status.Plan.Rings.FirstOrDefault(ring => ring.Name == status.Ring);
-
-    private RingPlan? NextRing => status.Plan.Rings.ElementAtOrDefault(CurrentRing is { } ring ? status.Plan.Rings.IndexOf(ring) + 1 : 0);
-
-    private bool IsRollback => _latestRelease.RollbackTo > 0;
-
-    private bool IsHeldByHealthVerdict => status is { Phase: ReleasePhase.Baking or ReleasePhase.AwaitingApproval, Judgement.IsHeld: true };
-
     private bool NeedsApproval => status is { Phase: ReleasePhase.AwaitingApproval, IsApproved: false };
 
     private string? DeadlineText =>
         status.DeadlineMs > 0 ? ResultPrinter.FormatTime(DateTimeOffset.FromUnixTimeMilliseconds(status.DeadlineMs)) : null;
-
-    private ReleaseEvent? AbortEvent =>
-        status.Log.LastOrDefault(entry => entry.Kind == ReleaseEvent.Types.Kind.Aborted && entry.Release == _latestRelease.Id);
-
-    /// <summary>The current ring's remaining bake time in milliseconds, or null if the bake timer is not running.</summary>
-    private ulong? RemainingBakeMs => status is { Phase: ReleasePhase.Baking, Judgement.Verdict: ReleaseVerdict.Pass }
-        ? status.BakeMs - (ulong)Math.Clamp(now.ToUnixTimeMilliseconds() - status.Judgement.SinceMs, 0, (long)status.BakeMs)
-        : null;
 
     private IEnumerable<object?[]> HealthEvidenceRows => (status.Judgement?.Evidence ?? []).Select(static item =>
         (object?[])
@@ -73,32 +60,22 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
             item.Detail,
         ]);
 
-    private string ProgressText => status.Phase switch
-    {
-        _ when IsHeldByHealthVerdict => $"is held in ring {status.Ring}",
-        ReleasePhase.Baking when IsRollback => NextRing is null ? "has reached all rings" : $"is rolling back ring {status.Ring}",
-        ReleasePhase.Baking when RemainingBakeMs is > 0 and ulong remainingMs =>
-            $"is baking in ring {status.Ring}, {UnitFormatter.FormatDuration(remainingMs)} left",
-        ReleasePhase.Baking => $"is in ring {status.Ring}, waiting for evidence",
-        ReleasePhase.AwaitingApproval when status.IsApproved => $"is approved, and enters ring {NextRing?.Name} once all evidence passes",
-        ReleasePhase.AwaitingApproval when CurrentRing is null => "overrides a refusal, and needs a second person's approval to start",
-        ReleasePhase.AwaitingApproval => $"has passed ring {status.Ring}, and needs approval to enter ring {NextRing?.Name}",
-        ReleasePhase.Paused => $"is paused in ring {status.Ring}",
-        ReleasePhase.Interrupted => "was interrupted by a restore or a change of leader site",
-        ReleasePhase.Removing => "is the last one: staged releases are being turned off",
-        _ when AbortEvent is { Ring.Length: > 0 } abort => $"was aborted in ring {abort.Ring}",
-        _ => _latestRelease.State == State.Aborted ? "was aborted" : "is complete",
-    };
-
-    /// <summary>The release in progress, or else the most recent one.</summary>
-    public static Release GetLatestRelease(ReleaseStatus status) =>
-        status.Releases.FirstOrDefault(release => release.Id == status.Release) ?? status.Releases[^1];
+    /// <summary>The screen without its tables, and without anything that changes merely because time passes.</summary>
+    public string[] GetProgressLines() =>
+    [
+        _summary.GetHeadline(withCountdown: false),
+        .. FormatDetails(GetDetails()),
+        .. FormatDetails((status.Judgement?.Evidence ?? []).Where(static item => item.Verdict != ReleaseVerdict.Pass || item.IsPending)
+            .Select(static item => (item.Verdict == ReleaseVerdict.Fail ? "Failed" : "Waiting", $"ring {item.Ring}: {item.Detail}"))),
+        .. SuggestNextCommands().Where(static step => step.Purpose != FollowPurpose)
+            .Select(static step => $"  {step.Purpose}: {step.Command}"),
+    ];
 
     public void WriteScreen(BufferedOutput output)
     {
-        output.WriteLine($"Release {_latestRelease.Id} of table {status.Table} {(status.IsStuck ? "is stuck: it " : "")}{ProgressText}.");
-        foreach ((string label, string text) in GetDetails().Where(static detail => detail.Text.Length > 0))
-            output.WriteLine($"  {label + ":",-12}{KeyFileTree.EscapeForDisplay(text)}");
+        output.WriteLine(_summary.GetHeadline(withCountdown: true));
+        foreach (string line in FormatDetails(GetDetails()))
+            output.WriteLine(line);
         output.WriteLine("");
         ResultPrinter.Write(
             output, OutputFormat.Table, ["ring", "release", "state", "bake", "sites"], status.Rings.Zip(status.Plan.Rings, ToRow));
@@ -113,18 +90,22 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
             output.WriteLine($"{purpose}:\n  {command}");
     }
 
+    private static IEnumerable<string> FormatDetails(IEnumerable<(string Label, string Text)> details) => details
+        .Where(static detail => detail.Text.Length > 0)
+        .Select(static detail => $"  {detail.Label + ":",-12}{KeyFileTree.EscapeForDisplay(detail.Text)}");
+
     private static string StateOf(RingSite site) => site.IsSilent ? "silent" : site.IsCurrent ? "current" : "behind";
 
-    private static string Describe(RingSite site) => site switch
+    private string Describe(RingSite site) => site switch
     {
-        { IsSilent: true, Release: > 0 } => $"{site.Name} (not reporting, last had release {site.Release})",
+        { IsSilent: true, Release: > 0 } => $"{site.Name} (not reporting, last had release {status.NameOf(site.Release)})",
         { IsSilent: true } => $"{site.Name} (not reporting)",
         { IsCurrent: false } => $"{site.Name} (pending)",
         _ => site.Name,
     };
 
     /// <summary>Lists a ring's sites. A long list is truncated, with lagging and unresponsive sites first.</summary>
-    private static string Describe(RingStatus ring)
+    private string Describe(RingStatus ring)
     {
         const int MaxSites = 8;
         if (ring.Sites.Count <= MaxSites)
@@ -136,15 +117,15 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
     private string StateOf(RingStatus ring, RingPlan plan) =>
         status.Release == 0 ? "stable"
         : ring.Release != status.Release
-            ? (plan.Approve && !IsRollback && !(status.IsApproved && plan == NextRing) ? "needs_approval" : "waiting")
+            ? (plan.Approve && !_summary.IsRollback && !(status.IsApproved && plan == _summary.NextRing) ? "needs_approval" : "waiting")
         : status.Phase == ReleasePhase.Interrupted ? "interrupted"
         : ring.Name == status.Ring && status.Phase != ReleasePhase.AwaitingApproval ? StateNames.ToSnakeCase(status.Phase)
         : "released";
 
     private object?[] ToRow(RingStatus ring, RingPlan plan) =>
     [
-        ring.Name, ring.Release, StateOf(ring, plan), plan.BakeMs > 0 ? UnitFormatter.FormatDuration(plan.BakeMs) : null,
-        ring.Sites.Count > 0 ? Describe(ring) : null,
+        ring.Name, status.NameOf(ring.Release), StateOf(ring, plan),
+        plan.BakeMs > 0 ? UnitFormatter.FormatDuration(plan.BakeMs) : null, ring.Sites.Count > 0 ? Describe(ring) : null,
     ];
 
     private (string, object?)[] ToFields(RingStatus ring, RingPlan plan) =>
@@ -156,13 +137,13 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
 
     private (string Label, string Text)[] GetDetails() =>
     [
-        ("Reason", AbortEvent?.Message ?? ""),
-        ("Message", _latestRelease.Message),
+        ("Reason", _summary.AbortEvent?.Message ?? ""),
+        ("Message", _latestRelease.Message == _latestRelease.Subject() ? "" : _latestRelease.Message),
         ("Author", _latestRelease.Author),
         ("Changes", _latestRelease.Counts is { } keys && keys.Added + keys.Changed + keys.Deleted > 0
             ? $"{keys.Added} created, {keys.Changed} updated, {keys.Deleted} deleted"
             : ""),
-        ("Rollback", _latestRelease.RollbackTo > 0 ? $"to release {_latestRelease.RollbackTo}" : ""),
+        ("Rollback", _latestRelease.RollbackTo > 0 ? $"to release {status.NameOf(_latestRelease.RollbackTo)}" : ""),
         .. _latestRelease.Overridden.Select(static guard => ("Overridden", guard)),
         ("Webhook", ReleaseWebhookStatusView.DescribeProblems(status.Webhook)),
         .. _latestRelease.Warnings.Select(static warning => ("Warning", warning)),
@@ -177,21 +158,21 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
     private IEnumerable<(string Purpose, string Command)> SuggestActiveReleaseCommands()
     {
         string[] release = ["--release", $"{status.Release}"];
-        string[] step = CurrentRing is null ? release : [.. release, "--from", status.Ring];
+        string[] step = _summary.CurrentRing is null ? release : [.. release, "--from", status.Ring];
         if (NeedsApproval)
             yield return ("To approve it", table.FormatCommand("approve", step));
         else if (status.Phase is ReleasePhase.Paused or ReleasePhase.Interrupted)
             yield return ("To continue", table.FormatCommand("resume"));
-        else if (status.IsStuck || (IsHeldByHealthVerdict && IsRollback))
+        else if (status.IsStuck || (_summary.IsHeldByHealthVerdict && _summary.IsRollback))
             yield return ("To pass this ring without its evidence", table.FormatCommand("promote", step));
-        else if (!IsHeldByHealthVerdict)
-            yield return ("To follow it", table.FormatCommand("status", "--watch"));
+        else if (!_summary.IsHeldByHealthVerdict)
+            yield return (FollowPurpose, table.FormatCommand("status", "--watch"));
 
-        if (IsHeldByHealthVerdict && !IsRollback)
+        if (_summary.IsHeldByHealthVerdict && !_summary.IsRollback)
             yield return ("If the missing readers have left for other reasons", table.FormatCommand("resume", release));
-        if (!IsRollback)
+        if (!_summary.IsRollback)
             yield return ("To take it back", table.FormatCommand("abort"));
-        else if (NextRing is not null)
+        else if (_summary.NextRing is not null)
             yield return ("To reach all rings at once", table.FormatCommand("rollback", "--now"));
     }
 

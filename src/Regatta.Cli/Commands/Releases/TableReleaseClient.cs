@@ -55,7 +55,7 @@ internal sealed class TableReleaseClient(CommandInvocation run, string name)
     }
 
     public CommandException? GetInProgressError(ReleaseStatus status) => status.Release == 0 ? null : new CommandException(
-        ExitCode.Failed, $"release {status.Release} of table {name} is still in progress; nothing was changed",
+        ExitCode.Failed, $"release {status.NameOf(status.Release)} of table {name} is still in progress; nothing was changed",
         $"wait for it with `{FormatCommand("status", "--watch")}`, or run `{FormatCommand("abort")}`");
 
     /// <param name="request">The release or rollback whose changes to list. An empty request lists the draft's unreleased changes.</param>

@@ -3,6 +3,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Releases;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Reports;
 using Regatta.Server.Sites.Staleness;
@@ -17,7 +18,7 @@ namespace Regatta.Server.Operations.Health;
 /// </summary>
 internal sealed class HealthRequestHandler(
     Authorizer access, SiteWideHealthCheck check, SiteHealthQueries reports, HealthReportCache latest, NodeStatusHandler status,
-    ServedTables served, SiteLeadership leadership, NodeStallDetector progress, RingAlias alias)
+    ServedTables served, SiteLeadership leadership, NodeStallDetector progress, RingAlias alias, ReleaseHealthSummarizer releases)
 {
     /// <param name="sites">Name patterns that select the other sites to include in the verdict. If empty, all sites are included.</param>
     public async Task<HealthResponse> RunAsync(Call call, IList<string> sites)
@@ -51,6 +52,7 @@ internal sealed class HealthRequestHandler(
         health.Nodes.AddRange(site.Nodes);
         health.CheckedNodes.AddRange(site.CheckedNodes.Select(static node => (ulong)node));
         health.Tables.AddRange(DescribeTables(call, site.ReplicationStatus).OrderBy(static table => table.Name, StringComparer.Ordinal));
+        health.Releases.AddRange(releases.ListInProgress(call));
         return health;
     }
 

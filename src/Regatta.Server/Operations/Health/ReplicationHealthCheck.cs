@@ -45,11 +45,11 @@ internal sealed class ReplicationHealthCheck(IReadOnlyList<FollowedTable> tables
     {
         FollowedTable[] userTables =
             [.. group.Where(static table => table.Name != LeaderSiteTables.CatalogueTableName).OrderByDescending(StalenessMsOf)];
-        string subject = userTables switch
+        string subject = userTables.DistinctBy(static table => StagedTableNames.TableOf(table.Name)).ToArray() switch
         {
             [] => "the catalogue of tables",
             [var only] => $"table '{only.Name}'",
-            _ => $"table '{userTables[0].Name}' and {userTables.Length - 1} more",
+            [var first, .. var others] => $"table '{first.Name}' and {others.Length} more",
         };
         (Kind kind, string state) = group.Key switch
         {

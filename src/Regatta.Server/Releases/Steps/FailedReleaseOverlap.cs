@@ -41,7 +41,7 @@ internal sealed record FailedReleaseOverlap(
                 continue;
             keys.UnionWith(failed.SelectMany(change => proposed[change]));
             readRanges.AddRange(hashes.ReadRanges);
-            overlapped = $"release {failure.Id} {failure.Ending}";
+            overlapped = $"release {decision.NameOf(failure.Id, withMessage: true)} {failure.Ending}";
             if (failed.All(proposed.Contains))
                 repeated = overlapped;
         }

@@ -24,9 +24,11 @@ internal sealed record ReleaseProgress(Decision Decision, string? LaggingRing, D
 
     public HealthFinding? GetFinding()
     {
-        string? problem = IsInterrupted ? $"release {Decision.Release} was interrupted by a recovery; resume or abort it"
+        // Every site and every caller gets the findings.
+        string name = Decision.NameOf(Decision.Release, withMessage: false);
+        string? problem = IsInterrupted ? $"release {name} was interrupted by a recovery; resume or abort it"
             : HasOutdatedRing ? $"ring '{LaggingRing}' has not applied the latest step"
-            : IsOverdue ? $"release {Decision.Release} is stuck: it has missed its deadline"
+            : IsOverdue ? $"release {name} is stuck: it has missed its deadline"
             : null;
         return problem is null ? null : new HealthFinding
         {
@@ -35,6 +37,22 @@ internal sealed record ReleaseProgress(Decision Decision, string? LaggingRing, D
             Message = $"table '{Decision.Table}': {problem}",
         };
     }
+
+    /// <summary>A release must be in progress.</summary>
+    public ReleaseStatus Summarize() => new()
+    {
+        Table = Decision.Table,
+        Plan = new() { Rings = { Decision.Rings.Select(static ring => new RingPlan { Name = ring.Name }) } },
+        Phase = Decision.Phase,
+        Release = Decision.Release,
+        Releases = { Decision.FindRelease(Decision.Release) },
+        Ring = Decision.Ring,
+        Judgement = Decision.Judgement is { } last ? new() { Verdict = last.Verdict, SinceMs = last.SinceMs, IsHeld = last.IsHeld } : null,
+        BakeMs = Decision.Ring.Length > 0 ? (ulong)Decision.BakeTime().TotalMilliseconds : 0,
+        // Not IsOverdue: at a site that is cut off, the deadline also passes for a release that has ended.
+        IsStuck = IsInterrupted || Decision.IsReportedStuck,
+        IsApproved = Decision.IsApproved,
+    };
 
     private TimeSpan ElapsedSince(long unixTimeMs) => Now - DateTimeOffset.FromUnixTimeMilliseconds(unixTimeMs);
 }

@@ -282,6 +282,6 @@ internal sealed partial class ReleaseStateMachine
                 $"was interrupted by a restore or promotion; run `regatta release resume {Decision.Table}`, or abort it");
     }
 
-    private ServerException InvalidStateError(string state) =>
-        ServerError.FailedPrecondition($"release {Decision.Release} of table '{Decision.Table}' {state}").ToException();
+    private ServerException InvalidStateError(string state) => ServerError.FailedPrecondition(
+        $"release {Decision.NameOf(Decision.Release, _actor.CanReadValues)} of table '{Decision.Table}' {state}").ToException();
 }

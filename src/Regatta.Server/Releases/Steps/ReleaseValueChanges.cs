@@ -50,14 +50,15 @@ internal static class ReleaseValueChanges
             return choices.SkipLast(1).LastOrDefault(decision.Stable);
         if (choices.Contains(requestedId))
             return requestedId;
-        string advice = $"choose one of these releases: {string.Join(", ", choices)}";
+        string name = decision.NameOf(requestedId, withMessage: false);
+        string advice = $"choose one of these releases: {string.Join(", ", choices.Select(id => decision.NameOf(id, withMessage: false)))}";
         string cause = decision.FindRelease(requestedId) is null ? "does not exist or is too old" : "has not completed";
         throw (decision.FindRelease(requestedId) is { IsRolledBack: true }
             ? ServerError.FailedPrecondition(
-                $"cannot roll back to release {requestedId}, because that release was itself rolled back; {advice}. "
-                + $"To get the changes of release {requestedId} back, put them in the draft and run `regatta release start --insist`")
+                $"cannot roll back to release {name}, because that release was itself rolled back; {advice}. "
+                + $"To get its changes back, put them in the draft and run `regatta release start --insist`")
             : ServerError.NotFound(
-                $"cannot roll back to release {requestedId}, because it {cause}; {advice}")).ToException();
+                $"cannot roll back to release {name}, because it {cause}; {advice}")).ToException();
     }
 
     private static ByteString? ValueOf(KeyRecord? record) => record is null ? null : WireBytes.Wrap(record.Value);

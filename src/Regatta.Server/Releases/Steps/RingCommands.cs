@@ -111,10 +111,14 @@ internal static class RingCommands
     private static ReleaseStepAuthor GetActor(Decision decision, RingTarget target, RingState current, DateTimeOffset now)
     {
         if (current.Release.Id < target.Release && decision.FindRelease(target.Release) is { } release)
-            return new ReleaseStepAuthor(release.Author, WithTitle($"release {release.Id}", release.Message), now);
+        {
+            string label = $"{(release.RollbackTo > 0 ? "rollback" : "release")} {release.Name(withMessage: false)}";
+            return new ReleaseStepAuthor(release.Author, release.Message.Length > 0 ? $"{release.Message} - {label}" : label, now);
+        }
+
         (ReleaseEvent.Types.Kind kind, string title) = current.Release.Id == target.Release
             ? (ReleaseEvent.Types.Kind.Hotfixed, "hotfix")
-            : (ReleaseEvent.Types.Kind.Aborted, $"abort of release {current.Release.Id}");
+            : (ReleaseEvent.Types.Kind.Aborted, $"abort of release {current.Release.Name(withMessage: true)}");
         ReleaseEvent? cause = decision.Log.LastOrDefault(entry => entry.Kind == kind);
         // Include the message only if a user wrote it. An automatic step's message can quote any value in the table, and the history would
         // reveal that value to clients that are allowed to read only one key.

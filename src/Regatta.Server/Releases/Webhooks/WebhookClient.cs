@@ -23,7 +23,8 @@ internal sealed partial class WebhookClient(HttpClient http, ServerOptions optio
         WebhookCursor cursor = decision.Webhook;
         foreach (ReleaseEvent entry in WebhookQueue.UndeliveredEvents(decision))
         {
-            if (await PostAsync(decision, WebhookMessage.FromEvent(decision.Table, entry), cancellationToken) is { } problem)
+            Release release = ReleaseNames.Find(decision.Releases, decision.Log, entry.Release);
+            if (await PostAsync(decision, WebhookMessage.FromEvent(decision.Table, entry, release), cancellationToken) is { } problem)
             {
                 LogFailed(decision.Table, entry.Sequence, problem);
                 return new WebhookCursor(cursor) { Problem = problem };

@@ -7,10 +7,10 @@ using static System.FormattableString;
 
 namespace Regatta.Server.Releases.Webhooks;
 
-/// <summary>A release event in the Standard Webhooks format. Every node produces the same id and body for the same event.</summary>
+/// <summary>A release event in the Standard Webhooks format. Every node produces the same id for the same event.</summary>
 internal sealed record WebhookMessage(string Id, string Body)
 {
-    public static WebhookMessage FromEvent(string table, ReleaseEvent entry)
+    public static WebhookMessage FromEvent(string table, ReleaseEvent entry, Release release)
     {
         JsonObject body = new()
         {
@@ -21,6 +21,8 @@ internal sealed record WebhookMessage(string Id, string Body)
                 ["table"] = table,
                 ["sequence"] = entry.Sequence,
                 ["release"] = ReleaseId(entry.Release),
+                ["release_message"] = release.StartTime() is null ? null : release.Message,
+                ["release_time"] = release.StartTime(),
                 ["rollback_to"] = ReleaseId(entry.RollbackTo),
                 ["ring"] = entry.Ring.Length > 0 ? entry.Ring : null,
                 ["author"] = entry.HasAuthor ? entry.Author : null,

@@ -87,8 +87,8 @@ let private watched =
         let watch, start, promote = "release status default --watch", "release start default -y", "release promote default"
         user.Do "kv put -t default@draft a 2"
         user.Do start
-        user.RunWithRace(watch, "RING", [ "release abort default"; start + " --insist" ], ExitCode.Failed, "was aborted")
-        user.RunWithRace(watch, "RING", [ promote; promote ], ExitCode.Ok, "is complete")
+        user.RunWithRace(watch, "To take it back", [ "release abort default"; start + " --insist" ], ExitCode.Failed, "was aborted")
+        user.RunWithRace(watch, "To take it back", [ promote; promote ], ExitCode.Ok, "is complete")
         user.ExpectOutput("release rollback default -y", "The draft keeps what you rolled back")
         user.ExpectContent("default@canary", "a=1")
         user.Do $"release abort default -m enough --release {(wait (node.Status())).Release}"
@@ -173,12 +173,11 @@ let private cutOff =
             do! node.Init(ReleasePlan(twoRings (), Thresholds = ReleaseThresholds(MinReaders = 0u)))
             do! lab.WaitForContent("default@draft", "")
             File.WriteAllText(fleet.Path "keys.yaml", "a: 1")
-            do! succeeds (lab.Run $"""apply {fleet.Path "keys.yaml"} --release -y""")
+            do! succeeds (lab.Run $"""apply {fleet.Path "keys.yaml"} --release -y -m first""")
             do! expectOutput "release status default" "is baking in ring canary, "
-            let! running = node.Status()
             node.Link.Close()
             do! succeeds (node.Run "release abort default")
-            do! expectOutput "release status default" $"lab (not reporting, last had release {running.Release})"
+            do! expectOutput "release status default" "lab (not reporting, last had release \"first\" ("
         })
 
 let private listing =

@@ -122,7 +122,11 @@ let private applications =
             Expect.equal (string settings["a"]) "1" "the setting"
             do! lab.WaitForContent("default", "a=1")
             let! history = output (lab.Run "kv history a -o json")
-            Expect.isMatch history "abort of release \\d+\"" "a key's history omits the reason, which may quote other keys"
+
+            Expect.isMatch
+                history
+                "abort of release from [^(]+\\(id \\d+\\)\""
+                "a key's history omits the reason, which may quote other keys"
 
             do! leader.Release("a", "2")
             do! lab.WaitForContent("default", "a=2")

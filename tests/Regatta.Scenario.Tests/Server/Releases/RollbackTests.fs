@@ -32,7 +32,7 @@ let private twice =
             do! node |> waitForStatus "default is complete"
             do! rollBack node "--now" |> expectExit 0 "nothing to roll back"
             do! rollBack node $"--to {bad.Stable}" |> expectExit 1 "was itself rolled back"
-            do! node.Run $"backup restore {backups} --replace --yes" |> expectExit 1 $"would bring back release {bad.Stable}"
+            do! node.Run $"backup restore {backups} --replace --yes" |> expectExit 1 $"would bring back release from .*id {bad.Stable}"
             do! StepTests.expectRings node "a=2" "a=2"
             do! expectRefused "was rolled back: outage" (node.StartRelease())
         })

@@ -110,7 +110,7 @@ let private undo =
             do! node.Draft("a", "3")
             do! expectRefused "unreleased changes" (remove node false)
             do! remove node true
-            let! tables = output (node.Run "table list")
+            let! tables = output (node.Run "table list --all")
             Expect.isFalse (tables.Contains '@') tables
             let! _ = node.Put("b", "1")
             do! node.Init(twoRings ())

@@ -86,15 +86,20 @@ let private signature =
 let private format =
     testCase "a message names its rollback, and its id differs by table, sequence and time" (fun () ->
         let decision = Decision(Plan = twoRings ())
-        decision.Releases.Add(Release(Id = 192L, RollbackTo = 64L))
+        let release = Release(Id = 192L, RollbackTo = 64L, Message = "undo", StartedMs = 1000L)
+        decision.Releases.Add release
         let entry = ReleaseEvent(Kind = ReleaseEvent.Types.Kind.Completed, TimeMs = 1234L, Release = 192L)
         WebhookQueue.Append(decision, entry)
-        let data = """{"table":"t","sequence":1,"release":"192","rollback_to":"64","ring":null,"author":null,"message":""}"""
+        let name = "\"release\":\"192\",\"release_message\":\"undo\",\"release_time\":\"1970-01-01T00:00:01Z\""
+        let data = sprintf """{"table":"t","sequence":1,%s,"rollback_to":"64","ring":null,"author":null,"message":""}""" name
         let body = sprintf """{"type":"release.completed","timestamp":"1970-01-01T00:00:01.234Z","data":%s}""" data
-        Expect.equal (WebhookMessage.FromEvent("t", entry).Body) body "the body"
+        Expect.equal (WebhookMessage.FromEvent("t", entry, release).Body) body "the body"
 
         for table, other in [ "u", entry; "t", ReleaseEvent(entry, Sequence = 2L); "t", ReleaseEvent(entry, TimeMs = 1L) ] do
-            Expect.notEqual (WebhookMessage.FromEvent(table, other).Id) (WebhookMessage.FromEvent("t", entry).Id) "the id")
+            Expect.notEqual
+                (WebhookMessage.FromEvent(table, other, release).Id)
+                (WebhookMessage.FromEvent("t", entry, release).Id)
+                "the id")
 
 let private queue =
     testCase "a new webhook gets no earlier events, and those that leave the log undelivered count as dropped" (fun () ->
