@@ -17,6 +17,9 @@ export class ApiError extends Error {
  */
 export const withMessage = text => text ? { 'regatta-message': encodeURIComponent(text) } : {}
 
+/** For calls that read a whole table. The node gives up first, because it knows whether anything was changed. */
+export const longCall = { headers: { 'connect-timeout-ms': '60000' }, timeout: 65_000 }
+
 /**
  * @template {keyof UnaryMethods} Method
  * @param {Method} method

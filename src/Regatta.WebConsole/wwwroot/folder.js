@@ -1,7 +1,7 @@
 // The pane for a folder: which sites have a revision of the table, and changes as they happen.
 
 import { printable } from './bytes.js'
-import { element, notice, setText } from './page.js'
+import { checkbox, element, notice, setText } from './page.js'
 import { rollout } from './rollout.js'
 import { linkTo } from './routes.js'
 
@@ -11,7 +11,8 @@ const maxChanges = 200
 export function folderPane(table, folder) {
   const sites = rollout(table)
   const revision = element('input', { inputmode: 'numeric', pattern: '\\d{1,18}', placeholder: 'latest', oninput: () => refresh() })
-  const live = element('input', { type: 'checkbox', onchange: () => live.checked ? follow() : watching.abort() })
+  const { node: liveLabel, input: live } =
+    checkbox(`Watch this ${folder ? 'folder' : 'table'}`, { onchange: () => live.checked ? follow() : watching.abort() })
   const state = element('span', { class: 'badge good', role: 'status' })
   const problem = notice('bad')
   const changes = element('ol', { class: 'changes mono', 'aria-label': 'Changes' })
@@ -47,7 +48,7 @@ export function folderPane(table, folder) {
     content: [
       element('h2', {}, 'Which sites have this revision?'), element('label', { class: 'inline' }, 'Revision', revision), sites.node,
       element('h2', {}, 'Live changes'),
-      element('div', { class: 'bar' }, element('label', { class: 'inline' }, live, `Watch this ${folder ? 'folder' : 'table'}`), state),
+      element('div', { class: 'bar' }, liveLabel, state),
       problem.node, changes],
     refresh,
     close: () => watching?.abort(),

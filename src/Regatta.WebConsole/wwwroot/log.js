@@ -1,7 +1,7 @@
 // The log of a table: its revisions, newest first.
 
 import { encode, printable } from './bytes.js'
-import { button, element, notice, searchBox, setText, table } from './page.js'
+import { button, element, notice, searchBox, setText, table, wrappingKey } from './page.js'
 import { linkTo, linkToLog } from './routes.js'
 import { openTable } from './store.js'
 import { count, exactTime } from './text.js'
@@ -14,7 +14,7 @@ function changedKeys(name, { keys = [], changes: total }) {
   const changes = Number(total ?? 0)
   /** @param {v1ext.ChangedKey} change @returns {Content} */
   const line = ({ key, isDeleted }) => element('div', { class: 'changed' },
-    element('a', { class: 'mono', href: linkTo(name, 'key', atob(key)) }, printable(atob(key))),
+    element('a', { class: 'mono', href: linkTo(name, 'key', atob(key)) }, ...wrappingKey(printable(atob(key)))),
     isDeleted ? element('span', { class: 'bad' }, ' deleted') : '')
   const lines = keys.map(line)
   if (changes > keys.length) lines.push(`${count(changes - keys.length, 'change')} not listed. Enter a longer prefix to see more.`)

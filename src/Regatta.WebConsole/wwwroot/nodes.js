@@ -3,6 +3,7 @@
 import { call } from './api.js'
 import { checkHealth, formatFinding, hiddenDetails } from './health.js'
 import { badge, element, notice, setText, table, twoLines } from './page.js'
+import { withoutDraftsAndRings } from './staging.js'
 import { count, duration, size } from './text.js'
 
 /** @type {Partial<Record<v1ext.SiteNode.State, string>>} */
@@ -49,7 +50,7 @@ export function nodes() {
       const member = members.find(peer => peer.id === nodeId)
       return [twoLines(`Node ${nodeId}`, member?.name), status(node),
         missing || version(details), missing || duration(Number(details.uptimeMs ?? 0)), missing || disk(details),
-        node.hasResponded ? count(tables.filter(health => health.leader === nodeId).length, 'table') : missing,
+        node.hasResponded ? count(withoutDraftsAndRings(tables).filter(health => health.leader === nodeId).length, 'table') : missing,
         twoLines(member?.clientURLs?.join(' ') ?? '', address && `peers: ${address}`)]
     })
   }

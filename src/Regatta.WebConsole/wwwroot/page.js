@@ -28,6 +28,18 @@ function fill(created, properties = {}, ...children) {
 /** @param {string} text @param {() => void} onclick @param {string} [kind] */
 export const button = (text, onclick, kind) => element('button', { type: 'button', class: kind, onclick }, text)
 
+/** @param {string} text @param {Attributes} [properties] */
+export function checkbox(text, properties) {
+  const input = element('input', { type: 'checkbox', ...properties })
+  return { node: element('label', { class: 'inline' }, input, text), input }
+}
+
+/**
+ * A key that wraps after its punctuation. It breaks inside a word only if that word is longer than the line.
+ * @param {string} key
+ */
+export const wrappingKey = key => key.split(/(?<=[/:_.])/).flatMap((part, at) => at ? [element('wbr'), part] : [part])
+
 /** @param {Color} color @param {string} text */
 export const badge = (color, text) => element('span', { class: `badge ${color}` }, text)
 

@@ -1,9 +1,12 @@
-// The server's verdict about each site, and its reasons.
+// The server's verdict about each site, its reasons, and the releases in progress.
 
 import { call } from './api.js'
 import { graphs } from './graphs.js'
 import { formatFinding, hasFinding } from './health.js'
 import { button, element, list, searchBox, setMessage, setText } from './page.js'
+import { releaseHeadline } from './release-text.js'
+import { linkToReleases } from './routes.js'
+import { tableOf, withoutDraftsAndRings } from './staging.js'
 import { count, duration, size } from './text.js'
 import { countByHealth, inTreeOrder, linkRelays, pathFrom } from './tree.js'
 
@@ -18,12 +21,13 @@ const styles = {
 }
 
 /**
- * A site's late tables. The catalogue is replicated like a table, but users do not count it as one.
+ * A site's late tables. The catalogue is replicated like a table, but users do not count it as one. Drafts and rings are
+ * listed, but count as their table.
  * @param {Site} site
  */
 function lateTablesOf({ stalest = [], lateTables = 0 }) {
   const listed = stalest.filter(table => table.name !== '$catalogue')
-  return { listed, total: lateTables - (stalest.length - listed.length) }
+  return { listed, total: new Set(listed.map(table => tableOf(table.name))).size, isPartial: lateTables > stalest.length }
 }
 
 /**
@@ -63,9 +67,9 @@ function card() {
       isCurrent && site.lateTables && site.behindBytes && `${size(site.behindBytes)} behind`,
       isLocal && 'you are here',
     ].filter(Boolean).join(' · '))
-    const { listed, total } = lateTablesOf(site)
+    const { listed, total, isPartial } = lateTablesOf(site)
     details.hidden = !listed.length
-    setText(summary, `${count(total, 'lagging table')}${total > listed.length ? ' (only the stalest are listed)' : ''}`)
+    setText(summary, `${count(total, 'lagging table')}${isPartial ? ' or more (only the stalest are listed)' : ''}`)
     list(late, listed, table => table.name, lateTable)
   }
   return { node, update }
@@ -77,6 +81,19 @@ function lateTable() {
   const update = ({ name, revision = '0', following: { leaderRevision, stalenessMs } }) => setText(node,
     `${name}: revision ${revision} of ${leaderRevision ?? 'unknown'}, `
     + `staleness ${stalenessMs === undefined ? 'unknown' : duration(Number(stalenessMs))}`)
+  return { node, update }
+}
+
+/** @param {v1ext.ReleaseStatus} status */
+function releaseInProgress({ table }) {
+  const sentence = element('span')
+  const node = element('p', {}, element('a', { href: linkToReleases(table) }, table), ': ', sentence)
+  /** @param {v1ext.ReleaseStatus} status */
+  const update = status => {
+    const { color, text } = releaseHeadline(status)
+    node.className = `notice ${color}`
+    setText(sentence, text)
+  }
   return { node, update }
 }
 
@@ -103,6 +120,7 @@ export function sites() {
   const outage = element('p', { hidden: true }, 'Reads still work here, but writes fail. If the leader site is lost for good, run ',
     element('code', {}, 'regatta site promote --force --dry-run'), ' with the --context or --endpoints of this site.')
   const subtitle = element('p', { class: 'soft' })
+  const inProgress = element('section', { 'aria-label': 'Releases in progress', hidden: true })
   const leader = element('ul', { class: 'leader', 'aria-label': 'Leader site' })
   const followers = element('ul', { class: 'followers', 'aria-label': 'Other sites' })
   const lastHour = graphs()
@@ -131,7 +149,8 @@ export function sites() {
 
   /** @param {AbortSignal} signal */
   const refresh = async signal => {
-    const [{ sites: reports, verdict }] = await Promise.all([call('regatta.v1ext.Site/Health', {}, signal), lastHour.refresh(signal)])
+    const [{ sites: reports, verdict, tables = [], releases = [] }] =
+      await Promise.all([call('regatta.v1ext.Site/Health', {}, signal), lastHour.refresh(signal)])
     const known = reports.map(site =>
       ({ ...site, findings: site.findings ?? [], ageMs: site.ageMs === undefined ? undefined : Number(site.ageMs) }))
     /** @type {SiteEntry[]} */
@@ -141,13 +160,15 @@ export function sites() {
     const leading = all.filter(entry => entry.site.leads).slice(0, 1)
     outage.hidden = !hasFinding(known[0], 'LEADER_SITE_UNREACHABLE')
     setText(headline, outage.hidden ? summarize(verdict, all) : `The leader site ${leading[0]?.site.name ?? ''} is down or unreachable`)
-    setText(subtitle, `${count(known[0]?.tables ?? 0, 'table')}, counting drafts and rings. Sites report every two seconds.`)
+    setText(subtitle, `${count(withoutDraftsAndRings(tables).length, 'table')}. Sites report every two seconds.`)
+    list(inProgress, releases, status => status.table, releaseInProgress)
+    inProgress.hidden = !releases.length
     list(leader, leading, entry => entry.site.id, card)
     others = all.filter(entry => entry !== leading[0])
     showFollowers(maxVisible)
   }
   return {
-    content: [headline, outage, subtitle, search.node, element('div', { class: 'map' }, leader, followers, footer),
+    content: [headline, outage, subtitle, inProgress, search.node, element('div', { class: 'map' }, leader, followers, footer),
       element('h2', {}, 'The last hour on this node'), lastHour.node],
     refresh,
     interval: 2000,

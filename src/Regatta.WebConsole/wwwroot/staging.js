@@ -15,3 +15,13 @@ export const draftOf = name => `${tableOf(name)}@draft`
  * @param {Set<string>} allNames
  */
 export const isStaged = (name, allNames) => allNames.has(tableOf(name)) && allNames.has(draftOf(name))
+
+/**
+ * People see drafts and rings as parts of their staged table.
+ * @template {{ name?: string }} T
+ * @param {T[]} tables
+ */
+export function withoutDraftsAndRings(tables) {
+  const names = new Set(tables.map(({ name }) => name))
+  return tables.filter(({ name }) => name === tableOf(name) || !names.has(tableOf(name)))
+}

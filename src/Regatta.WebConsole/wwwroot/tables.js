@@ -1,9 +1,9 @@
-// All tables of this site. A staged table's draft and rings are on its release page.
+// All tables of this site. A staged table's draft and rings are listed on request, or while they have a problem.
 
 import { call } from './api.js'
-import { button, element, modal, notice, searchBox, setText, table } from './page.js'
+import { button, checkbox, element, modal, notice, searchBox, setText, table } from './page.js'
 import { linkTo, linkToReleases } from './routes.js'
-import { isStaged, tableOf } from './staging.js'
+import { isStaged, tableOf, withoutDraftsAndRings } from './staging.js'
 import { count, duration, size } from './text.js'
 
 /** @typedef {v1.TableStatus & { name: string, isListed?: boolean, isStaged?: boolean }} TableRow */
@@ -20,6 +20,9 @@ export async function allTables(signal) {
 /** @param {TableRow} row */
 const links = row => element('div', { class: 'bar' }, element('a', { href: linkTo(row.name) }, row.name),
   row.isStaged ? element('a', { class: 'badge', href: linkToReleases(row.name) }, 'Releases') : '')
+
+/** @param {TableRow} row */
+const hasProblem = ({ leader, following }) => leader === '0' || !!following?.reason || Number(following?.stalenessMs) > 5000
 
 function newTable() {
   const problem = notice('bad')
@@ -42,12 +45,15 @@ export function tables() {
   const headline = element('h1', {}, 'Tables')
   const subtitle = element('p', { class: 'soft' })
   const { node: find, input: filter } = searchBox('Search tables', () => show())
+  const showAll = checkbox('Show drafts and rings', { onchange: () => show() })
   const rows = table('Tables',
     [['Table'], ['Revision', 'number'], ['Size', 'number'], ['Leader', 'number wide'], ['Staleness', 'number wide']])
   /** @type {TableRow[]} */ let all = []
   const show = () => {
-    const found = all.filter(row => row.name.includes(filter.value))
-    setText(subtitle, filter.value ? `${count(found.length, 'table')} of ${all.length}.` : `${count(all.length, 'table')} at this site.`)
+    const counted = new Set(showAll.input.checked ? all : withoutDraftsAndRings(all))
+    const found = all.filter(row => row.name.includes(filter.value) && (counted.has(row) || hasProblem(row)))
+    const total = count(found.filter(row => counted.has(row)).length, 'table')
+    setText(subtitle, filter.value ? `${total} of ${counted.size}.` : `${total} at this site.`)
     rows.show(found, row => `${row.name} ${row.isStaged}`, row => row.isListed ? [links(row), ...Array(4).fill('hidden')] : [
       links(row), row.revision ?? 0, size(row.dbSize), row.leader === '0' ? 'none' : row.leader ?? '',
       row.following?.stalenessMs === undefined ? '' : duration(Number(row.following.stalenessMs))])
@@ -56,11 +62,11 @@ export function tables() {
   const refresh = async signal => {
     const found = await allTables(signal)
     const names = new Set(found.map(row => row.name))
-    all = found.map(row => ({ ...row, isStaged: isStaged(row.name, names) })).filter(row => !row.isStaged || row.name === tableOf(row.name))
+    all = found.map(row => ({ ...row, isStaged: isStaged(row.name, names) && row.name === tableOf(row.name) }))
     all.sort((a, b) => a.name < b.name ? -1 : 1)
     show()
   }
-  const actions = element('div', { class: 'bar' }, find, button('New table', newTable))
+  const actions = element('div', { class: 'bar' }, showAll.node, find, button('New table', newTable))
   return { content: [element('div', { class: 'title bar' }, element('div', {}, headline, subtitle), actions), rows.node],
     refresh, interval: 3000 }
 }

@@ -2,6 +2,7 @@
 
 import { call } from './api.js'
 import { badge, element, notice, setText, table, twoLines } from './page.js'
+import { releaseName } from './release-text.js'
 import { linkToReleases } from './routes.js'
 import { count, exactTime } from './text.js'
 
@@ -23,18 +24,19 @@ const promotionCells = ({ site, isForced }) =>
   [badge(isForced ? 'bad' : 'late', 'Promotion'),
     twoLines(`${site} became the leader site`, isForced ? 'Forced promotion' : 'Planned handover')]
 
-/** @param {string} name @param {v1ext.ReleaseEvent} event */
-function releaseCells(name, { kind = 'PLANNED', release, rollbackTo, ring, author = 'automatic', message }) {
+/** @param {string} name @param {v1ext.ReleaseEvent} event @param {v1ext.TimelineEvent[]} all */
+function releaseCells(name, { kind = 'PLANNED', release, rollbackTo, ring, author = 'automatic', message }, all) {
+  const log = all.filter(event => event.table === name).map(event => event.release)
   const step = tableEventLabels[kind]
-    ?? `${rollbackTo ? 'rollback' : 'release'} ${release} ${kind.toLowerCase()}${ring ? ` in ring ${ring}` : ''}`
+    ?? `${rollbackTo ? 'rollback' : 'release'} ${releaseName({ log }, release)} ${kind.toLowerCase()}${ring ? ` in ring ${ring}` : ''}`
   return [badge(releaseColors[kind] ?? 'good', 'Release'),
     twoLines(element('span', {}, element('a', { href: linkToReleases(name) }, name), `: ${step}`),
       [author, message].filter(Boolean).join(' · '))]
 }
 
-/** @param {v1ext.TimelineEvent} event */
-const row = ({ timeMs, election, promotion, release, table }) =>
-  [exactTime(timeMs), ...election ? electionCells(election) : promotion ? promotionCells(promotion) : releaseCells(table, release)]
+/** @param {v1ext.TimelineEvent} event @param {v1ext.TimelineEvent[]} all */
+const row = ({ timeMs, election, promotion, release, table }, all) =>
+  [exactTime(timeMs), ...election ? electionCells(election) : promotion ? promotionCells(promotion) : releaseCells(table, release, all)]
 
 /** @returns {Page} */
 export function timeline() {
@@ -48,7 +50,7 @@ export function timeline() {
 
   function show() {
     const found = all.filter(event => !kind.value || kind.value in event)
-    rows.show([...found.entries()], ([at]) => found.length - at, ([, event]) => row(event))
+    rows.show([...found.entries()], ([at]) => found.length - at, ([, event]) => row(event, all))
     empty.hidden = found.length > 0
   }
 

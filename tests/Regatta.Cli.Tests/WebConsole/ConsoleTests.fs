@@ -26,7 +26,9 @@ let all =
                       install directory "axe-core@4.14.1"
 
                       let script = Path.Combine(directory, "console.mjs")
-                      File.Copy(Path.Combine(Build.repository, "tests/Regatta.Cli.Tests/WebConsole/console.mjs"), script)
+
+                      for file in Directory.GetFiles(Path.Combine(Build.repository, "tests/Regatta.Cli.Tests/WebConsole"), "*.mjs") do
+                          File.Copy(file, Path.Combine(directory, FileInfo(file).Name))
 
                       let uses steps (url: string) =
                           let result = Machine.run (TimeSpan.FromMinutes 5.0) "node" ([ script; url + "/" ] @ steps)
@@ -38,13 +40,14 @@ let all =
                       // Under a sub-path.
                       use nginx = new Proxy.Nginx(follower.Rest)
                       uses [ "browse"; "edit"; "formats"; "log"; "overview" ] nginx.GuideUrl
+                      uses [ "releaseDialogs" ] nginx.GuideUrl
                       do! leader.Stop()
 
                       // Meanwhile the leader site's last report grows old.
                       let audit = Path.Combine(directory, "audit.log")
                       let audited = [ "--audit.file"; audit; "--audit.writes"; "true" ]
                       let! guarded = fleet.Leader(named "east" @ audited)
-                      uses [ "rules" ] guarded.Rest
+                      uses [ "rules"; "releaseRights" ] guarded.Rest
                       do! guarded.Stop()
                       let saves = File.ReadAllLines audit |> Array.filter (fun line -> line.Contains "alice" && line.Contains "KV.Txn")
                       Expect.equal [ for line in saves -> line.Contains "\"OK\"" ] [ true; false ] "one save and one refusal are audited"

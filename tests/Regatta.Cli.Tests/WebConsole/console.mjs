@@ -2,73 +2,11 @@
 // Run by ConsoleTests.fs, with playwright-core and axe-core next to it. A violation of the content security policy fails the test.
 import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
-import { chromium } from 'playwright-core'
-
-const [url, ...chosen] = process.argv.slice(2)
-const browser = await chromium.launch({ executablePath: '/usr/bin/chromium', args: ['--no-sandbox'] })
-const page = await browser.newPage()
-page.setDefaultTimeout(60_000)
-const errors = []
-page.on('console', message => message.type() === 'error' && !/status of 40[0139]/.test(message.text()) && errors.push(message.text()))
-page.on('pageerror', error => errors.push(error.stack))
-
-const table = btoa('default')
-let rootToken
-
-async function api(method, request) {
-  const headers = { 'content-type': 'application/json', 'connect-timeout-ms': 60_000, ...(rootToken && { authorization: `Bearer ${rootToken}` }) }
-  const reply = await fetch(`${url}regatta.${method}`, { method: 'POST', headers, body: JSON.stringify(request) })
-  const body = await reply.json()
-  assert.ok(reply.ok, body.message)
-  return body
-}
-
-// Keys and values have one character for each byte.
-const put = (key, value, more) => api('v1.KV/Put', { table, key: btoa(key), value: btoa(value), ...more })
-const record = async key => (await api('v1.KV/Range', { table, key: btoa(key), consistency: 'GLOBAL' })).kvs?.[0]
-const holds = async (key, value) => assert.equal((await record(key)).value, btoa(value), key)
-
-const see = text => page.getByText(text).filter({ visible: true }).first().waitFor()
-const link = name => page.getByRole('link', { name, exact: true })
-const click = name => page.getByRole('button', { name, exact: true }).click()
-const row = name => page.getByRole('row', { name }).first().waitFor()
-const dialog = page.getByRole('dialog')
-const editor = page.getByRole('textbox', { name: 'Value' })
-const listed = () => page.getByRole('list', { name: 'Keys' }).getByRole('link').allInnerTexts()
-
-async function open(key) {
-  await page.goto(`${url}#/tables/default/key/${key}`)
-  await page.getByRole('heading', { name: key, exact: true }).waitFor()
-}
-
-async function append(text) {
-  await editor.press('Control+End')
-  await page.keyboard.type(text)
-}
-
-async function confirm(name) {
-  await dialog.getByRole('button', { name, exact: true }).click()
-  await page.locator('dialog').waitFor({ state: 'detached' })
-}
-
-async function save(verb = 'Save') {
-  await click('Review and save')
-  await confirm(verb)
-}
-
-const axe = await readFile(new URL('./node_modules/axe-core/axe.min.js', import.meta.url), 'utf8')
-
-/** The page breaks no accessibility rule and needs no horizontal scrolling, neither dark on a phone nor light on a desktop. */
-async function accessible(where) {
-  if (await page.evaluate(() => !globalThis.axe)) await page.evaluate(axe)
-  for (const [colorScheme, width] of [['dark', 360], ['light', 1280]]) {
-    await page.emulateMedia({ colorScheme })
-    await page.setViewportSize({ width, height: 800 })
-    const { violations } = await page.evaluate(() => globalThis.axe.run({ preload: false, resultTypes: ['violations'] }))
-    assert.deepEqual(violations.map(one => `${one.id}: ${one.nodes[0].html}`), [], `${where}, ${colorScheme}`)
-    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth) <= width, `${where} fits into ${width} pixels`)
-  }
-}
+import {
+  accessible, api, append, becomeRoot, browser, chosen, click, confirm, dialog, editor, errors, holds, link, listed, open, page, put,
+  record, rootToken, row, save, see, table, url,
+} from './browser.mjs'
+import { releaseSteps } from './releases.mjs'
 
 const steps = {
   async browse() {
@@ -220,6 +158,7 @@ const steps = {
     for (const title of ['Staleness', 'Reads per second', 'Writes per second', 'Write latency', 'CPU', 'Memory']) {
       await page.getByRole('img', { name: new RegExp(`${title}: peak [0.]*[1-9]`) }).waitFor()
     }
+    for (const line of ['p50', 'p99']) await see(line)
     await accessible('sites')
     for (const [name, text] of [
       ['Nodes', '1 of 1 node is up'], ['Timeline', 'knows of no such events'], ['Backups', 'Not scheduled'], ['Access', 'has full access'],
@@ -243,6 +182,22 @@ const steps = {
     await page.keyboard.press('Enter')
     await row('Tea for 3 € shop/tea.json')
     await row('shop/tea.json deleted')
+    await row(/Revert to revision \d+ shop\/tea.json/)
+
+    // A long message competes with the key for room.
+    const words = ['wrapped/', 'recommendations/', 'internationalization/', 'configuration.', 'json']
+    await api('v1.KV/Put', { table, key: btoa(words.join('')) }, 'A long explanation. '.repeat(40))
+    await page.goto(`${url}#/log/default/prefix/wrapped/`)
+    for (const width of [360, 900, 1280]) {
+      await page.setViewportSize({ width, height: 800 })
+      const lines = await page.getByRole('table').getByRole('link', { name: 'wrapped/' }).evaluate(anchor =>
+        [...anchor.childNodes].filter(node => node instanceof Text).map(word => {
+          const range = new Range()
+          range.selectNode(word)
+          return [word.data, range.getClientRects().length]
+        }))
+      assert.deepEqual(lines, words.map(word => [word, 1]), `lines per word at ${width} pixels`)
+    }
     await page.goto(`${url}#/log/default/prefix/many/`)
     await page.getByText('247 more changes').click()
     await see('150 changes not listed')
@@ -312,63 +267,10 @@ const steps = {
     await page.unrouteAll({ behavior: 'wait' })
   },
 
-  async releases() {
-    const release = (method, request) => api(`v1ext.Releases/${method}`, { table: 'flags', ...request })
-    const ring = name => page.getByRole('list', { name: 'Rings' }).getByRole('listitem').filter({ hasText: name })
-    await api('v1.Tables/Create', { name: 'flags' })
-    await put('limit', 'ten', { table: btoa('flags') })
-    const rings = [{ name: 'canary', sites: ['north'], bakeMs: 3_600_000 }, { name: 'world', approve: true }]
-    await release('Init', { plan: { rings, thresholds: { minReaders: 0 } } })
-    await page.goto(`${url}#/tables`)
-    await link('Releases').waitFor()
-    assert.deepEqual(await page.getByRole('table').getByRole('link').allInnerTexts(), ['default', 'flags', 'Releases'])
-
-    await link('flags').click()
-    await link('limit').click()
-    await link('Edit in the draft').click()
-    await see('This is a draft')
-    await append(' thousand')
-    await save()
-    await link('View releases').click()
-    await see('No changes.')
-    await click('Draft')
-    await see('ten thousand')
-
-    const { release: first } = await release('Start')
-    await ring('canary').getByText(`New release ${first}`).waitFor()
-    await ring('world').getByText('Stable release').waitFor()
-    await ring('world').getByText('south').waitFor()
-    await see('is baking in ring canary')
-    await page.getByRole('row', { name: 'Sites canary Pass' }).waitFor()
-    await see('ten thousand')
-    await accessible('a release')
-
-    // The dialog stays open while another release starts.
-    await click('Abort release')
-    await release('Abort')
-    const { release: second } = await release('Start', { insist: true })
-    await see(`New release ${second}`)
-    await click('Abort')
-    await see('nothing was changed')
-    await confirm('Cancel')
-
-    await click('Abort release')
-    await page.getByLabel('Reason').fill('<b>too high')
-    await confirm('Abort')
-    await see(`Release ${second} was aborted: <b>too high`)
-    await page.getByRole('region', { name: 'Log' }).getByText('<b>too high').waitFor()
-    await ring('canary').getByText('Stable release').waitFor()
-    await link('Timeline').click()
-    await row(new RegExp(`release ${second} aborted.*<b>too high`))
-    await accessible('the timeline')
-    await page.goto('about:blank')
-    await release('Remove', { discardDraft: true })
-    await api('v1.Tables/Delete', { name: 'flags' })
-  },
+  ...releaseSteps,
 
   async rules() {
-    rootToken = (await api('v1ext.Access/CreateToken', { who: 'root' })).token
-    await api('v1ext.Access/Grant', { who: 'root', tables: '*', admin: true })
+    await becomeRoot()
     for (const [prefix, write] of [['ours/', true], ['theirs/', false]]) {
       await api('v1ext.Access/Grant', { who: 'alice', tables: 'default', prefix: btoa(prefix), read: true, write })
       await put(`${prefix}key`, '1')

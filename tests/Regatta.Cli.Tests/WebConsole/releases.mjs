@@ -1,0 +1,181 @@
+// The steps of console.mjs that are about staged releases.
+import assert from 'node:assert/strict'
+import { accessible, api, append, click, confirm, dialog, link, page, put, row, save, see, url } from './browser.mjs'
+
+const release = (method, request, message) => api(`v1ext.Releases/${method}`, { table: 'flags', ...request }, message)
+const ring = name => page.getByRole('list', { name: 'Rings' }).getByRole('listitem').filter({ hasText: name })
+const draft = value => put('limit', value, { table: btoa('flags@draft') })
+const shows = text => dialog.getByText(text).filter({ visible: true }).first().waitFor()
+const tableLinks = () => page.getByRole('table').getByRole('link').allInnerTexts()
+const inProgress = page.getByRole('region', { name: 'Releases in progress' })
+
+async function stage(canary, plan) {
+  await api('v1.Tables/Create', { name: 'flags' })
+  await put('limit', 'ten', { table: btoa('flags') })
+  const rings = [{ name: 'canary', sites: [canary], bakeMs: 3_600_000 }, { name: 'world', approve: true }]
+  await release('Init', { plan: { rings, thresholds: { minReaders: 0 }, ...plan } })
+}
+
+async function unstage() {
+  await page.goto('about:blank')
+  await release('Remove', { discardDraft: true })
+  await api('v1.Tables/Delete', { name: 'flags' })
+}
+
+async function refused(verb, reason) {
+  await click(verb)
+  await shows(reason)
+  await confirm('Cancel')
+}
+
+async function signIn(who, rights) {
+  await api('v1ext.Access/Grant', { who, tables: 'flags', ...rights })
+  await click('Sign out')
+  await page.getByLabel('Token').fill((await api('v1ext.Access/CreateToken', { who })).token)
+  await confirm('Continue')
+}
+
+export const releaseSteps = {
+  async releases() {
+    await stage('north')
+    await release('Init', { plan: { rings, thresholds: { minReaders: 0 } } })
+    await page.goto(`${url}#/tables`)
+    await link('Releases').waitFor()
+    assert.deepEqual(await tableLinks(), ['default', 'flags', 'Releases'])
+    await page.getByLabel('Show drafts and rings').check()
+    assert.deepEqual((await tableLinks()).slice(3), ['flags@canary', 'flags@draft', 'flags@world'])
+
+    await link('flags').click()
+    await link('limit').click()
+    await link('Edit in the draft').click()
+    await see('This is a draft')
+    await append(' thousand')
+    await save()
+    await link('View releases').click()
+    await see('No changes.')
+    await click('Draft')
+    await see('ten thousand')
+
+    const { release: first } = await release('Start', {}, 'More\n\nDetails')
+    await ring('canary').getByText(new RegExp(`New release “More” .*id ${first}`)).waitFor()
+    await ring('world').getByText('Stable release').waitFor()
+    await ring('world').getByText('south').waitFor()
+    await see('is baking in ring canary')
+    await page.getByRole('row', { name: 'Sites canary Pass' }).waitFor()
+    await see('ten thousand')
+    await accessible('a release')
+
+    // The dialog stays open while another release starts.
+    await click('Abort release')
+    await release('Abort')
+    const { release: second } = await release('Start', { insist: true }, 'Again')
+    await see('New release “Again”')
+    await click('Abort')
+    await see('nothing was changed')
+    await confirm('Cancel')
+
+    await click('Abort release')
+    await page.getByLabel('Reason').fill('<b>too high')
+    await confirm('Abort')
+    await see(`id ${second}) was aborted: <b>too high`)
+    await page.getByRole('region', { name: 'Log' }).getByText('<b>too high').waitFor()
+    await ring('canary').getByText('Stable release').waitFor()
+    await link('Timeline').click()
+    await row(new RegExp(`release “Again” .*${second}. aborted.*<b>too high`))
+    await accessible('the timeline')
+    await unstage()
+  },
+
+  /** At a follower site. */
+  async releaseDialogs() {
+    await stage('south')
+    await page.goto(`${url}#/releases/flags`)
+    await click('Review and release')
+    await shows('No changes.')
+    await dialog.getByRole('button', { name: 'Start', disabled: true }).waitFor()
+    await confirm('Cancel')
+
+    await draft('twenty')
+    await click('Review and release')
+    await shows('twenty')
+    await draft('thirty')
+    await refused('Start', 'the draft has changed')
+    await click('Review and release')
+    await shows('thirty')
+    await page.getByLabel('Message').fill('<b>Raise it')
+    await accessible('the start of a release')
+    await confirm('Start')
+
+    const { release: id } = await release('Promote')
+    await link('Sites').click()
+    await inProgress.getByText(new RegExp(`“<b>Raise it” \\(.*\\d:\\d\\d.*, id ${id}\\) needs approval to enter ring world`)).waitFor()
+    await see('2 tables.')
+    await accessible('a release that waits')
+    await link('flags').click()
+    await click('Review and approve')
+    await shows('thirty')
+    await confirm('Approve')
+    await see(`id ${id}) is complete`)
+
+    // The rollback must not abort a release that its dialog has not shown.
+    await click('Roll back…')
+    await shows('thirty')
+    await draft('forty')
+    await release('Start', {}, 'Raise it again')
+    await refused('Roll back', 'since your review')
+    await see('New release “Raise it again”')
+    await click('Roll back…')
+    await shows('This also aborts release “Raise it again”')
+    await page.getByLabel('Reach all rings at once').check()
+    await page.getByLabel('Reason').fill('Too high')
+    await accessible('a rollback')
+    await confirm('Roll back')
+    for (const name of ['flags@canary', 'flags@world']) {
+      const { kvs } = await api('v1.KV/Range', { table: btoa(name), key: btoa('limit'), consistency: 'GLOBAL' })
+      assert.equal(atob(kvs[0].value), 'ten', name)
+    }
+    await see(/Rollback “Too high” .* is complete/)
+
+    await click('Review and release')
+    await page.getByLabel('although it has failed before').check()
+    await confirm('Start')
+    assert.ok((await release('Abort')).releases.at(-1).isInsisted)
+    await unstage()
+  },
+
+  /** After the step `rules`. */
+  async releaseRights() {
+    await stage('east', { secondPerson: true, guards: { schemas: [{ schema: '{"type": "integer"}' }] } })
+    await draft('"many"')
+    await page.goto(`${url}#/releases/flags`)
+    await signIn('carol', { read: true })
+    await click('Review and release')
+    await page.getByLabel('although it violates a guard').check()
+    await refused('Start', 'may not release')
+
+    await signIn('carol', { read: true, release: true })
+    await click('Review and release')
+    await page.getByLabel('although it violates a guard').check()
+    await page.getByLabel('Message').fill('Secret plans')
+    await confirm('Start')
+    await click('Review and approve')
+    await shows('Guard overridden')
+    await refused('Approve', 'ask someone else')
+
+    await link('Sites').click()
+    await signIn('dave', { release: true })
+    await inProgress.getByText(/Release from .* needs approval to enter ring canary/).waitFor()
+    await link('flags').click()
+
+    // An approval for the first ring must not count for the second.
+    await click('Review and approve')
+    await shows('into ring canary')
+    for (const step of ['Approve', 'Promote']) await release(step)
+    await refused('Approve', 'since your review')
+    await see('needs approval to enter ring world')
+    await click('Review and approve')
+    await confirm('Approve')
+    await row(/Approved .* dave/)
+    assert.doesNotMatch(await page.locator('body').innerText(), /Secret/)
+  },
+}
