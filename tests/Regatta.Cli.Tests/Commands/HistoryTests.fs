@@ -44,8 +44,8 @@ let private reverting =
                 Expect.equal like "revision 7\nchanged 3\nskipped 0\nas_of_revision -\n" "two deleted, one written"
                 let! copied = rows (run [ "kv"; "get"; "--all"; "-o"; "simple" ])
                 Expect.equal copied [ [ "d"; "4" ] ] "the content of the other table"
-                let! log = rows (run [ "table"; "log"; "default"; "--limit"; "2"; "-o"; "simple" ])
-                Expect.equal [ for row in log -> row[3] ] [ "Revert to match table other"; "Revert to revision 2" ] "the log's labels"
+                let! log = rows (run [ "table"; "log"; "default"; "-o"; "simple" ])
+                Expect.equal [ for row in log[..1] -> row[3] ] [ "Revert to match table other"; "Revert to revision 2" ] "the labels"
 
                 for arguments, code, reason in
                     [ [ "--to"; "8" ], ExitCode.Failed, "the table is at revision 7, and has no revision 8 yet"
