@@ -38,7 +38,6 @@ async function signIn(who, rights) {
 export const releaseSteps = {
   async releases() {
     await stage('north')
-    await release('Init', { plan: { rings, thresholds: { minReaders: 0 } } })
     await page.goto(`${url}#/tables`)
     await link('Releases').waitFor()
     assert.deepEqual(await tableLinks(), ['default', 'flags', 'Releases'])
