@@ -28,7 +28,7 @@ let private retry =
 
             do! init fleet node "rings: [{ name: canary, sites: [lab], deadline: 3s }, { name: world }]"
             do! succeeds (node.Run "release start default --insist --yes")
-            do! node.Run "release status default --watch" |> expectExit 8 "(?s)is stuck.*release promote.*release abort"
+            do! node.Run "release status default --watch" |> expectExit 8 "(?s)^(?=.*release abort).*is stuck.*release promote"
             do! node |> waitForStatus "unknown +readers that have the change: 0"
             do! waitForOutput "stuck" node "release log default"
             do! waitForOutput "missed its deadline" node "status"
