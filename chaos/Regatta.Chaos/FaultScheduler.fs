@@ -6,12 +6,10 @@ open System.Threading
 open System.Threading.Tasks
 
 /// A shuffled list of faults that is repeated, so that each kind is as frequent as any other. Several schedulers can share it. Thread-safe.
-type FaultSchedule(kinds: Nemesis list, seed: int) =
+type FaultSchedule(kinds: Nemesis list, seed: int, ?dueStep: unit -> Nemesis option) =
     let gate = obj ()
     let rng = Random seed
     let queue = Queue<Nemesis>()
-
-    member _.IsEmpty = kinds.IsEmpty
 
     /// The next kind of fault, and its random seed.
     member _.Next() =
@@ -21,6 +19,12 @@ type FaultSchedule(kinds: Nemesis list, seed: int) =
                     queue.Enqueue nemesis
 
             queue.Dequeue(), rng.Next())
+
+    /// A step of the run that is due, or else the next fault, if the schedule has any.
+    member schedule.TryNext() =
+        match dueStep |> Option.bind (fun take -> take ()) with
+        | Some step -> Some(step, seed)
+        | None -> if kinds.IsEmpty then None else Some(schedule.Next())
 
 module FaultScheduler =
     let private crossSiteFaults = [ "isolate-site"; "isolate-follower-node"; "isolate-source"; "left-behind"; "slow-follower" ]
@@ -60,14 +64,16 @@ module FaultScheduler =
     /// Injects faults until it is stopped, and heals all of them.
     let run (context: Random -> FaultContext) (schedule: FaultSchedule) (stop: CancellationToken) : Task =
         task {
-            while not (stop.IsCancellationRequested || schedule.IsEmpty) do
-                let nemesis, seed = schedule.Next()
-                let rng = Random seed
+            while not stop.IsCancellationRequested do
+                match schedule.TryNext() with
+                | None -> do! Wait.pause ()
+                | Some(nemesis, seed) ->
+                    let rng = Random seed
 
-                try
-                    do! inject (context rng) nemesis stop
-                    do! Task.Delay(Nemesis.randomDuration rng 0.2 2.0, TimeProvider.System, stop)
-                with
-                | :? OperationCanceledException -> ()
-                | e -> (context rng).Journal.AddFailure $"{nemesis.Name} could not be inflicted or healed: {e}"
+                    try
+                        do! inject (context rng) nemesis stop
+                        do! Task.Delay(Nemesis.randomDuration rng 0.2 2.0, TimeProvider.System, stop)
+                    with
+                    | :? OperationCanceledException -> ()
+                    | e -> (context rng).Journal.AddFailure $"{nemesis.Name} could not be inflicted or healed: {e}"
         }

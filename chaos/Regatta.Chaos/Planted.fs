@@ -73,6 +73,7 @@ module Planted =
 
         { Topology = topology
           Namespaces = false
+          Variant = Variant.plain
           Length = TimeSpan.FromSeconds 50.0
           MaxTableTime = TimeSpan.FromSeconds 25.0
           Nemeses = Nemeses.select nemeses |> Result.defaultValue []

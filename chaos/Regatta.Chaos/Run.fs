@@ -15,7 +15,8 @@ type RunOptions =
         Topology: Topology
         /// See FleetOptions.
         Namespaces: bool
-        /// Does not include the time for starting, catching up and checking.
+        Variant: Variant
+        /// Does not include the time for starting, catching up and checking, unless the variant says so.
         Length: TimeSpan
         /// Maximum time for writing to one table.
         MaxTableTime: TimeSpan
@@ -53,15 +54,22 @@ module Run =
           for workload in options.Workloads do
               if not (recorder.AnsweredKinds.Contains workload.Name) then $"no answer to {workload.Name}" ]
 
-    let private schedules (options: RunOptions) (fleet: Fleet) =
-        let possible, impossible = options.Nemeses |> List.partition (fun nemesis -> (nemesis.SkipReason fleet).IsNone)
+    let private schedules (options: RunOptions) (fleet: Fleet) (variant: VariantRun) =
+        let possible, impossible =
+            options.Nemeses |> List.map options.Variant.Adapt |> List.partition (fun nemesis -> (nemesis.SkipReason fleet).IsNone)
 
         for nemesis in impossible do
             options.Log $"left out: {nemesis.Name}: {(nemesis.SkipReason fleet).Value}"
 
-        let schedule lane = FaultSchedule(possible |> List.filter (fun nemesis -> nemesis.Lane = lane), options.Seed + (hash lane &&& 0xff))
-        let network = schedule Network
-        [ network; network; schedule Nodes; schedule Other ]
+        let schedule lane dueStep =
+            FaultSchedule(
+                possible |> List.filter (fun nemesis -> nemesis.Lane = lane),
+                options.Seed + (hash lane &&& 0xff),
+                ?dueStep = dueStep
+            )
+
+        let network = schedule Network None
+        [ network; network; schedule Nodes (Some variant.TakeDueStep); schedule Other None ]
 
     /// Checks the nodes' traces against the specification: each site separately, and follower sites against the leader site. Traces with a
     /// violation are kept.
@@ -131,7 +139,7 @@ module Run =
         (tableRuns: TableResult list)
         (findings: Finding list)
         (journal: Journal)
-        (traced: Result<int, string> list)
+        (traced: Result<int, string> list option)
         : Check list =
         let sum (choose: TableResult -> int64) = formatCount (List.sumBy choose tableRuns)
         let calls, revisions = sum (fun tableRun -> int64 tableRun.Calls), sum _.Revisions
@@ -141,7 +149,7 @@ module Run =
             { Name = name; Verdict = verdictOf messages; Looked = coverage; Found = messages }
 
         let unmatched =
-            traced
+            defaultArg traced []
             |> List.choose (function
                 | Error error -> Some error
                 | Ok _ -> None)
@@ -163,10 +171,11 @@ module Run =
             Verdict = verdictOf journal.Failures
             Looked = $"{journal.Faults.Length} faults that were begun"
             Found = journal.Failures }
-          { Name = "traces"
-            Verdict = verdictOf unmatched
-            Looked = $"{formatCount (eventCount traced)} events"
-            Found = unmatched } ]
+          for results in Option.toList traced do
+              { Name = "traces"
+                Verdict = verdictOf unmatched
+                Looked = $"{formatCount (eventCount results)} events"
+                Found = unmatched } ]
 
     /// Conditions for a valid run without findings.
     let private missing (options: RunOptions) (recorder: Recorder) (tableRuns: TableResult list) (journal: Journal) traced =
@@ -174,7 +183,7 @@ module Run =
           yield! missingResponses options recorder
           if tableRuns |> List.forall (fun tableRun -> tableRun.Events = 0) then "no event that a watcher saw"
           if journal.InjectedCount = 0 then "no fault"
-          if eventCount traced = 0L then "no trace of what the nodes did" ]
+          if Option.map eventCount traced = Some 0L then "no trace of what the nodes did" ]
 
     let private record
         (options: RunOptions)
@@ -224,17 +233,23 @@ module Run =
             [ for finding in List.truncate 20 findings ->
                   { Check = finding.Check; Why = finding.Why; Core = List.map toReportCall finding.Core } ] }
 
-    let private tableRuns (options: RunOptions) (plan: RunContext) lags =
+    let private tableRuns (options: RunOptions) (plan: RunContext) (variant: VariantRun) lags =
         task {
             let results = List<TableResult>()
             let count = max 1 (int (ceil (options.Length / options.MaxTableTime)))
             let mutable shouldContinue = true
             let mutable number = 0
-            let needsMore (finished: int) = finished < count + maxExtraTables && not (missingResponses options plan.Recorder).IsEmpty
+            let mutable extraTables = 0
+            let endsAt = plan.Journal.Clock.Seconds + options.Length.TotalSeconds
+            let hasTime (finished: int) = if options.Variant.IsLengthTotal then plan.Journal.Clock.Seconds < endsAt else finished < count
+            let needsMore (extra: int) = extra < maxExtraTables && not (missingResponses options plan.Recorder).IsEmpty
 
-            while shouldContinue && (number < count || needsMore number) && not options.Stop.IsCancellationRequested do
+            while shouldContinue
+                  && (hasTime number || variant.HasSteps() || needsMore extraTables)
+                  && not options.Stop.IsCancellationRequested do
+                if not (hasTime number) then extraTables <- extraTables + 1
                 number <- number + 1
-                options.Log $"table {number} of {max number count}"
+                options.Log(if options.Variant.IsLengthTotal then $"table {number}" else $"table {number} of {max number count}")
                 let! result = TableRun.run plan number (options.Length / float count) options.Stop lags
                 result |> Option.iter results.Add
 
@@ -259,31 +274,32 @@ module Run =
             let lags = List<Lag>()
 
             let fleetOptions =
-                { Topology = options.Topology
-                  Regatta = options.Regatta
-                  Engine = options.Engine
-                  ChangelogRevisions = 1200L
-                  Namespaces = options.Namespaces }
+                FleetOptions.Create(options.Topology, options.Regatta, options.Engine, options.Namespaces) |> options.Variant.Configure
 
+            Directory.CreateDirectory options.Output |> ignore
             use! fleet = Fleet.Open(fleetOptions, toxiproxy, journal)
             use connections = new NodeConnections(fleet)
             let! isReady = fleet.WaitForReady()
 
-            let! results =
-                if isReady then
-                    tableRuns
-                        options
-                        { Fleet = fleet
-                          Journal = journal
-                          Recorder = recorder
-                          NodeConnections = connections
-                          TemporaryTables = TemporaryTables()
-                          Schedules = schedules options fleet
-                          Workloads = options.Workloads
-                          Seed = options.Seed }
-                        lags
-                else
-                    Task.FromResult []
+            let context: RunContext =
+                { Fleet = fleet
+                  Journal = journal
+                  Recorder = recorder
+                  NodeConnections = connections
+                  TemporaryTables = TemporaryTables()
+                  Schedules = []
+                  Workloads = options.Workloads
+                  Seed = options.Seed }
+
+            let! variant = if isReady then options.Variant.Start context else Task.FromResult Variant.idle
+
+            let plan =
+                { context with
+                    Schedules = schedules options fleet variant
+                    Workloads = options.Workloads @ variant.ExtraWorkloads }
+
+            let! results = if isReady then tableRuns options plan variant lags else Task.FromResult []
+            let! outcome = variant.Finish()
 
             for host in fleet.Hosts do
                 host.Resume()
@@ -294,10 +310,9 @@ module Run =
                     journal.AddFinding $"{host.Name} did not end when it was asked to: {e.Message}"
 
             let findings = results |> List.collect _.Findings
-            Directory.CreateDirectory options.Output |> ignore
-            let traced = checkTraces options.Output fleet
-            let all = checks results findings journal traced
-            let missing = missing options recorder results journal traced
+            let traced = if fleetOptions.WritesTraces then Some(checkTraces options.Output fleet) else None
+            let all = checks results findings journal traced @ outcome.ExtraChecks
+            let missing = missing options recorder results journal traced @ outcome.Lacks
             let record = record options started clock recorder journal (List.ofSeq lags) findings all missing
             RunRecord.write (Path.Combine(options.Output, "run.json")) record
             Page.write (Path.Combine(options.Output, "report.html")) record

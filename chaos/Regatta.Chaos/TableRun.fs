@@ -205,7 +205,8 @@ module TableRun =
                   NodeConnections = ctx.NodeConnections
                   TemporaryTables = ctx.TemporaryTables
                   Rng = rng
-                  Table = table }
+                  Table = table
+                  Candidates = ctx.Fleet.Hosts }
 
             let watchers =
                 List.init Workloads.watcherCount (fun i ->

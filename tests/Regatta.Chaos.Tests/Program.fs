@@ -11,6 +11,7 @@ let private tests =
       CheckTests.tests
       OperatorTests.tests
       ReleaseTests.tests
+      VariantTests.tests
       PlantedBugTests.tests
       testList
           "Toxiproxy"

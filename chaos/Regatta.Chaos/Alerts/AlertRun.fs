@@ -171,13 +171,8 @@ module AlertRun =
             let clock = RunClock()
             let journal = Journal(clock, fun what -> options.Log $"%7.1f{clock.Seconds} s  %s{what}")
 
-            let fleetOptions =
-                { Topology = { Sites = 2; Relays = 0; NodesPerSite = options.NodesPerSite }
-                  Regatta = options.Regatta
-                  Engine = "raft"
-                  ChangelogRevisions = 1200L
-                  Namespaces = options.Namespaces }
-
+            let topology = { Sites = 2; Relays = 0; NodesPerSite = options.NodesPerSite }
+            let fleetOptions = FleetOptions.Create(topology, options.Regatta, "raft", options.Namespaces)
             use! fleet = Fleet.Open(fleetOptions, server.Url, journal)
             use connections = new NodeConnections(fleet)
             let! isReady = fleet.WaitForReady()
@@ -198,7 +193,8 @@ module AlertRun =
                   NodeConnections = connections
                   TemporaryTables = TemporaryTables()
                   Rng = Random options.Seed
-                  Table = table }
+                  Table = table
+                  Candidates = fleet.Hosts }
 
             let failed = ResizeArray<string>()
 

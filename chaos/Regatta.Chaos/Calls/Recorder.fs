@@ -41,9 +41,11 @@ type Recorder(clock: RunClock) =
     let gate = obj ()
     let mutable calls = List<RecordedCall>()
     let buckets = SortedDictionary<struct (int * string), Bucket>()
+    let summarized = List<Regatta.Chaos.Report.RateSample>()
     let samples = List<RecordedCall>()
     let rng = Random 1
     let promises = Dictionary<Value, LeasePromise>()
+    let answersByNode = Dictionary<NodeId, int64>()
     let mutable total = 0L
 
     let count (call: RecordedCall) =
@@ -60,6 +62,7 @@ type Recorder(clock: RunClock) =
         match call.Observation.Outcome with
         | Outcome.Answered _ ->
             bucket.Answered <- bucket.Answered + 1
+            answersByNode[call.NodeId] <- answersByNode.GetValueOrDefault(call.NodeId, 0L) + 1L
             bucket.Latencies.Add(float (call.Observation.Ended - call.Observation.Began) / 1000.0)
         | Outcome.Refused -> bucket.Refused <- bucket.Refused + 1
         | Outcome.Unknown -> bucket.Unknown <- bucket.Unknown + 1
@@ -75,6 +78,28 @@ type Recorder(clock: RunClock) =
     let percentile (sorted: float array) quantile =
         if sorted.Length = 0 then 0.0 else sorted[min (sorted.Length - 1) (int (float sorted.Length * quantile))]
 
+    let summarize (KeyValue(struct (second, kind), bucket: Bucket)) : Regatta.Chaos.Report.RateSample =
+        let sorted = bucket.Latencies |> Seq.sort |> Array.ofSeq
+
+        { At = second
+          Kind = kind
+          Answered = bucket.Answered
+          Refused = bucket.Refused
+          Unknown = bucket.Unknown
+          P50 = percentile sorted 0.5
+          P99 = percentile sorted 0.99
+          Max = percentile sorted 1.0 }
+
+    let rates () = [ yield! summarized; yield! Seq.map summarize buckets ]
+
+    /// Drops the latencies of past seconds, so that the memory of a long run does not grow with its calls.
+    let summarizePast () =
+        let now = int clock.Seconds
+
+        for pair in buckets |> Seq.takeWhile (fun (KeyValue(struct (second, _), _)) -> second < now) |> List.ofSeq do
+            summarized.Add(summarize pair)
+            buckets.Remove pair.Key |> ignore
+
     member _.Clock = clock
 
     /// Runs for as long as clients make calls.
@@ -88,20 +113,19 @@ type Recorder(clock: RunClock) =
             sample call)
 
     /// Calls so far that were answered.
-    member _.AnsweredCount = lock gate (fun () -> buckets.Values |> Seq.sumBy (fun bucket -> int64 bucket.Answered))
+    member _.AnsweredCount = lock gate (fun () -> Seq.sum answersByNode.Values)
+
+    member _.AnsweredBy(node: NodeId) : int64 = lock gate (fun () -> answersByNode.GetValueOrDefault(node, 0L))
 
     /// The kinds of which at least one call was answered.
-    member _.AnsweredKinds =
-        lock gate (fun () ->
-            Set
-                [ for KeyValue(struct (_, kind), bucket) in buckets do
-                      if bucket.Answered > 0 then kind ])
+    member _.AnsweredKinds = lock gate rates |> List.filter (fun rate -> rate.Answered > 0) |> List.map _.Kind |> Set.ofList
 
     /// Returns and removes the calls since the last time.
     member _.TakeCalls() =
         lock gate (fun () ->
             let taken = List.ofSeq calls
             calls <- List()
+            summarizePast ()
             taken)
 
     /// The key with this value stays until then at least.
@@ -130,16 +154,4 @@ type Recorder(clock: RunClock) =
 
     member _.Samples = lock gate (fun () -> List.ofSeq samples)
 
-    member _.Rates: Regatta.Chaos.Report.RateSample list =
-        lock gate (fun () ->
-            [ for KeyValue(struct (second, kind), bucket) in buckets do
-                  let sorted = bucket.Latencies |> Seq.sort |> Array.ofSeq
-
-                  { At = second
-                    Kind = kind
-                    Answered = bucket.Answered
-                    Refused = bucket.Refused
-                    Unknown = bucket.Unknown
-                    P50 = percentile sorted 0.5
-                    P99 = percentile sorted 0.99
-                    Max = percentile sorted 1.0 } ])
+    member _.Rates = lock gate rates

@@ -8,18 +8,33 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 
 /// How the nodes of a run are started.
+[<NoComparison; NoEquality>]
 type FleetOptions =
     {
         Topology: Topology
-        /// The path of the program that all nodes run.
+        /// The path of the program that all nodes run at first.
         Regatta: string
         /// The value of the option raft.engine.
         Engine: string
         /// The changelog is this short, so that followers that were offline need snapshots.
         ChangelogRevisions: int64
-        /// Each node has a network namespace, and reaches the others by name, with TLS and without proxies. Only in the sandbox.
+        /// Each node has a network namespace, and reaches the others by name, without proxies. Only in the sandbox, and with TLS.
         Namespaces: bool
+        Tls: bool
+        WritesTraces: bool
+        /// Further options of a node, given a directory that all nodes share.
+        NodeArguments: string -> NodeId -> string list
     }
+
+    static member Create(topology: Topology, regatta: string, engine: string, namespaces: bool) =
+        { Topology = topology
+          Regatta = regatta
+          Engine = engine
+          ChangelogRevisions = 1200L
+          Namespaces = namespaces
+          Tls = namespaces
+          WritesTraces = true
+          NodeArguments = fun _ _ -> [] }
 
 /// The directory of the traces of each site's nodes.
 type SiteTraces(root: string) =
@@ -73,7 +88,6 @@ type Fleet
 
     static let start (options: FleetOptions) (ports: Map<NodeId, Ports>) (links: Links) (node: NodeId) data =
         let topology = options.Topology
-        let scheme = if options.Namespaces then "https://" else "http://"
 
         let addressOf from other =
             match from with
@@ -87,10 +101,10 @@ type Fleet
         let replicationArgs =
             if node.Site = 0 then
                 // Leaf sites learn this address from the catalogue.
-                if topology.Relays > 0 then [ "--replication.advertise-address"; scheme + addressOf OtherSites node ] else []
+                if topology.Relays > 0 then [ "--replication.advertise-address"; "http://" + addressOf OtherSites node ] else []
             else
                 [ "--replication.leader-address"
-                  String.concat "," [ for other in topology.Upstreams node.Site -> scheme + addressOf (Follower node) other ] ]
+                  String.concat "," [ for other in topology.Upstreams node.Site -> "http://" + addressOf (Follower node) other ] ]
 
         let commonArgs =
             [ "--site-name"
@@ -113,13 +127,15 @@ type Fleet
         let start = Launch.node command (node.Node + 1) data ports[node] addresses (replicationArgs @ commonArgs)
         { start with Regatta = options.Regatta }
 
-    /// Moves a node into its namespace, where it listens on all addresses, with TLS.
-    static let inNamespace (node: NodeId) (start: NodeStartInfo) (certificates: FleetCertificates) =
-        let exposed (argument: string) = argument.Replace("http://", "https://").Replace("127.0.0.1:", "0.0.0.0:")
+    static let withTls (node: NodeId) (start: NodeStartInfo) (certificates: FleetCertificates) =
+        let secured = start.Arguments |> List.map _.Replace("http://", "https://")
+        { start with Arguments = secured @ certificates.Options node }
 
+    /// Moves a node into its namespace, where it listens on all addresses.
+    static let inNamespace (node: NodeId) (start: NodeStartInfo) =
         { start with
             Prefix = Router.enter node @ start.Prefix
-            Arguments = List.map exposed start.Arguments @ certificates.Options node }
+            Arguments = start.Arguments |> List.map _.Replace("127.0.0.1:", "0.0.0.0:") }
 
     /// Creates disks, links and clocks, without starting nodes.
     static member Open(options: FleetOptions, toxiproxy: Uri, journal: Journal) =
@@ -130,7 +146,7 @@ type Fleet
             let clocks = NodeClocks scratch
             let ports = Map [ for node in topology.AllNodes -> node, Ports.Take() ]
             if options.Namespaces then Router.start ports
-            let certificates = if options.Namespaces then Some(FleetCertificates(scratch.Path, topology.AllNodes)) else None
+            let certificates = if options.Tls then Some(FleetCertificates(scratch.Path, topology.AllNodes)) else None
             let routes = upstreams topology ports |> List.filter (fun (link, _) -> link.From = Clients || not options.Namespaces)
             let proxyPorts = List.init ((routes.Length + 3) / 4) (fun _ -> Ports.Take())
             let listenPorts = proxyPorts |> List.collect (fun block -> [ block.Base .. block.Base + 3 ]) |> List.truncate routes.Length
@@ -143,11 +159,13 @@ type Fleet
                       // Each node runs in a separate session, so that Ctrl-C reaches only the run.
                       let detached (start: NodeStartInfo) = { start with Prefix = "setsid" :: start.Prefix }
                       let start = start options ports links node (Host.DataDirectoryOf storage) |> clocks.Assign |> detached
-                      let start = Option.fold (inNamespace node) start certificates
+                      let start = Option.fold (withTls node) (if options.Namespaces then inNamespace node start else start) certificates
 
                       let traced () =
+                          let tracing = if options.WritesTraces then [ "--raft.trace-dir"; traces.Current node.Site ] else []
+
                           { start with
-                              Arguments = start.Arguments @ [ "--raft.trace-dir"; traces.Current node.Site ] }
+                              Arguments = start.Arguments @ tracing @ options.NodeArguments scratch.Path node }
 
                       new Host(node, storage, traced, clock, journal) ]
 

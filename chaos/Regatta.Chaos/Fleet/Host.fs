@@ -21,6 +21,7 @@ type Host(nodeId: NodeId, storage: Storage, start: unit -> NodeStartInfo, clockI
     /// A fault may end the process; the expected messages.
     let mutable expectedExit: string option = None
     let mutable isKnownReady = false
+    let mutable upgrade: string option = None
 
     let root =
         match storage with
@@ -67,6 +68,10 @@ type Host(nodeId: NodeId, storage: Storage, start: unit -> NodeStartInfo, clockI
     member _.Process = running
     member _.IsRunning = running |> Option.exists (fun node -> not node.HasExited)
 
+    /// From its next start on, the node runs this program.
+    member _.UpgradeTo(regatta: string) = upgrade <- Some regatta
+    member _.IsUpgraded = upgrade.IsSome
+
     /// Until its next start the process may exit if it prints one of these texts.
     member _.AllowExit(message: string) = expectedExit <- Some message
 
@@ -96,7 +101,8 @@ type Host(nodeId: NodeId, storage: Storage, start: unit -> NodeStartInfo, clockI
         host.CheckExit()
 
         if running.IsNone then
-            running <- Some(NodeProcess.Start(start ()))
+            let info = start ()
+            running <- Some(NodeProcess.Start { info with Regatta = defaultArg upgrade info.Regatta })
             expectedExit <- None
             isKnownReady <- false
             journal.RecordNodeEvent(nodeId, "started")

@@ -14,7 +14,7 @@ type Journal(clock: RunClock, log: string -> unit) =
     let gate = obj ()
     let faults = List<Fault>()
     let events = List<NodeEvent>()
-    let injected = List<string>()
+    let injected = List<string * float>()
     let findings = List<string>()
     let failures = List<string>()
 
@@ -28,7 +28,7 @@ type Journal(clock: RunClock, log: string -> unit) =
                 | NotInjected reason -> $"{target}: not inflicted: {reason}"
 
             match outcome with
-            | Injected _ -> injected.Add kind
+            | Injected _ -> injected.Add((kind, startedAt))
             | NotInjected _ -> ()
 
             faults.Add { Kind = kind; Target = lane; From = startedAt; Until = clock.Seconds; Note = note }
@@ -49,8 +49,10 @@ type Journal(clock: RunClock, log: string -> unit) =
 
     member _.Faults = lock gate (fun () -> List.ofSeq faults)
     /// How often faults of a kind were injected successfully.
-    member _.CountOf(kind: string) = lock gate (fun () -> injected |> Seq.filter ((=) kind) |> Seq.length)
+    member _.CountOf(kind: string) = lock gate (fun () -> injected |> Seq.filter (fst >> (=) kind) |> Seq.length)
     member _.InjectedCount = lock gate (fun () -> injected.Count)
+    /// When each of them began, in seconds.
+    member _.InjectedAt = lock gate (fun () -> [ for _, at in injected -> at ])
     member _.Events = lock gate (fun () -> List.ofSeq events)
     member _.Findings = lock gate (fun () -> List.ofSeq findings)
     member _.Failures = lock gate (fun () -> List.ofSeq failures)

@@ -32,3 +32,11 @@ let until (journal: Journal) (what: string) (poll: unit -> Task<'a option>) : Ta
         if result.IsNone then journal.AddFinding $"%s{what} had not come after {timeout}{lastError}"
         return result
     }
+
+/// Repeats a call until it succeeds; None, and a finding, after the timeout.
+let untilAnswered (journal: Journal) (what: string) (call: unit -> Task<'a>) : Task<'a option> =
+    until journal what (fun () ->
+        task {
+            let! answer = call ()
+            return Some answer
+        })

@@ -31,7 +31,7 @@ let private repair (context: FaultContext) (host: Host) (file: FileInfo) =
 
 let private corrupt (context: FaultContext) =
     task {
-        let! host = Disks.pickReadyHost context
+        let! host = Nemesis.pickReadyHost context
         // A clean stop flushes the tables.
         do! host.Terminate()
 

@@ -37,9 +37,8 @@ let private terminate (hosts: Host list) =
 /// The restored directory lacks writes that the node has acknowledged. The other nodes have them.
 let private restoreOne (context: FaultContext) =
     task {
-        let site = context.Fleet.Site(Nemesis.anySite context)
-        let! _ = waitForReady site
-        let host = Nemesis.pick context.Rng site
+        let! host = Nemesis.pickReadyHost context
+        let site = context.Fleet.Site host.NodeId.Site
         do! host.Terminate()
         let restore = backUp context [ host ]
         let! _ = host.WaitForReady()

@@ -15,10 +15,7 @@ let private fault name description skipReason inject =
       SkipReason = skipReason
       Inject = inject }
 
-let notInjected (host: Host) reason =
-    { Target = host.Name
-      HoldTime = TimeSpan.Zero
-      Heal = Nemesis.noHeal (NotInjected reason) }
+let notInjected (host: Host) reason = Nemesis.finished host.Name (NotInjected reason)
 
 let private withSyncs (fault: SyncFault) (context: FaultContext) (toFault: Host -> FaultySyncs -> ActiveFault) =
     task {
@@ -120,14 +117,17 @@ let private fill (freeBytes: int64) (context: FaultContext) =
 /// Leaves less than a quarter of the low-water mark. Unlike `fill`, this is no excuse for a node to end.
 let private fillFollowerSite (context: FaultContext) =
     task {
-        let hosts = context.Fleet.Site(context.Rng.Next(1, context.Fleet.Topology.Sites))
+        let hosts = Nemesis.candidatesAt context (context.Rng.Next(1, context.Fleet.Topology.Sites))
         let filled = Nemesis.sample context.Rng (Nemesis.pick context.Rng [ 1; hosts.Length ]) hosts
         filled |> List.iter _.Ballast.FillLeaving(15L * megabyte)
 
         return
-            { Target = Nemesis.names filled
-              HoldTime = Nemesis.randomDuration context.Rng 3.0 8.0
-              Heal = Nemesis.healWith (fun () -> Task.FromResult(filled |> List.iter _.Ballast.Release())) }
+            if filled.IsEmpty then
+                Nemesis.noCandidate
+            else
+                { Target = Nemesis.names filled
+                  HoldTime = Nemesis.randomDuration context.Rng 3.0 8.0
+                  Heal = Nemesis.healWith (fun () -> Task.FromResult(filled |> List.iter _.Ballast.Release())) }
     }
 
 /// The write-ahead log of the node's Raft log, which is read completely at every start.
@@ -169,20 +169,12 @@ let private truncateFile (rng: Random) (file: FileInfo) (synced: int64) =
     use stream = file.Open(FileMode.Open, FileAccess.ReadWrite)
     stream.SetLength(rng.NextInt64(synced / 2L))
 
-/// A node of a site whose nodes are all ready.
-let pickReadyHost (context: FaultContext) =
-    task {
-        let site = context.Fleet.Site(Nemesis.anySite context)
-        let! _ = site |> List.map _.WaitForReady() |> Task.WhenAll
-        return Nemesis.pick context.Rng site
-    }
-
 /// The files that list a node's repairs. A fault deletes them, because earlier repairs would delay the next one.
 let repairRecords (host: Host) = Directory.GetFiles(host.DataDirectory, "repairs*")
 
 let private damage (change: Random -> FileInfo -> int64 -> unit) (context: FaultContext) =
     task {
-        let! host = pickReadyHost context
+        let! host = Nemesis.pickReadyHost context
         let! log = syncedLog host
         do! host.Kill()
 

@@ -8,27 +8,29 @@ open Regatta.Protocol.V1Ext
 [<Literal>]
 let name = "move-leader-site"
 
-/// Asks any node of a site to make it the leader site; the reason if that was refused, or not done in time.
+/// Asks any node of a site to make it the leader site. Throws RpcException if that was refused, or not done in time.
 let private promote (context: FaultContext) site (seconds: float) =
-    task {
-        let node = Nemesis.pick context.Rng (context.Fleet.Topology.NodesOf site)
+    let node = Nemesis.pick context.Rng (context.Fleet.Topology.NodesOf site)
+    let deadline = Nullable(DateTime.UtcNow.AddSeconds seconds)
+    Site.SiteClient(context.NodeConnections.Invoker node).PromoteAsync(PromoteRequest(), deadline = deadline).ResponseAsync
 
-        try
-            let deadline = Nullable(DateTime.UtcNow.AddSeconds seconds)
-
-            let! _ =
-                Site.SiteClient(context.NodeConnections.Invoker node).PromoteAsync(PromoteRequest(), deadline = deadline).ResponseAsync
-
-            return None
-        with :? RpcException as e ->
-            return Some $"{e.StatusCode}: {e.Status.Detail}"
-    }
+/// Repeats a planned promotion, which other faults may hinder. None, and a finding, if it never succeeds.
+let promoteUntilDone (context: FaultContext) (site: int) =
+    Wait.untilAnswered context.Journal $"the promotion of the {NodeId.siteName site} site" (fun () -> promote context site 20.0)
 
 /// The history is read from the first site, so that one leads again in the end.
 let private move (context: FaultContext) =
     task {
         let site = Nemesis.pick context.Rng context.Fleet.Topology.Followers
-        let! error = promote context site 10.0
+
+        let! outcome =
+            task {
+                try
+                    let! _ = promote context site 10.0
+                    return Injected "and back"
+                with :? RpcException as e ->
+                    return NotInjected $"{e.StatusCode}: {e.Status.Detail}"
+            }
 
         return
             { Target = $"to the {NodeId.siteName site} site"
@@ -36,17 +38,8 @@ let private move (context: FaultContext) =
               Heal =
                 fun () ->
                     task {
-                        let! _ =
-                            Wait.until context.Journal "the first site leads again" (fun () ->
-                                task {
-                                    let! error = promote context 0 20.0
-                                    return if error.IsNone then Some() else None
-                                })
-
-                        return
-                            match error with
-                            | None -> Injected "and back"
-                            | Some reason -> NotInjected reason
+                        let! _ = promoteUntilDone context 0
+                        return outcome
                     } }
     }
 

@@ -15,6 +15,8 @@ type FaultContext =
         Rng: Random
         /// The table that is currently written to.
         Table: string
+        /// The nodes from which a fault chooses at random. Never empty. Faults of leaders, majorities and whole sites ignore it.
+        Candidates: Host list
     }
 
 [<NoComparison; NoEquality>]
@@ -87,6 +89,33 @@ module Nemesis =
     /// A random site; the leader site is more likely.
     let anySite (context: FaultContext) = if context.Rng.Next 5 < 3 then 0 else context.Rng.Next context.Fleet.Topology.Sites
 
-    let anyHost (context: FaultContext) = pick context.Rng (context.Fleet.Site(anySite context))
+    let candidatesAt (context: FaultContext) (site: int) = context.Candidates |> List.filter (fun host -> host.NodeId.Site = site)
+
+    let anyHost (context: FaultContext) =
+        match candidatesAt context (anySite context) with
+        | [] -> pick context.Rng context.Candidates
+        | hosts -> pick context.Rng hosts
+
+    /// A node of a site whose nodes are all ready.
+    let pickReadyHost (context: FaultContext) =
+        task {
+            let host = anyHost context
+            let! _ = context.Fleet.Site host.NodeId.Site |> List.map _.WaitForReady() |> Task.WhenAll
+            return host
+        }
+
+    /// A fault that needs no healing.
+    let finished (target: string) (outcome: FaultOutcome) = { Target = target; HoldTime = TimeSpan.Zero; Heal = noHeal outcome }
+
+    let noCandidate = finished "no node" (NotInjected "the run spares the nodes that it could hit")
+
+    /// Limits a fault's candidates.
+    let onlyAt (isCandidate: Host -> bool) (nemesis: Nemesis) =
+        let inject (context: FaultContext) =
+            match List.filter isCandidate context.Candidates with
+            | [] -> Task.FromResult noCandidate
+            | hosts -> nemesis.Inject { context with Candidates = hosts }
+
+        { nemesis with Inject = inject }
 
     let names (hosts: Host list) = hosts |> List.map _.Name |> String.concat ", "

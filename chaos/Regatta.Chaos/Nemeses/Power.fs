@@ -51,9 +51,7 @@ let private powerLoss (choose: FaultContext -> Host list) (context: FaultContext
 /// At most one lost disk per site: it must recover before other faults are injected into nodes.
 let private wipe (context: FaultContext) =
     task {
-        let site = Nemesis.anySite context
-        let! _ = context.Fleet.Site site |> List.map _.WaitForReady() |> Task.WhenAll
-        let host = Nemesis.pick context.Rng (context.Fleet.Site site)
+        let! host = Nemesis.pickReadyHost context
         do! host.Kill()
         host.Wipe()
         host.Start()

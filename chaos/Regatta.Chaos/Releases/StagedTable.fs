@@ -30,8 +30,8 @@ let identify (status: V1Ext.ReleaseStatus) (id: int64) =
     | Some [| number; version |] -> { Number = int number; Version = int version }
     | _ -> ReleaseChecks.initial
 
-/// Writes a version in one transaction, and returns its revision.
-let write (sites: RingSites) (node: NodeId) (table: string) (version: int) =
+/// The transaction that writes a version.
+let transaction (table: string) (version: int) =
     let request = V1.TxnRequest(Table = Calls.bytes table)
 
     for key, value in Flags.writes version do
@@ -40,8 +40,12 @@ let write (sites: RingSites) (node: NodeId) (table: string) (version: int) =
         | None -> Mvcc.RequestOp(RequestDeleteRange = Mvcc.RequestOp.Types.DeleteRange(Key = Calls.bytes key))
         |> request.Success.Add
 
+    request
+
+/// Writes a version, and returns its revision.
+let write (sites: RingSites) (node: NodeId) (table: string) (version: int) =
     task {
-        let! reply = V1.KV.KVClient(sites.V1 node).TxnAsync(request, Calls.options "").ResponseAsync
+        let! reply = V1.KV.KVClient(sites.V1 node).TxnAsync(transaction table version, Calls.options "").ResponseAsync
         return int64 reply.Header.Revision
     }
 
