@@ -23,6 +23,9 @@ internal sealed partial class GrpcRemoteSites
 
     public void RedirectUpstream(ImmutableArray<Uri> addresses, int firstIndex)
     {
+        // So far, calls to the leader site have gone to the node that replication chose. Keep it: any other node might be silent.
+        if (endpoints.Count > 0 && endpoints.Addresses.SequenceEqual(leaderSite.Addresses))
+            leaderSite.Redirect(endpoints.Addresses, endpoints.Current.Index);
         endpoints.Redirect(addresses, firstIndex);
         _followClient.CloseStreamsToRemovedNodes();
     }

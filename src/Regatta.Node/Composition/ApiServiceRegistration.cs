@@ -33,8 +33,6 @@ internal static class ApiServiceRegistration
         .Add<ReplicationMetadataService>()
         .AddSingleton(provider => new SiteChannels(
             GroupHostFactory.OpenLeaderSiteChannels(
-                options, provider.Get<NodeCertificates>(), followsGoRegatta, provider.Get<TimeProvider>(), openChannel),
-            GroupHostFactory.OpenLeaderSiteChannels(
                 options, provider.Get<NodeCertificates>(), followsGoRegatta, provider.Get<TimeProvider>(), openChannel)))
         .AddSingleton<IRemoteSiteClient>(provider => new GrpcRemoteSites(
             provider.Get<SiteChannels>().Upstream, provider.Get<SiteChannels>().LeaderSite,

@@ -31,6 +31,13 @@ public sealed class ChannelSet : IDisposable
         _routes = CreateRouteList(addresses, first);
     }
 
+    /// <summary>Creates a set that shares the connections of another one, but chooses its own nodes. Dispose of both together.</summary>
+    internal ChannelSet(ChannelSet other)
+    {
+        (_settings, _channels, _receiveActivityByNode) = (other._settings, other._channels, other._receiveActivityByNode);
+        _routes = CreateRouteList(other.Addresses, other._routes.CurrentIndex);
+    }
+
     public int Count => _routes.Addresses.Length;
 
     public ImmutableArray<Uri> Addresses => _routes.Addresses;
