@@ -10,7 +10,7 @@ from urllib.request import Request, urlopen
 def read(url):
     """Returns the count, and the header that makes a write fail if the count has changed."""
     try:
-        with urlopen(url) as response:
+        with urlopen(url, timeout=30) as response:
             return int(response.read()), {"If-Match": response.headers["ETag"]}
     except HTTPError as error:
         if error.code != 404:
@@ -22,7 +22,7 @@ def increment(url):
     while True:
         count, condition = read(url)
         try:
-            with urlopen(Request(url, str(count + 1).encode(), condition, method="PUT")):
+            with urlopen(Request(url, str(count + 1).encode(), condition, method="PUT"), timeout=30):
                 return count + 1
         except HTTPError as error:
             if error.code != 412:  # 412: another writer was faster, so read again.
