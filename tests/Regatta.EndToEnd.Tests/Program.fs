@@ -49,6 +49,8 @@ let private slowTests =
       RoamingClientTests.tests
       Tier.long StagedReleaseTests.tests
       Tier.long RecipeTests.tests
+      Tier.long (testList "recipes" [ GeneratedClientTests.tests; WorkflowTests.tests ])
+      MirrorTests.tests
       WebsiteTests.tests
       HostileClientTests.tests
       CertificateTests.tests

@@ -13,7 +13,7 @@ let private toScript (line: string) =
     if regexMatch.Success then $"shows '{regexMatch.Groups[2].Value}' {regexMatch.Groups[1].Value}" else line
 
 /// The code blocks of a language below a heading, those of its subheadings included.
-let private blocks (language: string) (file: string) (heading: string) =
+let blocks (language: string) (file: string) (heading: string) =
     let page = File.ReadAllText(Path.Combine(Build.repository, file))
     let section = page.Split "\n## " |> Array.find _.StartsWith(heading + "\n", StringComparison.Ordinal)
     [ for block in Regex.Matches(section, $"(?s)```{language}\n(.*?)```") -> block.Groups[1].Value ]
