@@ -8,8 +8,14 @@ metadata:
 spec:
   secretName: {{ include "regatta.certificate" $ }}
   commonName: {{ include "regatta.name" $ }}
+  # Access rules know the site as group:ORGANIZATION.
+  subject:
+    organizations: [{{ include "regatta.site" $ | quote }}]
   dnsNames:
     {{- include "regatta.certificateNames" $ | nindent 4 }}
+    {{- $domain := printf "%s.svc.%s" $.Release.Namespace ($.Values.clusterDomain | default "cluster.local") }}
+    - {{ include "regatta.name" $ }}.{{ $domain }}
+    - "*.{{ include "regatta.name" $ }}-nodes.{{ $domain }}"
     {{- with .dnsNames }}
     {{- toYaml . | nindent 4 }}
     {{- end }}

@@ -1,4 +1,4 @@
-{{- $scheme := ternary "https" "http" (ne (include "regatta.certificate" .) "") }}
+{{- $scheme := ternary "http" "https" .Values.tls.insecure }}
 {{- $ids := include "regatta.ids" . | fromJsonArray }}
 {{- $members := list }}
 {{- range $pod, $id := $ids }}
@@ -23,13 +23,23 @@ data:
   "raft.join" (and $.Values.join (gt (len $ids) 1))
 }}
 {{- if eq $.Values.role "leader" }}{{ $_ := set $config "tables.names" "default" }}{{ end }}
-{{- if eq $scheme "https" }}
+{{- with ($.Values.externalAccess).hosts }}
+{{- $port := $.Values.externalAccess.port | default 8444 }}
+{{- $_ := set $config "replication.advertise-address" (printf "%s://%s:%v" $scheme (index . (mod $pod (len .))) $port) }}
+{{- end }}
+{{- if $.Values.joinTokenSecret }}
+{{- $_ := set $config "join-file" (printf "/etc/regatta/join/token-%d" $pod) }}
+{{- if not (include "regatta.hasSiteAddress" $) }}{{ $_ := set $config "replication.enabled" false }}{{ end }}
+{{- end }}
+{{- if include "regatta.certificate" $ }}
 {{- $_ := merge $config (dict "tls.cert" "/etc/regatta/tls/tls.crt" "tls.key" "/etc/regatta/tls/tls.key" "tls.ca" "/etc/regatta/tls/ca.crt") }}
-{{- else }}
+{{- else if $.Values.tls.insecure }}
 {{- $_ := set $config "insecure" true }}
 {{- end }}
 {{- if hasKey $.Values.config "memberlist.cluster-name" }}{{ $_ := unset $config "site-name" }}{{ end }}
 {{- range $option, $value := $.Values.config }}
+{{- /* Some options, such as replication.leader-address, take several values only in this form. */}}
+{{- if kindIs "slice" $value }}{{ $value = join "," $value }}{{ end }}
 {{- /* Numbers from a values file are floating-point: 1073741824 would be written as 1.073741824e+09. */}}
 {{- $_ := set $config $option (kindIs "float64" $value | ternary (int64 $value) $value) }}
 {{- end }}

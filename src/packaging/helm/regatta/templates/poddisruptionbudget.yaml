@@ -1,3 +1,4 @@
+{{- if dig "enabled" true (.Values.podDisruptionBudget | default dict) }}
 # Drain one machine at a time. Nodes that aren't ready count against the budget, so the site keeps its majority.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -8,3 +9,4 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: {{- include "regatta.selector" . | nindent 6 }}
+{{- end }}

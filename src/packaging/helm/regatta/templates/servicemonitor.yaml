@@ -1,14 +1,9 @@
 {{- if .Values.serviceMonitor.enabled }}
-{{- $certificate := include "regatta.certificate" . }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ include "regatta.name" . }}
-  labels:
-    {{- include "regatta.labels" . | nindent 4 }}
-    {{- with .Values.serviceMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  labels: {{- include "regatta.overlay" (list (include "regatta.labels" . | fromYaml) .Values.serviceMonitor.labels) | nindent 4 }}
 spec:
   selector:
     matchLabels:
@@ -17,6 +12,9 @@ spec:
   endpoints:
     - port: rest
       path: /metrics
+      {{- with .Values.serviceMonitor.interval }}
+      interval: {{ . }}
+      {{- end }}
       {{- with .Values.serviceMonitor.tokenSecret }}
       authorization:
         credentials: { name: {{ . | quote }}, key: token }
@@ -24,12 +22,12 @@ spec:
       # The alerts and dashboards of docs/monitoring select by these labels.
       relabelings:
         - { targetLabel: job, replacement: regatta }
-        - { targetLabel: site, replacement: {{ index .Values.config "site-name" | default (index .Values.config "memberlist.cluster-name") | default .Release.Name | quote }} }
-      {{- if $certificate }}
+        - { targetLabel: site, replacement: {{ include "regatta.site" . | quote }} }
+      {{- if not .Values.tls.insecure }}
       scheme: https
       tlsConfig:
         serverName: {{ include "regatta.name" . }}
         ca:
-          secret: { name: {{ $certificate }}, key: ca.crt }
+          secret: { name: {{ include "regatta.certificate" . | default .Values.joinTokenSecret }}, key: ca.crt }
       {{- end }}
 {{- end }}

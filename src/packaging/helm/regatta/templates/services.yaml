@@ -23,12 +23,34 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  type: {{ .Values.service.type }}
+  {{- include "regatta.serviceType" .Values.service | nindent 2 }}
   selector: {{- include "regatta.selector" . | nindent 4 }}
   ports:
     - { name: api, port: 8443, targetPort: api }
     - { name: replication, port: 8444, targetPort: replication }
-    {{- range $etcd := index .Values.config "etcd.listen" | default "" | splitList "," | compact }}
-    {{- $port := splitList "=" $etcd | first | trim | int }}
-    - { name: etcd-{{ $port }}, port: {{ $port }}, targetPort: {{ $port }} }
+    - { name: rest, port: 8446, targetPort: rest }
+    {{- range include "regatta.etcdPorts" . | fromJsonArray }}
+    - { name: etcd-{{ . }}, port: {{ . }}, targetPort: {{ . }} }
     {{- end }}
+{{- $external := .Values.externalAccess | default dict }}
+{{- range $index, $host := $external.hosts }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "regatta.name" $ }}-external-{{ $index }}
+  labels: {{- include "regatta.labels" $ | nindent 4 }}
+  {{- $record := dict "external-dns.alpha.kubernetes.io/hostname" $host }}
+  annotations: {{- include "regatta.overlay" (list $record $external.annotations) | nindent 4 }}
+spec:
+  {{- include "regatta.serviceType" $external | nindent 2 }}
+  # Sites must reach each other while they start, and during a promotion.
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "regatta.selector" $ | nindent 4 }}
+    {{- if gt (len $external.hosts) 1 }}
+    statefulset.kubernetes.io/pod-name: {{ include "regatta.name" $ }}-{{ $index }}
+    {{- end }}
+  ports:
+    - { name: replication, port: {{ $external.port | default 8444 }}, targetPort: replication }
+{{- end }}

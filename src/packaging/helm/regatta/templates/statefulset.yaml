@@ -1,6 +1,6 @@
 {{- $name := include "regatta.name" . }}
 {{- $certificate := include "regatta.certificate" . }}
-{{- $scheme := ternary "HTTPS" "HTTP" (ne $certificate "") }}
+{{- $selector := include "regatta.selector" . | fromYaml }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -15,41 +15,18 @@ spec:
     matchLabels: {{- include "regatta.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "regatta.selector" . | nindent 8 }}
+      labels: {{- include "regatta.overlay" (list .Values.commonLabels .Values.podLabels $selector) | nindent 8 }}
       annotations:
         # Nodes read their options only at startup.
         checksum/config: {{ include (print $.Template.BasePath "/configmap.yaml") . | sha256sum }}
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
     spec:
-      automountServiceAccountToken: false
-      # Service link variables look like Regatta options.
-      enableServiceLinks: false
-      # Allows time to transfer leadership and flush to disk.
-      terminationGracePeriodSeconds: 60
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1654
-        runAsGroup: 1654
-        fsGroup: 1654
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
-      affinity:
-        podAntiAffinity:
-          {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "regatta.selector" . | fromYaml)) }}
-          {{- if eq .Values.antiAffinity "required" }}
-          requiredDuringSchedulingIgnoredDuringExecution: {{- list $term | toYaml | nindent 12 }}
-          {{- else }}
-          preferredDuringSchedulingIgnoredDuringExecution: {{- list (dict "weight" 100 "podAffinityTerm" $term) | toYaml | nindent 12 }}
-          {{- end }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.podSpec }}
-      {{- toYaml . | nindent 6 }}
-      {{- end }}
+      {{- include "regatta.overlay" (list (include "regatta.podSpec" . | fromYaml) .Values.podSpec) | nindent 6 }}
       containers:
         - name: regatta
-          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ with .Values.image.digest }}@{{ . }}{{ end }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [{{ .Values.role }}, --config, /etc/regatta/config/$(POD_NAME).yaml]
           env:
@@ -64,47 +41,53 @@ spec:
             - { name: REGATTA_CACERT, value: /etc/regatta/tls/ca.crt }
             - { name: REGATTA_CERT, value: /etc/regatta/tls/tls.crt }
             - { name: REGATTA_KEY, value: /etc/regatta/tls/tls.key }
+            {{- else if not .Values.tls.insecure }}
+            - { name: REGATTA_CACERT, value: /etc/regatta/join/ca.crt }
             {{- end }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+          {{- with .Values.envFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - { name: api, containerPort: 8443 }
             - { name: replication, containerPort: 8444 }
             - { name: raft, containerPort: 8445 }
             - { name: rest, containerPort: 8446 }
-          livenessProbe:
-            httpGet: { path: /healthz, port: rest, scheme: {{ $scheme }} }
-            periodSeconds: 10
-            timeoutSeconds: 5
-            # Restarting rarely helps, because a node exits on its own if it can't continue.
-            failureThreshold: 12
-          readinessProbe:
-            # A site's volumes all fill up at the same time, and clients must still be able to read and delete keys.
-            httpGet: { path: "/readyz?exclude=disk", port: rest, scheme: {{ $scheme }} }
-            periodSeconds: 3
-            timeoutSeconds: 3
+          {{- range $field, $default := include "regatta.containerDefaults" . | fromYaml }}
+          {{ $field }}: {{- include "regatta.overlay" (list $default (index $.Values $field)) | nindent 12 }}
+          {{- end }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
+          {{- $secrets := include "regatta.secretVolumes" . | fromYamlArray }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/regatta }
             - { name: config, mountPath: /etc/regatta/config }
-            {{- if $certificate }}
-            - { name: certificate, mountPath: /etc/regatta/tls }
+            - { name: tmp, mountPath: /tmp }
+            {{- range $secrets }}
+            - { name: {{ .volume }}, mountPath: /etc/regatta/{{ .path }} }
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+        {{- with .Values.extraContainers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         - name: config
           configMap:
             name: {{ $name }}
-        {{- if $certificate }}
-        - name: certificate
+        # Backups to an object store pass through temporary files.
+        - name: tmp
+          emptyDir: {}
+        {{- range $secrets }}
+        - name: {{ .volume }}
           secret:
-            secretName: {{ $certificate }}
+            secretName: {{ .secret | quote }}
             defaultMode: 0440
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:
