@@ -32,6 +32,7 @@ export const sections = {
     'docs/how-to/go-regatta.md': 'Migrate from Go Regatta',
     'docs/how-to/install.md': 'Installation',
     'docs/how-to/services.md': 'systemd services',
+    'docs/how-to/kubernetes.md': 'Kubernetes',
     'docs/how-to/networks.md': 'Networks and balancers',
     'docs/how-to/relays.md': 'Relays',
     'docs/how-to/witnesses.md': 'Witnesses',

@@ -56,6 +56,7 @@ let private slowTests =
       CertificateTests.tests
       BackupTests.tests
       Tier.long Packaging.InstallTests.tests
+      Tier.long Packaging.ChartTests.tests
       Tier.long Packaging.MachineTests.tests
       testList "http" [ HttpSiteTests.tests; HttpClientTests.tests ]
       testList

@@ -1,9 +1,9 @@
 # A cluster of Kubernetes with one machine. Source it as root in namespaces of its own (unshare -mnpf --mount-proc), so that it can use the
 # default ports, and all its processes and mounts end with the shell. $cluster is an empty directory.
 #
-#   start_apiserver       etcd and the apiserver, which is enough to validate objects
-#   start_machine IMAGE   everything else that pods need; IMAGE is an archive for containerd
-#   remove_pods           at the end
+#   start_apiserver             etcd and the apiserver, which is enough to validate objects
+#   start_machine IMAGE [DNS]   everything else that pods need; IMAGE is an archive for containerd, and DNS resolves outside names
+#   remove_pods                 at the end
 export KUBECONFIG=$cluster/kubeconfig KUBECACHEDIR=$cluster/cache
 address=10.244.0.1
 
@@ -32,6 +32,25 @@ start_apiserver() {
   eventually kubectl get --raw /readyz
   # The strictest of the Pod Security Standards.
   eventually kubectl label namespace default pod-security.kubernetes.io/{enforce,warn}=restricted
+  define_kind cert-manager.io Certificate
+  define_kind monitoring.coreos.com ServiceMonitor
+  define_kind monitoring.coreos.com PrometheusRule
+  eventually kubectl get certificates,servicemonitors,prometheusrules
+}
+
+# define_kind GROUP KIND: lets the cluster store an operator's objects. It checks only their metadata.
+define_kind() {
+  kubectl create -f - <<EOF
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: { name: ${2,,}s.$1 }
+spec:
+  group: $1
+  scope: Namespaced
+  names: { kind: $2, plural: ${2,,}s }
+  versions:
+    - { name: v1, served: true, storage: true, schema: { openAPIV3Schema: { type: object, x-kubernetes-preserve-unknown-fields: true } } }
+EOF
 }
 
 # The kubelet writes to fixed directories, and changes settings of the whole kernel unless they have these values.
@@ -47,19 +66,20 @@ protect_host() {
   done
 }
 
-# The container that holds a pod's namespaces. The usual one would come from the internet.
-import_pause() (
-  mkdir "$cluster/pause" && cd "$cluster/pause"
-  tar -C /usr/bin -chf layer.tar catatonit
-  echo "{\"os\": \"linux\", \"architecture\": \"$(dpkg --print-architecture)\", \"config\": {\"Entrypoint\": [\"/catatonit\", \"-P\"]},
+# import_idle NAME: an image that only waits, and has `cat`. The usual ones would come from the internet.
+import_idle() (
+  cd "$(mktemp -dp "$cluster")"
+  tar -Pchf layer.tar --transform 's,^/,,' /usr/bin/{catatonit,cat} $(ldd /usr/bin/cat | grep -o '/[^ ]*')
+  echo "{\"os\": \"linux\", \"architecture\": \"$(dpkg --print-architecture)\",
+    \"config\": {\"Entrypoint\": [\"/usr/bin/catatonit\", \"-P\"], \"Env\": [\"PATH=/usr/bin\"]},
     \"rootfs\": {\"type\": \"layers\", \"diff_ids\": [\"sha256:$(sha256sum layer.tar | cut -c-64)\"]}}" > config.json
-  echo '[{"Config": "config.json", "RepoTags": ["localhost/pause:1"], "Layers": ["layer.tar"]}]' > manifest.json
+  echo "[{\"Config\": \"config.json\", \"RepoTags\": [\"$1\"], \"Layers\": [\"layer.tar\"]}]" > manifest.json
   tar -c manifest.json config.json layer.tar | ctr -n k8s.io images import -
 )
 
 start_containerd() {
   mkdir "$cluster/cni"
-  echo '{"cniVersion": "0.4.0", "name": "pods", "type": "bridge", "bridge": "pods", "isDefaultGateway": true,
+  echo '{"cniVersion": "0.4.0", "name": "pods", "type": "bridge", "bridge": "pods", "isDefaultGateway": true, "hairpinMode": true,
     "ipam": {"type": "host-local", "subnet": "10.244.0.0/24"}}' > "$cluster/cni/pods.conf"
   cat > "$cluster/containerd.toml" <<EOF
 version = 2
@@ -71,7 +91,7 @@ cni = { bin_dir = "/usr/lib/cni", conf_dir = "$cluster/cni" }
 EOF
   daemon containerd --config "$cluster/containerd.toml"
   eventually ctr version
-  import_pause
+  import_idle localhost/pause:1
 }
 
 start_kubelet() {
@@ -114,7 +134,7 @@ start_machine() {
   protect_host
   daemon kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false
   daemon kube-scheduler --kubeconfig "$KUBECONFIG" --leader-elect=false
-  printf '. {\n  kubernetes cluster.local {\n    kubeconfig %s test\n  }\n}\n' "$KUBECONFIG" > "$cluster/Corefile"
+  printf '. {\n  kubernetes cluster.local {\n    kubeconfig %s test\n  }\n  %s\n}\n' "$KUBECONFIG" "${2:+forward . $2}" > "$cluster/Corefile"
   daemon coredns -conf "$cluster/Corefile"
   start_containerd
   ctr -n k8s.io images import --all-platforms "$1"
@@ -124,6 +144,6 @@ start_machine() {
 
 # Control groups would outlast the shell.
 remove_pods() {
-  kubectl delete statefulsets --all
+  kubectl delete statefulsets,deployments --all
   eventually sh -c '[ -z "$(ctr -n k8s.io tasks list -q)" ]'
 }
