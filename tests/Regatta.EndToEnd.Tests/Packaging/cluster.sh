@@ -134,7 +134,8 @@ start_machine() {
   protect_host
   daemon kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false
   daemon kube-scheduler --kubeconfig "$KUBECONFIG" --leader-elect=false
-  printf '. {\n  kubernetes cluster.local {\n    kubeconfig %s test\n  }\n  %s\n}\n' "$KUBECONFIG" "${2:+forward . $2}" > "$cluster/Corefile"
+  printf '. {\n  kubernetes cluster.local {\n    kubeconfig %s test\n  }\n  %s\n}\n' "$KUBECONFIG" "${2:+forward . $2}" \
+    > "$cluster/Corefile"
   daemon coredns -conf "$cluster/Corefile"
   start_containerd
   ctr -n k8s.io images import --all-platforms "$1"

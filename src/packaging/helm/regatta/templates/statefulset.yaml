@@ -26,7 +26,8 @@ spec:
       {{- include "regatta.overlay" (list (include "regatta.podSpec" . | fromYaml) .Values.podSpec) | nindent 6 }}
       containers:
         - name: regatta
-          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ with .Values.image.digest }}@{{ . }}{{ end }}
+          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+            {{- with .Values.image.digest }}@{{ . }}{{ end }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [{{ .Values.role }}, --config, /etc/regatta/config/$(POD_NAME).yaml]
           env:
