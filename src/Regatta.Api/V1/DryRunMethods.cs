@@ -32,7 +32,6 @@ internal sealed class DryRunMethods(
             options.TablesEnabled || IncomingGrpcCall.Of(context).IsFromSite
                 ? tables.Delete(request, context)
                 : throw TablesDisabledError.ToException());
-        Bind(binder, "regatta.v1ext.Releases", nameof(releases.Start), StartReleaseRequest.Parser, releases.Start);
         Bind(binder, "regatta.v1ext.Releases", nameof(releases.Rollback), RollbackRequest.Parser, releases.Rollback);
         Bind(binder, "regatta.v1ext.Releases", nameof(releases.Remove), RemoveReleasesRequest.Parser, releases.Remove);
     }

@@ -68,6 +68,8 @@ internal static class ApplyFilesCommand
             ApplyTxnSizeCheck sizeCheck = new(plan, transaction);
             await sizeCheck.ThrowIfTooLargeAsync(client, token);
             await (fileRelease?.RunAsync(client, confirmation, status!, CommitAsync, run.Get(wait), token) ?? ApplyAsync());
+            if (confirmation.IsDryRun(run) && plan.Changes.Length > 0)
+                await CheckWriteAsync(run, transaction, sizeCheck, token);
 
             async Task ApplyAsync()
             {
@@ -103,6 +105,24 @@ internal static class ApplyFilesCommand
                 }
             }
         });
+    }
+
+    private static async Task CheckWriteAsync(
+        CommandInvocation run, FileApplyTxnBuilder transaction, ApplyTxnSizeCheck sizeCheck, CancellationToken token)
+    {
+        try
+        {
+            await run.CheckAsync(client => client.Kv.TxnAsync(transaction.Request, token));
+        }
+        // A pull request must be checked without the power to write.
+        catch (RegattaException e) when (e.Status == StatusCode.PermissionDenied)
+        {
+            run.Warn($"the real run would be refused: {e.Message}", "so the write itself, such as its quota, was not checked");
+        }
+        catch (RegattaException e) when (TranslateError(e, sizeCheck, sessionWasReset: false) is { } error)
+        {
+            throw error;
+        }
     }
 
     private static void ThrowIfKeyIsLeased(FileApplyPlan plan, string path)

@@ -134,4 +134,15 @@ let private zeroSetting =
             do! expectRefusal node (checkout fleet [ "other", "1" ]) "deletes 1 of 1 keys"
         })
 
-let tests = testList "preflight" [ guards; rights; deadCheck; leniency; zeroSetting ] |> Tier.medium
+let private write =
+    simulated "the dry run of apply checks its write" (fun fleet ->
+        task {
+            let! node = labWith fleet rings
+            let files = checkout fleet [ "pay", String('x', 5000) ]
+            do! node.Run $"apply {files} --dry-run" |> expectExit 1 "add --release"
+            do! succeeds (node.Run "limit set table-size default 1KiB")
+            do! waitForOutput "quota" node $"apply {files} --release --dry-run"
+            do! expectRefusal node files "quota"
+        })
+
+let tests = testList "preflight" [ guards; rights; deadCheck; leniency; zeroSetting; write ] |> Tier.medium
