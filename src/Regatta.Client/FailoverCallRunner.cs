@@ -201,10 +201,10 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
         }
     }
 
-    // Limits the connect timeout to a fraction of the call's timeout, so that there is time to try other nodes if one does not respond.
     /// <summary>Returns the current token, or an empty string if the client's token never changes.</summary>
     public string GetRenewedToken() => options.TokenSource?.Invoke() ?? "";
 
+    // Limits the connect timeout to a fraction of the call's timeout, so that there is time to try other nodes if one does not respond.
     private static TimeSpan GetConnectTimeout(ClientOptions options)
     {
         TimeSpan perEndpoint = options.Timeout / (options.Endpoints.Count + 1);

@@ -169,7 +169,7 @@ let private pullRequest =
 let private guards =
     case "a pull request that violates a schema fails its check" (fun _ repository ->
         repository.Commit("5000", "Raise the limit")
-        repository.Job("check", "pull_request", "pull_request") |> expectJob false "schema")
+        repository.Job("check", "pull_request", "pull_request") |> expectJob false "at most 1000")
 
 let private merge =
     case "a merge follows its release past the expiry of its first token, and fails if the release is aborted" (fun fleet repository ->
