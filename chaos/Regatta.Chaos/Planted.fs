@@ -4,7 +4,7 @@ open System
 open System.Threading.Tasks
 open Regatta.Chaos.Report
 
-/// Checks that the suite finds the planted bugs of docs/design/planted-bugs.md.
+/// Checks that the suite finds the planted bugs of docs/contributing/planted-bugs.md.
 module Planted =
     /// Each bug with the faults that trigger it. Some need no fault and get the mildest one.
     let all: (string * string) list =
@@ -61,7 +61,7 @@ module Planted =
         | _ :: _, [] -> Ok(all |> List.filter (fun (name, _) -> List.contains name names))
         | _ ->
             let name = List.tryHead unknown |> Option.defaultValue ""
-            Error $"there is no planted bug \"{name}\"; docs/design/planted-bugs.md lists them"
+            Error $"there is no planted bug \"{name}\"; docs/contributing/planted-bugs.md lists them"
 
     /// A short run of this build of the nodes. One without a bug must pass: a suite that always fails would find every bug.
     let options (regatta: string) (bug: string option) nemeses seed output log stop =

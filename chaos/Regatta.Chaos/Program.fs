@@ -149,7 +149,7 @@ let private seededCommand (name: string) (noun: string) (description: string) ru
     let seed = option "--seed" $"the first seed; later {noun} take the next numbers" 1
     let output = option "--output" $"the directory for the accounts of {noun} that have not passed" $"chaos-report/{name}"
     let regatta = option "--regatta" "the program of another build, for nodes and commands" ""
-    let planted = option "--planted" "a bug of docs/design/planted-bugs.md that the nodes are built with" ""
+    let planted = option "--planted" "a bug of docs/contributing/planted-bugs.md that the nodes are built with" ""
     let verbose = option "--verbose" "say what happens" false
     let command = Command(name, description)
 

@@ -87,7 +87,7 @@ let runCommand () =
     let workloads = option "--workload" "workloads by name, with commas between them" "all"
     let seed = option "--seed" "what is random follows from it; 0: a new one" 0
     let output = option "--output" "the directory for the report" "chaos-report"
-    let planted = option "--planted" "a bug of docs/design/planted-bugs.md that the nodes are built with" ""
+    let planted = option "--planted" "a bug of docs/contributing/planted-bugs.md that the nodes are built with" ""
     let engine = (option "--engine" "the nodes' raft.engine" "raft").AcceptOnlyFromAmong("raft", "dotnext")
     let toxiproxy = option "--toxiproxy" "the path of the original toxiproxy-server, to use instead of ours" ""
 

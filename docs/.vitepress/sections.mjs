@@ -5,6 +5,7 @@ import { join } from 'node:path/posix'
 export const sections = {
   'Tutorials': {
     'README.md': 'What Regatta is',
+    'docs/readme.md': 'Find a page',
     'docs/concepts.md': 'Concepts',
     'docs/tutorials/three-regions.md': 'Three regions in five minutes',
     'docs/tutorials/staged-release.md': 'Stop a bad change',
@@ -59,9 +60,6 @@ export const sections = {
     'docs/how-to/backup.md': 'Backups',
     'docs/how-to/backup-by-copy.md': 'Copy data directories',
     'docs/how-to/undo.md': 'Undo a mistake',
-    'docs/how-to/testing.md': 'Testing',
-    'docs/how-to/simulator.md': 'Simulator',
-    'CONTRIBUTING.md': 'Contributing',
   },
   'Reference': {
     'docs/reference/guarantees.md': 'Guarantees',
@@ -79,14 +77,19 @@ export const sections = {
     'SECURITY.md': 'Threat model',
     'CHANGELOG.md': 'Changelog',
   },
-  'Design': {
-    'docs/design/architecture.md': 'Architecture',
+  'Background': {
     'docs/design/comparison.md': 'Compared with others',
     'docs/design/capacity.md': 'Capacity',
-    'docs/design/decisions/readme.md': 'Decision records',
     'docs/design/track-record.md': 'Defects found so far',
-    'docs/design/planted-bugs.md': 'Planted bugs',
-    'docs/design/mutants.md': 'Mutation scores',
+  },
+  'For contributors': {
+    'CONTRIBUTING.md': 'Contributing',
+    'docs/design/architecture.md': 'Architecture',
+    'docs/design/decisions/readme.md': 'Decision records',
+    'docs/contributing/testing.md': 'Testing',
+    'docs/contributing/simulator.md': 'Simulator',
+    'docs/contributing/planted-bugs.md': 'Planted bugs',
+    'docs/contributing/mutants.md': 'Mutation scores',
     'chaos/README.md': 'Chaos',
     'tla/README.md': 'TLA+ specifications',
   },

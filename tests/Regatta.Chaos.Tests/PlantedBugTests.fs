@@ -19,16 +19,16 @@ let tests =
                   let check = Machine.run (TimeSpan.FromMinutes 1.0) "git" [ "-C"; Build.repository; "apply"; "--check"; patch.FullName ]
                   Expect.equal check.ExitCode 0 $"git apply --check {patch.Name}: {check.Error}")
 
-          testCase "every bug of the nodes has a patch, faults that exist, and a row in docs/design/planted-bugs.md" (fun () ->
+          testCase "every bug of the nodes has a patch, faults that exist, and a row in docs/contributing/planted-bugs.md" (fun () ->
               let names = patches "chaos/planted-bugs.d" |> List.map _.Name.Replace(".patch", "")
               Expect.equal (List.sort Planted.allNames) (List.sort names) "names of bugs and of patches"
-              let page = File.ReadAllText(path "docs/design/planted-bugs.md")
+              let page = File.ReadAllText(path "docs/contributing/planted-bugs.md")
 
               for name, nemeses in Planted.all do
                   Expect.isOk (Nemeses.select (List.ofArray (nemeses.Split ','))) name
 
               for name in Planted.allNames do
-                  Expect.stringContains page $"| `{name}` |" "docs/design/planted-bugs.md")
+                  Expect.stringContains page $"| `{name}` |" "docs/contributing/planted-bugs.md")
 
           testCase "planted bugs are selected by name, or all; an unknown name is refused" (fun () ->
               let selected names = Planted.select names |> Result.map (List.map fst)

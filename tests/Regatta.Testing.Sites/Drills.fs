@@ -1,4 +1,4 @@
-/// Tests that have sites of their own. See docs/how-to/testing.md.
+/// Tests that have sites of their own. See docs/contributing/testing.md.
 [<AutoOpen>]
 module Regatta.Testing.Sites.Drills
 

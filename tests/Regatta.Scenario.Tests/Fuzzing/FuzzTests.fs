@@ -1,4 +1,4 @@
-/// The fuzzer. See docs/how-to/testing.md.
+/// The fuzzer. See docs/contributing/testing.md.
 module Regatta.Scenario.Tests.Fuzzing.FuzzTests
 
 open System

@@ -1,4 +1,4 @@
-/// Real apiservers of Kubernetes, at two sites and through recoveries. Needs a binary, see docs/how-to/testing.md.
+/// Real apiservers of Kubernetes, at two sites and through recoveries. Needs a binary, see docs/contributing/testing.md.
 module Regatta.EndToEnd.Tests.Etcd.KubernetesTests
 
 open System
