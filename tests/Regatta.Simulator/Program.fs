@@ -6,7 +6,8 @@ open System.IO
 open System.Text.RegularExpressions
 open Microsoft.FSharp.Reflection
 
-let private root = RootCommand "Runs sites of real nodes on one thread, in virtual time. See docs/contributing/simulator.md."
+let private root =
+    RootCommand "Runs sites of real nodes on one thread, in virtual time. See docs/contributing/simulator.md."
 
 let private option name (description: string) (defaultValue: 'a) =
     let option = new CommandLine.Option<'a>(name, Description = description, DefaultValueFactory = fun _ -> defaultValue)

@@ -1,7 +1,6 @@
 using Regatta.Protocol;
 using Regatta.Security.Connections;
 using Regatta.Server;
-using Regatta.Server.Options;
 using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Node.Options;

@@ -35,8 +35,7 @@ type private Mirror(directory: string, environment: string list, command: string
         settingsRead <- settingsRead + 1
 
         Map
-            [ for entry in JsonElement.Parse(List.item (settingsRead - 1) (settings ())).EnumerateObject() ->
-                  entry.Name, string entry.Value ]
+            [ for entry in JsonElement.Parse(List.item (settingsRead - 1) (settings ())).EnumerateObject() -> entry.Name, string entry.Value ]
 
     /// Waits for a line after the last one that matched. The program must not use other settings meanwhile.
     member mirror.ExpectLog(pattern: string) =

@@ -268,4 +268,16 @@ let private failedDisk =
         Expect.equal (shell.Files "out") (shell.Files "in") "after the next run")
 
 let all =
-    testList "regatta sync" [ following; configMap; mistyped; modes; ownership; exec; check; lagging; Tier.medium withoutShell; Tier.medium killed; Tier.medium failedDisk ]
+    testList
+        "regatta sync"
+        [ following
+          configMap
+          mistyped
+          modes
+          ownership
+          exec
+          check
+          lagging
+          Tier.medium withoutShell
+          Tier.medium killed
+          Tier.medium failedDisk ]

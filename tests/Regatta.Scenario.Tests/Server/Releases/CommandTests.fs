@@ -195,4 +195,5 @@ let private listing =
             wait (start [ $"[suggest:{line.Length}]"; line ] screen TextWriter.Null CancellationToken.None) |> ignore
             Expect.equal screen.Text expected typed)
 
-let tests = testList "commands" (reviewed :: List.map Tier.medium [ applied; watched; guarded; refusedLate; cutOff; listing ])
+let tests =
+    testList "commands" (reviewed :: List.map Tier.medium [ applied; watched; guarded; refusedLate; cutOff; listing ])
