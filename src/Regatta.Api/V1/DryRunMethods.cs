@@ -5,7 +5,6 @@ using Regatta.Api.Transport;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.Options;
 
@@ -19,26 +18,22 @@ internal sealed class DryRunMethods(
     KvService kv, TablesService tables, ReleaseService releases, HistoryService history, QuotaService quotas, SiteService site,
     ServerOptions options)
 {
-    // UNIMPLEMENTED would mean that the node is too old for a dry run.
-    private static readonly ServerError TablesDisabledError = ServerError.FailedPrecondition(
-        "this node cannot delete tables, because its tables.enabled setting is false; set it to true, or use another node");
-
     /// <summary>Binds the methods that follower sites forward.</summary>
-    public void BindForwarded(ServiceBinderBase binder)
+    public void BindForwarded(ServiceBinderBase binder) => BindForwarded(binder, withTables: true);
+
+    private void BindForwarded(ServiceBinderBase binder, bool withTables)
     {
         Bind(binder, "regatta.v1.KV", nameof(kv.Txn), TxnRequest.Parser, kv.Txn);
         Bind(binder, "regatta.v1.KV", nameof(kv.DeleteRange), DeleteRangeRequest.Parser, kv.DeleteRange);
-        Bind(binder, "regatta.v1.Tables", nameof(tables.Delete), DeleteTableRequest.Parser, (request, context) =>
-            options.TablesEnabled || IncomingGrpcCall.Of(context).IsFromSite
-                ? tables.Delete(request, context)
-                : throw TablesDisabledError.ToException());
+        if (withTables)
+            Bind(binder, "regatta.v1.Tables", nameof(tables.Delete), DeleteTableRequest.Parser, tables.Delete);
         Bind(binder, "regatta.v1ext.Releases", nameof(releases.Rollback), RollbackRequest.Parser, releases.Rollback);
         Bind(binder, "regatta.v1ext.Releases", nameof(releases.Remove), RemoveReleasesRequest.Parser, releases.Remove);
     }
 
     public void BindAll(ServiceBinderBase binder)
     {
-        BindForwarded(binder);
+        BindForwarded(binder, options.TablesEnabled);
         Bind(binder, "regatta.v1ext.History", nameof(history.Revert), PastState.Parser, history.Revert);
         Bind(binder, "regatta.v1ext.Quotas", nameof(quotas.SetSize), SizeQuota.Parser, quotas.SetSize);
         Bind(binder, "regatta.v1ext.Quotas", nameof(quotas.SetRate), WriteRate.Parser, quotas.SetRate);

@@ -54,7 +54,7 @@ internal static class TableCommands
             await run.Client.Tables.DeleteAsync(table, token);
             await run.PrintFieldsAsync(("deleted", table));
 
-            async Task<string?> FindIdAsync() => confirmation.WillPrompt(run)
+            async Task<string?> FindIdAsync() => confirmation.WillPrompt(run) || confirmation.IsDryRun(run)
                 ? (await run.Client.Tables.ListAsync(token)).Tables.FirstOrDefault(info => info.Name == table)?.Id
                 : null;
         });
