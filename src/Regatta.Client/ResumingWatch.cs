@@ -90,7 +90,9 @@ internal sealed class ResumingWatch(
                 if (message.End is not { } end)
                     return message;
                 Status status = new(GetStatusCode(end), end.Reason);
-                Dictionary<string, string> metadata = new() { [ErrorDetails.TableKey] = request.Table.ToStringUtf8() };
+                Dictionary<string, string> metadata = [];
+                if (end.ErrorReason == ErrorReasons.TableNotFound)
+                    metadata[ErrorDetails.TableKey] = request.Table.ToStringUtf8();
                 throw new RpcException(status, [ErrorDetails.Trailer(status, end.ErrorReason, metadata)]);
             },
             route,

@@ -57,8 +57,7 @@ internal static class RpcErrors
     {
         _ when IsClientTimeout(e) => "no answer came in time",
         _ when BrokenCall.Cause(e) is { } cause => $"the connection broke ({cause})",
-        _ when e.Status.Detail.EndsWith(ErrorDetails.TableNotFoundMessage, StringComparison.Ordinal)
-            && ErrorDetails.Of(e).Metadata.TryGetValue(ErrorDetails.TableKey, out string? table) => $"{e.Status.Detail}: '{table}'",
+        _ when ErrorDetails.Of(e).Metadata.TryGetValue(ErrorDetails.TableKey, out string? table) => $"{e.Status.Detail}: '{table}'",
         { Status.Detail: { Length: > 0 } detail } => detail,
         _ => $"the node answered {e.StatusCode} without a reason",
     };

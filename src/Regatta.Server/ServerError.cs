@@ -55,7 +55,7 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     /// <summary>Go Regatta's clients might compare the message, so the name is in the metadata. A huge name is left out.</summary>
     public static ServerError TableNotFound(string name)
     {
-        ServerError error = new(ErrorKind.TableNotFound, ErrorDetails.TableNotFoundMessage);
+        ServerError error = new(ErrorKind.TableNotFound, "table not found");
         return name.Length <= 2 * TableName.MaxLength ? error.With(ErrorDetails.TableKey, name) : error;
     }
 

@@ -11,8 +11,6 @@ public static class ErrorDetails
 {
     internal const string MetadataName = "grpc-status-details-bin";
 
-    internal const string TableNotFoundMessage = "table not found";
-
     /// <summary>The key in an error's metadata for the name of the table that was not found.</summary>
     internal const string TableKey = "table";
 
