@@ -19,12 +19,14 @@ internal sealed class ReleaseProgressPoller(CommandInvocation run, TableReleaseC
         long id = ReleaseSummary.GetLatestRelease(status).Id;
         string name = status.NameOf(id);
         OutputFormat format = run.GetFormat(OutputFormat.Table);
+        bool shouldRedraw = format == OutputFormat.Table && run.Context.OutputIsTerminal;
+        bool printsLines = !run.HasOutputFormat && !run.Context.OutputIsTerminal;
         string[] shownLines = [];
         ReleaseStatus? previous = null;
         while (status.Release == id && !status.IsStuck)
         {
             // JSON output must be a single document, so it contains only the final status.
-            if (format == OutputFormat.Table || (format != OutputFormat.Json && GetProgressKey(status) != GetProgressKey(previous)))
+            if (shouldRedraw || printsLines || (format != OutputFormat.Json && GetProgressKey(status) != GetProgressKey(previous)))
                 await ShowAsync();
             (previous, status) = (status, await PollAsync(status, token));
         }
@@ -41,13 +43,13 @@ internal sealed class ReleaseProgressPoller(CommandInvocation run, TableReleaseC
                 $"release {name} was {(outcome == State.Aborted ? "aborted" : "lost or replaced before it completed")}; "
                 + (outcome == State.Aborted ? "" : "a forced promotion can cause this; ") + $"see `{table.FormatCommand("status")}`");
 
-        // The parts of the status that trigger a reprint when they change. Used only for the formats that scripts read.
+        // The parts of the status that trigger a reprint when they change. Used only with --output.
         static (long?, ReleaseVerdict?) GetProgressKey(ReleaseStatus? snapshot) =>
             (snapshot?.Log[^1].Sequence, snapshot?.Judgement?.Verdict);
 
         async Task ShowAsync()
         {
-            if (format == OutputFormat.Table && !run.Context.OutputIsTerminal)
+            if (printsLines)
             {
                 string[] lines = new ReleaseStatusView(status, table, run.Context.Clock.GetUtcNow()).GetProgressLines();
                 foreach (string line in lines.Except(shownLines))
