@@ -7,7 +7,7 @@ module internal Variable =
     /// The value of an environment variable, unless it is missing or empty.
     let read (name: string) = Environment.GetEnvironmentVariable name |> Option.ofObj |> Option.filter ((<>) "")
 
-/// How much a run does; REGATTA_TEST_SCALE selects it. docs/how-to/testing.md describes the tiers.
+/// How much a run does; REGATTA_TEST_SCALE selects it. docs/contributing/testing.md describes the tiers.
 type Scale =
     /// For mutation testing: the tests of Quick with smaller counts, until the first failure.
     | Brief
