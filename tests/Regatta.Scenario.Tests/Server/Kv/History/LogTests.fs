@@ -73,7 +73,8 @@ let private staged =
             File.WriteAllText(plan, "rings: [{ name: canary, sites: [lab], bake: 1h }, { name: world }]")
             do! runAll home.Run [ "kv put old 1"; $"release init default --plan {plan}"; "kv put new 1 -t default@draft" ]
             do! home.Run "release start default --yes -m try" |> succeeds
-            do! waitForOutput ": try\t1\tput new" lab.Run "table log default -o simple"
+            do! waitForOutput ")\t1\tput new" lab.Run "table log default -o simple"
+            do! waitForOutput "\ttry - release from " lab.Run "table log default -o simple"
             do! expectLog lab "default --prefix old" "" [ "-|-|1|put old" ]
             do! home.Run "release abort default -m no" |> succeeds
             do! waitForOutput ": no\t1\tdelete new" lab.Run "table log default -o simple"
