@@ -39,7 +39,7 @@ let private nginx =
       Programs = [ "nginx"; "git" ]
       Table = "web"
       Rights = "read,reject"
-      Reasons = [ "Typo"; "rejected.*--exec"; "Outage"; "failed.* 502" ] }
+      Reasons = [ "Typo"; "rejected.*--check"; "Outage"; "failed.* 502" ] }
 
 /// Runs a guide section by section. Its background jobs keep running until it is disposed.
 /// `sites` maps the ports of `regatta dev` to the real ones. The file /tmp/NAME.env has the environment of root, ci or app.

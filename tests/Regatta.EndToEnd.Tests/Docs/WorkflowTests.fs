@@ -161,7 +161,7 @@ let private pullRequest =
         let check = repository.Job("check", "pull_request", "pull_request")
         expectJob true "limit" check
         Expect.isFalse ((check.Out + check.Error).Contains "secret") "the log shows a value"
-        repository.Job("changed", "push", "pull_request") |> expectJob false "may not"
+        repository.Job("changed", "push", "pull_request") |> expectJob false "needs the right `release`"
         repository.Job("branch", "push", "ref:refs/heads/topic") |> expectJob false "no access rule names you"
         repository.Job("fork", "pull_request") |> expectJob false "forks get no ID token"
         Expect.equal (repository.Site.Output "kv get -t flags@draft limit") "100" "the draft")
