@@ -123,7 +123,9 @@ let private quoted =
     testCase "every command and option that a document or a message quotes exists" (fun () ->
         let root = tree ()
         // A string such as "regatta site key 1" labels signed data.
-        let quote = Regex("""(?:[`"']|<c>|<code>|^ *|\$\()regatta (?![a-z ]+ 1")(?:help )?([^`"<|#;&()\n]+)""", RegexOptions.Multiline)
+        let quote =
+            Regex("""(?:[`"']|<c>|<code>|^ *|\$\()regatta (?![a-z ]+ 1")(?:help )?([^`"<|#;&()\n]+)""", RegexOptions.Multiline)
+
         let at name = Path.Combine(repository, name)
 
         let quotes =
