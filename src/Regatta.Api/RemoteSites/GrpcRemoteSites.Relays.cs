@@ -30,12 +30,21 @@ internal sealed partial class GrpcRemoteSites
         _followClient.CloseStreamsToRemovedNodes();
     }
 
-    public async Task PreconnectUpstreamAsync(Uri node, CancellationToken cancellationToken)
+    public async Task<bool> TryPreconnectUpstreamAsync(Uri node, CancellationToken cancellationToken)
     {
         // Channels connect only for a call. Its answer does not matter.
         CallOptions options = new(deadline: DeadlineAfter(ResponseTimeout), cancellationToken: cancellationToken);
         using AsyncUnaryCall<MetadataResponse> call = new Metadata.MetadataClient(endpoints.GetInvoker(node)).GetAsync(new(), options);
-        await ((Task)call.ResponseAsync).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        try
+        {
+            await call;
+            return true;
+        }
+        catch (RpcException e)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            return e.StatusCode is not (StatusCode.Unavailable or StatusCode.DeadlineExceeded) && !BrokenCall.Broke(e);
+        }
     }
 
     public Task<OfferResponse> GetOfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken) =>

@@ -32,8 +32,9 @@ internal interface IRemoteSiteClient : ILeaderSiteClient
     /// <param name="firstIndex">The index of the address to use first, modulo the number of addresses.</param>
     void RedirectUpstream(ImmutableArray<Uri> addresses, int firstIndex);
 
-    /// <summary>Opens the connection over which this node would replicate from an address. Never fails.</summary>
-    Task PreconnectUpstreamAsync(Uri node, CancellationToken cancellationToken);
+    /// <summary>Opens the connection over which this node would replicate from an address.</summary>
+    /// <returns>False if the node there is unavailable.</returns>
+    Task<bool> TryPreconnectUpstreamAsync(Uri node, CancellationToken cancellationToken);
 
     /// <summary>Asks a node of any site which tables it could send as an upstream, and how stale they are.</summary>
     Task<OfferResponse> GetOfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken);

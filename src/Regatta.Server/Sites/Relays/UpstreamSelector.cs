@@ -135,9 +135,9 @@ internal sealed partial class UpstreamSelector(
         while (_switchPolicy.Choose(local, candidates, current, queriedAt, Now) is { } next)
         {
             // Keep a working upstream until the relay is connected. That takes four round trips, in which no change would arrive.
-            if (isFreshEnough && allRoutes[next].Relay is not null)
-                await sites.PreconnectUpstreamAsync(allRoutes[next].Addresses[0], cancellationToken);
-            if (await TrySwitchAsync(allRoutes[next], candidates[next].Offer.NodeUrl!, cancellationToken))
+            bool mayLeave = !isFreshEnough || allRoutes[next].Relay is null
+                || await sites.TryPreconnectUpstreamAsync(allRoutes[next].Addresses[0], cancellationToken);
+            if (mayLeave && await TrySwitchAsync(allRoutes[next], candidates[next].Offer.NodeUrl!, cancellationToken))
                 return;
             candidates[next] = candidates[next] with { Offer = UpstreamOffer.None };
         }
