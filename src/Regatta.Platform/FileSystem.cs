@@ -104,13 +104,18 @@ public static class FileSystem
     public static bool IsDevice(string path) =>
         path.StartsWith("/dev/", StringComparison.Ordinal) && !path.StartsWith("/dev/shm/", StringComparison.Ordinal);
 
-    /// <summary>A file's inode number and creation time, which survive writes and renames but differ in a copy of the file.</summary>
-    /// <returns>Null outside Linux, and if the system does not report them.</returns>
-    public static string? GetInodeIdentity(string file)
+    /// <summary>A text that survives writes to a file and renames, but differs in a copy of the file.</summary>
+    /// <returns>Null if the file system has no such identity.</returns>
+    public static string? GetFileIdentity(string file)
     {
+        // Copies can keep the creation time on Windows and macOS, but NTFS and APFS give each new file a new id.
+        if (OperatingSystem.IsWindows())
+            return Kernel32.TryGetFileId(file);
+        if (OperatingSystem.IsMacOS())
+            return LibC.MacTryGetFileId(file);
         try
         {
-            return OperatingSystem.IsLinux() && LibC.TryGetStatus(file, InodeMask | BirthTimeMask, out LibC.FileStatus status)
+            return LibC.TryGetStatus(file, InodeMask | BirthTimeMask, out LibC.FileStatus status)
                 && (status.Mask & BirthTimeMask) != 0
                 ? $"{status.Inode} {status.BirthSeconds}.{status.BirthNanoseconds:d9}"
                 : null;

@@ -14,6 +14,16 @@ internal static partial class Kernel32
     internal const int AccessDenied = unchecked((int)0x8007_0005);
     internal const int SharingViolation = unchecked((int)0x8007_0020);
 
+    private const int FileIdInfo = 18;
+
+    internal static string? TryGetFileId(string path)
+    {
+        // FILE_ID_INFO has the volume's serial number in 8 bytes, and the file's id in 16.
+        Span<byte> info = stackalloc byte[24];
+        using SafeHandle file = File.OpenHandle(path, share: FileShare.ReadWrite);
+        return GetFileInformationByHandleEx(file, FileIdInfo, info, info.Length) ? Convert.ToHexString(info) : null;
+    }
+
     [LibraryImport("kernel32", EntryPoint = "CreateHardLinkW", SetLastError = true, StringMarshalling = StringMarshalling.Utf16)]
     [return: MarshalAs(UnmanagedType.Bool)]
     internal static partial bool CreateHardLink(string added, string existing, nint reserved);
@@ -28,4 +38,8 @@ internal static partial class Kernel32
     [LibraryImport("kernel32", SetLastError = true)]
     [return: MarshalAs(UnmanagedType.Bool)]
     internal static partial bool FlushFileBuffers(SafeHandle file);
+
+    [LibraryImport("kernel32")]
+    [return: MarshalAs(UnmanagedType.Bool)]
+    private static partial bool GetFileInformationByHandleEx(SafeHandle file, int kind, Span<byte> info, int size);
 }

@@ -22,6 +22,8 @@ internal static partial class LibC
     internal const int MacNotSupported = 45;
 
     private const int LinuxAtFdCwd = -100;
+    private const uint MacAttributeGroups = 5;
+    private const uint MacAttributeFileId = 0x200_0000;
 
     internal static int WouldBlock => OperatingSystem.IsMacOS() ? 35 : 11;
 
@@ -37,6 +39,15 @@ internal static partial class LibC
     /// <summary>Reads a file's metadata with <c>statx</c>. Linux only.</summary>
     internal static bool TryGetStatus(string path, uint mask, out FileStatus status) =>
         Status(LinuxAtFdCwd, path, 0, mask, out status) == 0;
+
+    internal static string? MacTryGetFileId(string path)
+    {
+        // struct attrlist has the number of groups, and a mask for each. The reply has its length in 4 bytes, and the id in 8.
+        Span<byte> reply = stackalloc byte[12];
+        return MacGetAttributes(path, [MacAttributeGroups, MacAttributeFileId, 0, 0, 0, 0], reply, (nuint)reply.Length, 0) == 0
+            ? Convert.ToHexString(reply[4..])
+            : null;
+    }
 
     [LibraryImport("libc", EntryPoint = "fsync", SetLastError = true)]
     internal static partial int Sync(SafeFileHandle file);
@@ -85,6 +96,9 @@ internal static partial class LibC
 
     [LibraryImport("libc", EntryPoint = "statx", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
     private static partial int Status(int directory, string path, int flags, uint wanted, out FileStatus status);
+
+    [LibraryImport("libc", EntryPoint = "getattrlist", StringMarshalling = StringMarshalling.Utf8)]
+    private static partial int MacGetAttributes(string path, ReadOnlySpan<uint> wanted, Span<byte> reply, nuint size, uint options);
 
     /// <summary><c>struct rlimit</c>.</summary>
     [StructLayout(LayoutKind.Sequential)]

@@ -8,8 +8,8 @@ namespace Regatta.Storage.DataDirectory;
 /// Detects whether a data directory is a copy, such as a restored backup. A copy might lack writes that the node has acknowledged.
 /// </summary>
 /// <remarks>
-/// A marker file named <c>place</c> stores its own inode number and creation time, which no longer match once it is copied. This works only
-/// on Linux file systems that report creation times, and does not detect block-level clones.
+/// A marker file named <c>place</c> stores its own identity (<see cref="FileSystem.GetFileIdentity"/>), which no longer matches once it is
+/// copied. This does not detect block-level clones.
 /// </remarks>
 internal static class DirectoryCopyDetector
 {
@@ -19,7 +19,7 @@ internal static class DirectoryCopyDetector
     public static bool IsCopy(string root)
     {
         string file = Path.Combine(root, FileName);
-        return File.Exists(file) && FileSystem.GetInodeIdentity(file) is { } fileId && File.ReadAllText(file).Trim() is var storedId
+        return File.Exists(file) && FileSystem.GetFileIdentity(file) is { } fileId && File.ReadAllText(file).Trim() is var storedId
             && storedId.Length > 0 && storedId != fileId;
     }
 
@@ -36,12 +36,11 @@ internal static class DirectoryCopyDetector
         string file = Path.Combine(root, FileName);
         string tempPath = file + ".tmp";
         File.Delete(tempPath);
-        // Create the file first, so that it can store its own inode number and creation time. Neither changes when the file is written or
-        // renamed.
+        // Create the file first, so that it can store its own identity.
         File.WriteAllBytes(tempPath, []);
         using (var stream = new FileStream(tempPath, FileMode.Open, FileAccess.Write))
         {
-            stream.Write(Encoding.ASCII.GetBytes((FileSystem.GetInodeIdentity(tempPath) ?? "") + "\n\n"));
+            stream.Write(Encoding.ASCII.GetBytes((FileSystem.GetFileIdentity(tempPath) ?? "") + "\n\n"));
             stream.Flush();
             DurableFile.Sync(stream.SafeFileHandle, tempPath);
         }

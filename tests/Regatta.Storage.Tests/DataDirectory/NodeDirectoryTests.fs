@@ -73,7 +73,7 @@ let private directories =
               Expect.equal again.Identity identity "refusals change nothing")
 
           test "a copy is reported until it is accepted, and a moved directory is not a copy" (fun scratch ->
-              Needs.linux "the detection of copies"
+              Needs.unix "the command cp"
               let path, copied, moved = scratch.Path "data", scratch.Path "copy", scratch.Path "moved"
               (open' path).Dispose()
               let start = ProcessStartInfo("cp", [ "-a"; path; copied ])
