@@ -12,7 +12,11 @@ namespace Regatta.Cli.Files;
 /// </summary>
 /// <param name="Session">The session token, which keeps a lagging site from serving an older revision.</param>
 /// <param name="ExecPending">True if the --exec command has not yet succeeded for this version of the files.</param>
-internal sealed record SyncState(string Table, string Prefix, ulong Revision, string Session, bool ExecPending)
+/// <param name="AwaitsFirstExec">
+/// True if a run without --exec has created the directory, and no such command has succeeded since. The application may not have started.
+/// </param>
+internal sealed record SyncState(
+    string Table, string Prefix, ulong Revision, string Session, bool ExecPending, bool AwaitsFirstExec = false)
 {
     /// <exception cref="CommandException">The file is missing or damaged.</exception>
     public static SyncState Load(string path, string syncedDirectory)

@@ -151,8 +151,9 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
         if (_checkFailure is not null)
             return;
 
-        SyncState state =
-            new(_invocation.Table, _folder.Prefix.ToStringUtf8(), snapshot.Revision, _consistencySession.Token, ExecPending: true);
+        SyncState state = new(
+            _invocation.Table, _folder.Prefix.ToStringUtf8(), snapshot.Revision, _consistencySession.Token, ExecPending: true,
+            AwaitsFirstExec: _directory.LoadState()?.AwaitsFirstExec ?? _options.Exec is null);
         bool hasSwitched = _directory.ReplaceFilesAtomically(files, state, token);
         if (!hasSwitched)
             _directory.SaveState(state with { ExecPending = _directory.LoadState()!.ExecPending });
@@ -203,12 +204,12 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
             if (await exec.RunAsync(_directory.Root, state.Revision, token) is { } failure)
             {
                 string reason = $"{failure} after revision {state.Revision} was synced";
-                if (sendAck)
+                if (sendAck && !state.AwaitsFirstExec)
                     await RejectAsync(state.Revision, reason, token);
                 throw new CommandException(ExitCode.Failed, reason);
             }
 
-            _directory.SaveState(state with { ExecPending = false });
+            _directory.SaveState(state with { ExecPending = false, AwaitsFirstExec = false });
         }
 
         if (sendAck)

@@ -11,9 +11,9 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 /// A running `regatta sync` of the key `pay`.
-type private Host(fleet: Fleet, node: Node, options: string list) =
+type private Host(fleet: Fleet, node: Node, options: string list, ?directory: string) =
     do Needs.unix "regatta sync"
-    let directory, printed = fleet.Path(Path.GetRandomFileName()), new MemoryStream()
+    let directory, printed = defaultArg directory (fleet.Path(Path.GetRandomFileName())), new MemoryStream()
     let arguments = [ "sync"; directory; "--endpoints"; $"127.0.0.1:{node.Ports.Clients}" ] @ options
     let running = background (fun stop -> start arguments printed TextWriter.Null stop)
 
@@ -123,4 +123,23 @@ let private rollback =
             Expect.equal host.Value "100" "after the rollback"
         })
 
-let tests = testList "sync" [ bursts; spread; bake; refused; refusedAtOnce; rollback ] |> Tier.medium
+let private newPod =
+    onRealNodes "after an init container, --exec rejects no release until it has succeeded once" (fun fleet ->
+        task {
+            let! node = labWith fleet "rings: [{ name: canary, sites: [lab], bake: 1h }, { name: world }]"
+            let directory, attempts, started = fleet.Path "config", fleet.Path "attempts", fleet.Path "started"
+            File.WriteAllText(attempts, "")
+            do! node.Release("pay", "200")
+            do! node.WaitForContent("default@canary", "pay=200")
+            do! succeeds (node.Run $"sync {directory} --once")
+            let reload = $"echo >> {attempts}; test -e {started} && grep -qv bad $REGATTA_SYNC_DIR/pay"
+            use _ = new Host(fleet, node, [ "--exec"; reload ], directory)
+            do! until "the command is retried" (fun () -> Task.FromResult(FileInfo(attempts).Length > 1))
+            File.WriteAllText(started, "")
+            do! node |> waitForStatus "1 accepted"
+            do! node.Promote()
+            do! node |> waitForStatus "is complete"
+            do! runCiJob fleet node [ "pay", "bad" ] |> expectExit 1 "1 rejected"
+        })
+
+let tests = testList "sync" [ bursts; spread; bake; refused; refusedAtOnce; rollback; newPod ] |> Tier.medium
