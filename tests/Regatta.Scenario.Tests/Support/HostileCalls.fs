@@ -3,6 +3,7 @@ module Regatta.Scenario.Tests.HostileCalls
 
 open System
 open System.Collections
+open System.Runtime.CompilerServices
 open System.Text
 open System.Text.Json.Nodes
 open System.Threading
@@ -12,12 +13,41 @@ open Grpc.Core
 open Regatta.Protocol
 open Regatta.Testing.Sites
 
-/// The methods of all .proto files.
-let methods =
+let private declared =
     [ for kind in typeof<V1.RangeRequest>.Assembly.GetTypes() do
           for property in kind.GetProperties() do
               if property.PropertyType = typeof<ServiceDescriptor> then
                   yield! (unbox<ServiceDescriptor>(property.GetValue null)).Methods ]
+
+/// Describes a dry run, which is in no .proto file, as a renamed copy of its real method.
+let private describeDryRun (service: string) (name: string) =
+    let real = declared |> List.find (fun method -> method.FullName + "DryRun" = $"{service}.{name}")
+    let dependencies = Array.distinct [| real.InputType.File; real.OutputType.File |]
+    let file = FileDescriptorProto(Name = $"{name}.proto", Package = real.File.Package, Syntax = "proto3")
+    file.Dependency.AddRange(Array.map (fun (dependency: FileDescriptor) -> dependency.Name) dependencies)
+    file.Service.Add(ServiceDescriptorProto(Name = real.Service.Name))
+    file.Service[0].Method.Add(MethodDescriptorProto(real.ToProto(), Name = name))
+    FileDescriptor.FromGeneratedCode(file.ToByteArray(), dependencies, GeneratedClrTypeInfo(null, null, null)).Services[0].Methods[0]
+
+type private DryRunCollector(found: ResizeArray<MethodDescriptor>) =
+    inherit ServiceBinderBase()
+
+    override _.AddMethod<'a, 'b when 'a: not struct and 'a: not null and 'b: not struct and 'b: not null>
+        (method: Method<'a, 'b>, _: UnaryServerMethod<'a, 'b> | null)
+        : unit =
+        found.Add(describeDryRun method.ServiceName method.Name)
+
+/// The dry runs that a node binds. Their handlers are never called, so the services need no state.
+let private dryRuns =
+    let found = ResizeArray()
+    let blank () : 'service = unbox (RuntimeHelpers.GetUninitializedObject typeof<'service>)
+    let options: Regatta.Server.Options.ServerOptions = blank ()
+    (nonNull (options.GetType().GetProperty(nameof options.TablesEnabled))).SetValue(options, true)
+    Regatta.Api.V1.DryRunMethods(blank (), blank (), blank (), blank (), blank (), blank (), options).BindAll(DryRunCollector found)
+    List.ofSeq found
+
+/// The methods of all .proto files, and their dry runs.
+let methods = declared @ dryRuns
 
 /// Bytes as text in which they can be searched for.
 let toLatin1 (data: ByteString) = Encoding.Latin1.GetString(data.ToByteArray())
