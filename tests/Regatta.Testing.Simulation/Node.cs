@@ -111,6 +111,9 @@ public sealed class Node
         }
     }
 
+    public bool LeadsCatalogue =>
+        Site.Cluster.Logs.Values.Any(log => log.Leader is { Replica.Spec.Name: "catalogue" } leader && leader.LeaderNodeId == Id);
+
     /// <summary>Its link to the Raft leader of some group is cut.</summary>
     public bool IsCutFromLeader =>
         Site.Cluster.Logs.Values.Any(log => log.Leader is { } leader && Site.Cluster.IsCut(Id, leader.LeaderNodeId));

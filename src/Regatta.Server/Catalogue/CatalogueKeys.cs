@@ -13,6 +13,7 @@ namespace Regatta.Server.Catalogue;
 /// for any length of time.
 /// </para>
 /// <para><c>restore/NAME</c> describes a table that is being restored from a backup as NAME.</para>
+/// <para><c>retiring/GROUP</c> has no value. See <see cref="RetirementMarks"/>.</para>
 /// <para><c>site/SITE/NODE</c> holds a node's address.</para>
 /// <para><c>deleted/NAME</c> holds the last revision of a deleted table.</para>
 /// <para><c>recovery</c> exists if a leader site has ever been lost.</para>
@@ -54,6 +55,9 @@ internal static class CatalogueKeys
 
     public static byte[] TombstoneKey(long groupId) =>
         Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"tombstone/{groupId}"));
+
+    public static byte[] RetiringKey(long groupId) =>
+        Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"retiring/{groupId}"));
 
     public static string ParseTableName(ReadOnlySpan<byte> key) => Encoding.UTF8.GetString(key[TablePrefix.Length..]);
 

@@ -10,9 +10,9 @@ namespace Regatta.Server.Catalogue;
 /// this node's copy of the catalogue lags. Thread-safe.
 /// </summary>
 /// <remarks>
-/// Before a table is removed from the catalogue, a <see cref="MarkRetiringCommand"/> in the table's own log marks it as retiring. Each
-/// operation checks this mark when it completes. If the mark is absent, the table still existed when the operation began. Otherwise the
-/// operation consults the catalogue, after a read barrier. See decision 0061.
+/// Before a table is removed from the catalogue, it is marked as retiring (<see cref="RetirementMarks"/>). Each operation checks this mark
+/// when it completes. If the mark is absent, the table still existed when the operation began. Otherwise the operation consults the
+/// catalogue, after a read barrier. See decision 0061.
 /// </remarks>
 internal sealed class DeletionAwareGroup(ITableGroup group, TableCatalogue catalogue) : ITableGroup
 {
@@ -32,13 +32,15 @@ internal sealed class DeletionAwareGroup(ITableGroup group, TableCatalogue catal
 
     public GroupStatus Status => group.Status;
 
+    private bool IsRetiring => catalogue.Retirements.IsMarked(group);
+
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     public async ValueTask<ProposalOutcome> ProposeAsync(TableCommand command, CancellationToken cancellationToken)
     {
         ProposalOutcome outcome = await group.ProposeAsync(command, cancellationToken);
         // If the write was applied but the table might have been deleted meanwhile, report the outcome as unknown rather than failed.
         // Readers may have seen the write before the deletion.
-        return outcome.Result is not null && Reader.IsPendingDeleteOrReplace
+        return outcome.Result is not null && IsRetiring
             && await ConfirmExistsAsync(cancellationToken) is { Succeeded: false } failed
             ? new ProposalOutcome(Result: null, GroupFailure.Unknown, failed.Reason)
             : outcome;
@@ -48,12 +50,12 @@ internal sealed class DeletionAwareGroup(ITableGroup group, TableCatalogue catal
     public async ValueTask<BarrierOutcome> ReadBarrierAsync(CancellationToken cancellationToken)
     {
         BarrierOutcome outcome = await group.ReadBarrierAsync(cancellationToken);
-        return outcome.Succeeded && Reader.IsPendingDeleteOrReplace ? await ConfirmExistsAsync(cancellationToken) : outcome;
+        return outcome.Succeeded && IsRetiring ? await ConfirmExistsAsync(cancellationToken) : outcome;
     }
 
     public async ValueTask<long?> GetLastQuorumContactAsync(CancellationToken cancellationToken) =>
         await group.GetLastQuorumContactAsync(cancellationToken) is { } contact
-            && (!Reader.IsPendingDeleteOrReplace || (await ConfirmExistsAsync(cancellationToken)).Succeeded)
+            && (!IsRetiring || (await ConfirmExistsAsync(cancellationToken)).Succeeded)
             ? contact
             : null;
 

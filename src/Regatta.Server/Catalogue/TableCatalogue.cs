@@ -22,6 +22,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
 
     public ITableGroup Group { get; } = group;
 
+    public RetirementMarks Retirements { get; } = new(group);
+
     /// <summary>A random id, generated with the first leader site, and shared by all sites that replicate its data.</summary>
     public Guid HistoryId => historyId;
 

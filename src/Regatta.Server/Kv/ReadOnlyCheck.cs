@@ -15,12 +15,24 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         : table.Group.Reader.RevisionScheme.IsStaged ? ThrowIfStagedAsync(table, deadline)
         : ValueTask.CompletedTask;
 
+    /// <summary>Called after a write, in case its table is about to be deleted or replaced.</summary>
+    /// <exception cref="ServerException">The write must not be acknowledged.</exception>
+    public Task ThrowIfMayBeDiscardedAsync(ServedTable table, CallDeadline deadline)
+    {
+        if (!catalogue.Retirements.IsMarked(table.Group))
+            return Task.CompletedTask;
+        if (StagedTableNames.IsDraft(table.Name))
+            return ThrowIfDraftRemovedAsync(table, deadline);
+        ThrowIfImportMayReplace(table);
+        return Task.CompletedTask;
+    }
+
     /// <summary>
     /// Called after a write to a draft that is marked for deletion. Throws unless the draft turns out to be kept, because <c>regatta
     /// release remove</c> might have missed the write and would then discard it.
     /// </summary>
     /// <exception cref="ServerException">The write must not be acknowledged.</exception>
-    public async Task ThrowIfDraftRemovedAsync(ServedTable draft, CallDeadline deadline)
+    private async Task ThrowIfDraftRemovedAsync(ServedTable draft, CallDeadline deadline)
     {
         try
         {
@@ -51,7 +63,7 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
     /// Reading the local catalogue is enough, because <see cref="DeletionAwareGroup"/> has already run a read barrier on it.
     /// </remarks>
     /// <exception cref="ServerException">The write must not be acknowledged.</exception>
-    public void ThrowIfImportMayReplace(ServedTable table)
+    private void ThrowIfImportMayReplace(ServedTable table)
     {
         try
         {

@@ -139,7 +139,7 @@ internal sealed partial class RingTableReconciler(
     {
         if (catalogue.Find(table.Name) is not { } entry || entry.IncarnationNumber != table.Incarnation.Number)
             return;
-        bool isMarked = await deletionFence.AnnounceDeletionAsync(entry, deadline.Token);
+        await deletionFence.AnnounceDeletionAsync(entry, deadline.Token);
         if (expectedRevision is not null)
         {
             // Keep the draft if a client has written to it since revision expectedRevision. A write that commits after this check is
@@ -151,8 +151,6 @@ internal sealed partial class RingTableReconciler(
         }
 
         ThrowIfFailed(await catalogue.DeleteAsync(entry, table.Group.Reader.Revision, deadline.Token), deadline);
-        if (!isMarked)
-            await deletionFence.ConfirmDeletionAsync(entry, deadline.Token);
     }
 
     private static void ThrowIfFailed(in ProposalOutcome outcome, CallDeadline deadline)

@@ -61,10 +61,7 @@ internal sealed class LeaderSiteWrites(
             PutResult or DeleteRangeResult or AcceptedResult => outcome.Result,
             _ => throw RaftErrors.FromProposal(outcome, deadline),
         };
-        if (reader.IsPendingDeleteOrReplace && StagedTableNames.IsDraft(table.Name))
-            await readOnly.ThrowIfDraftRemovedAsync(table, deadline);
-        else if (reader.IsPendingDeleteOrReplace)
-            readOnly.ThrowIfImportMayReplace(table);
+        await readOnly.ThrowIfMayBeDiscardedAsync(table, deadline);
         return new WriteResult(table.Header(result.Revision), result);
     }
 

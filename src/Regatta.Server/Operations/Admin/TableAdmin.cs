@@ -160,16 +160,13 @@ internal sealed class TableAdmin(
                 ?? throw (ServerError.TableNotFound(name) with { Kind = ErrorKind.InvalidArgument }).ToException();
             await ThrowIfStagedAsync(name, deadline);
             call.EndIfDryRun();
-            bool isMarked = await deletionFence.AnnounceDeletionAsync(table, deadline.Token);
+            await deletionFence.AnnounceDeletionAsync(table, deadline.Token);
             ProposalOutcome outcome = await gate.AwaitAndConfirmWitnessLeaseAsync(
                 catalogue.DeleteAsync(table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token), deadline);
             TxnResult deleted = outcome.ResultOrThrow<TxnResult>(deadline);
             // If the transaction failed, the table was deleted (and perhaps recreated) after the read above, so try again.
-            if (!deleted.Succeeded)
-                continue;
-            if (!isMarked)
-                await deletionFence.ConfirmDeletionAsync(table, deadline.Token);
-            return deleted.Revision;
+            if (deleted.Succeeded)
+                return deleted.Revision;
         }
     }
 }

@@ -228,7 +228,6 @@ internal sealed partial class PrefilledTableCreator(
         // show it yet. If there are any, an error must not claim that nothing was changed.
         int unknownAttempts = 0;
         long retiredNumber = 0;
-        CatalogueTable? unmarked = null;
         try
         {
             while (true)
@@ -237,7 +236,7 @@ internal sealed partial class PrefilledTableCreator(
                 CatalogueTable? existing = catalogue.Find(restore.Name);
                 // An earlier attempt, whose outcome was unknown, has succeeded.
                 if (existing?.IncarnationNumber == restore.IncarnationNumber)
-                    break;
+                    return;
                 if (await table.ValidateAsync(existing) is { } error)
                     throw error.ToException(WriteOutcome.NotApplied);
                 if (table.IsDryRun)
@@ -247,7 +246,7 @@ internal sealed partial class PrefilledTableCreator(
                     throw ConcurrentChangeError.ToException(WriteOutcome.NotApplied);
                 if (existing is not null && existing.IncarnationNumber != retiredNumber)
                 {
-                    unmarked = await deletionFence.AnnounceDeletionAsync(existing, cancellationToken) ? null : existing;
+                    await deletionFence.AnnounceDeletionAsync(existing, cancellationToken);
                     retiredNumber = existing.IncarnationNumber;
                     // Repeat the checks. The catalogue might have changed while we marked the old table as about to be replaced.
                     continue;
@@ -256,7 +255,7 @@ internal sealed partial class PrefilledTableCreator(
                 unknownAttempts++;
                 ProposalOutcome outcome = await catalogue.CompleteRestoreAsync(restore, existing, cancellationToken);
                 if (outcome.Result is TxnResult { Succeeded: true })
-                    break;
+                    return;
                 if (outcome.Failure != GroupFailure.Unknown)
                     unknownAttempts--;
                 if (outcome.Result is NotLeaderSiteResult)
@@ -277,9 +276,6 @@ internal sealed partial class PrefilledTableCreator(
                 $"the last step of the restore was not confirmed, so table '{restore.Name}' may or may not have been restored: "
                 + "check its contents before you repeat the restore");
         }
-
-        if (unmarked is not null)
-            await deletionFence.ConfirmDeletionAsync(unmarked, cancellationToken);
     }
 
     private async Task BarrierAsync(CancellationToken cancellationToken)

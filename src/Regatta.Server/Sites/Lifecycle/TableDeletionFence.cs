@@ -1,5 +1,4 @@
 using Regatta.Core;
-using Regatta.Protocol.Channels;
 using Regatta.Protocol.Peer;
 using Regatta.RaftLog;
 using Regatta.Server.Catalogue;
@@ -26,40 +25,34 @@ internal sealed class TableDeletionFence(
     /// <summary>
     /// Warns the site's nodes that the table is about to be deleted or replaced, by committing a <see cref="MarkRetiringCommand"/> to its
     /// log. Every node is asked to propose the command, because this node's copy might be damaged. If too few nodes can open the table to
-    /// form a quorum, the method succeeds without committing, so that a broken table can still be deleted.
+    /// form a quorum, the table is marked in the catalogue instead, so that a broken table can still be deleted.
     /// </summary>
-    /// <returns>Whether the command was committed. If not, call <see cref="ConfirmDeletionAsync"/> after changing the catalogue.</returns>
     /// <exception cref="ServerException">
-    /// No node confirmed the commit, and the table might still have a quorum. The table stays usable.
+    /// Some node might not see the mark. The table stays usable.
     /// </exception>
-    public Task<bool> AnnounceDeletionAsync(CatalogueTable table, CancellationToken cancellationToken) =>
-        RetireAsync(table, table.ModRevision, cancellationToken);
-
-    /// <summary>
-    /// Waits until a table that was dropped without a marker can acknowledge no more writes. A repair may have given it a quorum again.
-    /// </summary>
-    /// <exception cref="ServerException">Too few nodes answered.</exception>
-    public async Task ConfirmDeletionAsync(CatalogueTable table, CancellationToken cancellationToken)
+    public async Task AnnounceDeletionAsync(CatalogueTable table, CancellationToken cancellationToken)
     {
-        try
-        {
-            await RetireAsync(table, catalogue.Group.Reader.Revision, cancellationToken);
-        }
-        catch (ServerException)
-        {
-            throw new ServerException(
-                ErrorKind.Unknown,
-                $"table '{table.Name}' was deleted or replaced, but some nodes may still accept writes to the former table; "
-                    + "run `regatta status --wait 1m` before you start its writers",
-                WriteOutcome.Applied);
-        }
+        using TimeLimit limit = new(RequestTimeout, time, cancellationToken);
+        if (await TryMarkInLogAsync(table, limit.Token))
+            return;
+        // A repair can give the table a quorum at any moment. Its log would not tell a node of the mark, so every node must load it now.
+        long markedAt =
+            await catalogue.Retirements.MarkInCatalogueAsync(table.GroupId, limit.Token) ?? throw TooFewNodes(table).ToException();
+        RetireRequest request = new() { GroupId = table.GroupId, ListedAt = markedAt };
+        NodeResponse?[] responses = await Task.WhenAll(rpc.NodeIds.Select(node => SendAsync(node, request, limit.Token)));
+        if (!responses.All(static response => response is { HasRetired: true }))
+            throw TooFewNodes(table).ToException();
     }
 
-    private async Task<bool> RetireAsync(CatalogueTable table, long catalogueRevision, CancellationToken cancellationToken)
+    private static ServerError TooFewNodes(CatalogueTable table) => ServerError.Unavailable(
+        $"cannot delete or replace table '{table.Name}', because too few nodes answered; the table was not changed. "
+            + "Start the nodes that are down, wait until they are ready, and try again");
+
+    /// <returns>False if a majority of the nodes will not commit the mark.</returns>
+    private async Task<bool> TryMarkInLogAsync(CatalogueTable table, CancellationToken cancellationToken)
     {
-        RetireRequest request = new() { GroupId = table.GroupId, ListedAt = catalogueRevision };
-        using TimeLimit limit = new(RequestTimeout, time, cancellationToken);
-        using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(limit.Token);
+        RetireRequest request = new() { GroupId = table.GroupId, ListedAt = table.ModRevision };
+        using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         Task<NodeResponse?>[] responses = [.. rpc.NodeIds.Select(node => SendAsync(node, request, cancellation.Token))];
         int possibleVoters = responses.Length;
         ServerError? refusal = null;
@@ -75,9 +68,7 @@ internal sealed class TableDeletionFence(
             }
         }
 
-        throw (refusal ?? ServerError.Unavailable(
-            $"cannot delete or replace table '{table.Name}', because too few nodes answered; the table was not changed. "
-                + "Start the nodes that are down, wait until they are ready, and try again")).ToException();
+        throw (refusal ?? TooFewNodes(table)).ToException();
     }
 
     /// <summary>
@@ -87,17 +78,15 @@ internal sealed class TableDeletionFence(
     public async Task<NodeResponse> HandleAsync(RetireRequest request, CancellationToken cancellationToken)
     {
         await catalogue.Group.WaitForRevisionAsync(request.ListedAt, cancellationToken);
-        // Once the reconciler has dropped the table, no repair can bring it back.
-        if (catalogue.FindTombstone(request.GroupId) is not null && !groups.MustFetchBeforeStart(request.GroupId))
-            await reconciler.WaitForCatalogueRevisionAsync(request.ListedAt, cancellationToken);
+        if (catalogue.Retirements.TryLoad(request.GroupId))
+            return new() { Retired = false };
         if (!groups.TryGet(request.GroupId, out _))
         {
             using TimeLimit openLimit = new(OpenTimeout, time, cancellationToken);
             await reconciler.WaitForCatalogueRevisionAsync(request.ListedAt, openLimit.Token)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             cancellationToken.ThrowIfCancellationRequested();
-            // If the table is merely slow to open, answer "unknown". Retired = false would wrongly promise that this node cannot commit any
-            // more writes to it.
+            // If the table is merely slow to open, answer "unknown". The catalogue's mark needs every node, so it is a last resort.
             if (reconciler.ReconciledRevision < request.ListedAt && !groups.MustFetchBeforeStart(request.GroupId)
                 && !groups.TryGet(request.GroupId, out _))
                 return new();

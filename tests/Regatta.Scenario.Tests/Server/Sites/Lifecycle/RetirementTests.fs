@@ -19,79 +19,57 @@ let private siteWithBackup (fleet: Fleet) (location: string) =
         return nodes
     }
 
+/// Leaves the table as a repair in the middle of its deletion would: with a majority, but without a mark in its log.
+let private repairAfterMarking (healthy: Node) (damaged: Node list) =
+    task {
+        for node in damaged do
+            node.Simulated.AreRepairsHeld <- true
+            node.DestroyTable "default"
+            do! sleep 3000.
+            node.Launch()
+            do! untilPrints "cannot be opened" (fun () -> node.Run "kv get a")
+
+        do! healthy.Stop()
+        let! refused = damaged.Head.Run "table delete default --yes --timeout 60s"
+        Expect.stringContains refused.Errors "too few nodes answered" "a deletion without the node that has the last copy"
+        healthy.Launch()
+
+        for node in damaged do
+            node.Simulated.AreRepairsHeld <- false
+
+        for node in healthy :: damaged do
+            do! untilPrints "former" (fun () -> node.Run "kv get a --consistency global")
+    }
+
 /// `openCount`: how often nodes open a table before the command can do without them.
-let private laggingNodeTest (operation: string) (command: string -> string) (openCount: int) =
-    onlySimulated $"a node whose catalogue lags confirms no write or read in the former table after {operation}" (fun fleet ->
+let private laggingNodeTest (operation: string) (command: string -> string) (openCount: int) (isRepaired: bool) =
+    let kind = if isRepaired then "repaired" else "former"
+
+    onlySimulated $"a node whose catalogue lags confirms no write or read in the {kind} table after {operation}" (fun fleet ->
         task {
             let location = fleet.Path "backups"
             let! nodes = siteWithBackup fleet location
-            let mutable hasLagged = false
-
+            if isRepaired then do! repairAfterMarking nodes.Head nodes.Tail
             // The command overtakes the other nodes only if it runs at the catalogue's Raft leader.
-            for node in nodes do
-                let logged = fleet.Log.Length
-                let running = node.Run(command location)
+            let node = nodes |> List.find _.Simulated.LeadsCatalogue
+            let other = List.find ((<>) node) nodes
+            let logged = fleet.Log.Length
+            let running = node.Run(command location)
 
-                while Regex.Count(fleet.Log.Substring logged, "opened at revision") < openCount && not running.IsCompleted do
-                    do! sleep 1.
+            while Regex.Count(fleet.Log.Substring logged, "opened at revision") < openCount && not running.IsCompleted do
+                do! sleep 1.
 
-                node.DelayCatalogue lag
-                let elapsed = stopwatch ()
-                do! succeeds running
-                hasLagged <- hasLagged || elapsed () < lag / 2.
-                let other = List.find ((<>) node) nodes
-                do! sleep 500.
-                let writing = other.Run "kv put b late"
-                let! reads = Task.WhenAll(other.Run "kv get a --consistency global", other.Run "kv get a --max-staleness 400ms")
-                Expect.all reads (fun read -> not (read.Output.Contains "former")) "reads after the command"
-                let! write = writing
-                let! retained = node.Run "kv get b --consistency global"
-                Expect.isTrue (write.Code <> 0 || retained.Output.Contains "late") "an acknowledged write is kept"
-                do! sleep lag.TotalMilliseconds
-                do! runAll node.Run [ $"backup restore {location} --replace --yes"; "kv put a former" ]
-                do! sleep lag.TotalMilliseconds
-
-            Expect.isTrue hasLagged "a command ended while other nodes lagged"
-        })
-
-let private repairedTableTest (operation: string) (command: string -> string) (openCount: int) =
-    onlySimulated $"a table that gets its majority back during {operation} confirms no write afterwards" (fun fleet ->
-        task {
-            let location = fleet.Path "backups"
-            let! nodes = siteWithBackup fleet location
-
-            // The command overtakes the other nodes only if it runs at the catalogue's Raft leader.
-            for node in nodes do
-                let others = List.except [ node ] nodes
-
-                for other in others do
-                    other.Simulated.AreRepairsHeld <- true
-                    other.DestroyTable "default"
-                    do! sleep 3000.
-                    other.Launch()
-                    do! untilPrints "cannot be opened" (fun () -> other.Run "kv get a")
-
-                let logged = fleet.Log.Length
-                let running = node.Run $"{command location} --timeout 60s"
-
-                while Regex.Count(fleet.Log.Substring logged, "opened at revision") < openCount && not running.IsCompleted do
-                    do! sleep 1.
-
-                node.DelayCommits("catalogue", lag * 10.)
-                do! sleep 500.
-                others |> List.iter (fun other -> other.Simulated.AreRepairsHeld <- false)
-                do! sleep 2000.
-                Expect.isFalse running.IsCompleted "the command has ended before the repair"
-                node.DelayCatalogue(lag * 2.)
-                // Another entry makes the catalogue commit again.
-                do! node.Run "access token create any" |> succeeds
-                do! succeeds running
-                let! write = others.Head.Run "kv put b late"
-                let! retained = node.Run "kv get b --consistency global"
-                Expect.isTrue (write.Code <> 0 || retained.Output.Contains "late") "an acknowledged write is kept"
-                do! sleep (lag * 10.).TotalMilliseconds
-                do! node.Run $"backup restore {location} --replace --yes" |> succeeds
-                do! sleep lag.TotalMilliseconds
+            node.DelayCatalogue lag
+            let elapsed = stopwatch ()
+            do! succeeds running
+            Expect.isLessThan (elapsed ()) (lag / 2.) "the command ended while other nodes lagged"
+            do! sleep 500.
+            let writing = other.Run "kv put b late"
+            let! reads = Task.WhenAll(other.Run "kv get a --consistency global", other.Run "kv get a --max-staleness 400ms")
+            Expect.all reads (fun read -> not (read.Output.Contains "former")) "reads after the command"
+            let! write = writing
+            let! retained = node.Run "kv get b --consistency global"
+            Expect.isTrue (write.Code <> 0 || retained.Output.Contains "late") "an acknowledged write is kept"
         })
 
 let private overtaken =
@@ -195,10 +173,9 @@ let private damagedTableTest (count: int) (targetNode: int) =
 let tests =
     testList
         "retirement"
-        [ laggingNodeTest "a deletion" (fun _ -> "table delete default --yes") 0
-          laggingNodeTest "a restore" (fun location -> $"backup restore {location} --replace --yes") 3
-          repairedTableTest "a deletion" (fun _ -> "table delete default --yes") 0
-          repairedTableTest "a restore" (fun location -> $"backup restore {location} --replace --yes") 3
+        [ for isRepaired in [ false; true ] do
+              laggingNodeTest "a deletion" (fun _ -> "table delete default --yes") 0 isRepaired
+              laggingNodeTest "a restore" (fun location -> $"backup restore {location} --replace --yes") 3 isRepaired
           overtaken
           imported
           Tier.medium abort

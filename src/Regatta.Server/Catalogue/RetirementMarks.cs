@@ -1,0 +1,38 @@
+using System.Collections.Concurrent;
+using Regatta.Core;
+using Regatta.Tables;
+
+namespace Regatta.Server.Catalogue;
+
+/// <summary>
+/// Knows which tables are about to be deleted or replaced. The mark is normally in the table's own log. A table without a quorum is marked
+/// in the catalogue instead. Marks are never removed. Thread-safe.
+/// </summary>
+internal sealed class RetirementMarks(ITableGroup catalogue)
+{
+    private readonly ConcurrentDictionary<long, bool> _loaded = [];
+
+    /// <summary>Cheap enough for every call. A mark in the catalogue counts only after <see cref="TryLoad"/>.</summary>
+    public bool IsMarked(ITableGroup table) => table.Reader.IsPendingDeleteOrReplace || _loaded.ContainsKey(table.GroupId);
+
+    /// <returns>The revision of the mark, or null if it could not be written.</returns>
+    public async Task<long?> MarkInCatalogueAsync(long groupId, CancellationToken cancellationToken)
+    {
+        if (FindRevision(groupId) is { } revision)
+            return revision;
+        TxnCommand mark = new([], [new TxnOp.Put(CatalogueKeys.RetiringKey(groupId), default, WantPrevious: false)], []);
+        return ((await catalogue.ProposeAsync(mark, cancellationToken)).Result as TxnResult)?.Revision;
+    }
+
+    /// <returns>Whether this node's catalogue has a mark for the table.</returns>
+    public bool TryLoad(long groupId)
+    {
+        if (FindRevision(groupId) is null)
+            return false;
+        _loaded[groupId] = true;
+        return true;
+    }
+
+    private long? FindRevision(long groupId) =>
+        catalogue.Reader.Get(CatalogueKeys.RetiringKey(groupId), withValue: false) is { Found: true } read ? read.Header.ModRevision : null;
+}
