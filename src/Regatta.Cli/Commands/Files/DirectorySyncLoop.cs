@@ -39,6 +39,9 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
     /// <summary>Why the --check command refused the files of <see cref="_readRevision"/>, or null if it did not.</summary>
     private string? _checkFailure;
 
+    /// <summary>Null for the files of an earlier run, which may have had another --check command or none.</summary>
+    private bool? _liveFilesPassedCheck;
+
     public DirectorySyncLoop(CommandInvocation run, KeyFolder folder, SyncedDirectory directory, SyncOptions options)
     {
         (_invocation, _folder, _directory, _options) = (run, folder, directory, options);
@@ -133,6 +136,15 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
     private async Task<string?> CheckAsync(Dictionary<string, ByteString> files, ulong revision, CancellationToken token) =>
         _options.Check is { } check ? await _directory.InspectAsync(files, copy => check.RunAsync(copy, revision, token), token) : null;
 
+    private async Task<bool> PassesCheckAsync(Dictionary<string, ByteString> files, ulong revision, CancellationToken token)
+    {
+        bool areLive = _directory.Matches(files);
+        _checkFailure = areLive && _liveFilesPassedCheck is true ? null : await CheckAsync(files, revision, token);
+        if (areLive)
+            _liveFilesPassedCheck = _checkFailure is null;
+        return _checkFailure is null;
+    }
+
     private async Task PublishFilesAsync(KeyFolderSnapshot snapshot, CancellationToken token)
     {
         if (_tableWasReplaced && snapshot.Pairs.Count == 0)
@@ -146,15 +158,14 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
 
         Dictionary<ByteString, string> layout = KeyFilePathMapper.MapToPaths(snapshot.Pairs.Keys);
         Dictionary<string, ByteString> files = ToFiles(snapshot, layout);
-        if (_options.Check is not null && !_directory.Matches(files))
-            _checkFailure = await CheckAsync(files, snapshot.Revision, token);
-        if (_checkFailure is not null)
+        if (_options.Check is not null && !await PassesCheckAsync(files, snapshot.Revision, token))
             return;
 
         SyncState state = new(
             _invocation.Table, _folder.Prefix.ToStringUtf8(), snapshot.Revision, _consistencySession.Token, ExecPending: true,
             AwaitsFirstExec: _directory.LoadState()?.AwaitsFirstExec ?? _options.Exec is null);
         bool hasSwitched = _directory.ReplaceFilesAtomically(files, state, token);
+        _liveFilesPassedCheck = true;
         if (!hasSwitched)
             _directory.SaveState(state with { ExecPending = _directory.LoadState()!.ExecPending });
         foreach (ByteString key in snapshot.Pairs.Keys.Where(key => !layout.ContainsKey(key)))
@@ -192,12 +203,12 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
             return;
         string reason = $"{_checkFailure} for revision {_readRevision}";
         await RejectAsync(_readRevision, reason, token);
-        throw new CommandException(ExitCode.Failed, reason, "the directory is unchanged; correct the keys");
+        throw new CommandException(ExitCode.Failed, reason, "the directory is unchanged; correct the keys or the command");
     }
 
     private async Task RunExecHookAsync(bool sendAck, CancellationToken token)
     {
-        if (!_options.AnswersReleases || _directory.LoadState() is not { } state)
+        if (!_options.AnswersReleases || _liveFilesPassedCheck is false || _directory.LoadState() is not { } state)
             return;
         if (state.ExecPending && _options.Exec is { } exec)
         {
@@ -245,9 +256,11 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
             await RejectAsync(state.Revision, failure, token);
     }
 
-    /// <summary>Returns null if there are no files yet, or the --exec command has not succeeded for them.</summary>
+    /// <summary>Returns null if there are no files yet, or they lack the success of --check or --exec.</summary>
     private SyncState? LoadWorkingState() =>
-        _directory.LoadState() is { } state && (_options.Exec is null || !state.ExecPending) ? state : null;
+        _liveFilesPassedCheck is not false && _directory.LoadState() is { } state && (_options.Exec is null || !state.ExecPending)
+            ? state
+            : null;
 
     private async Task<bool> TryStepAsync(string warningPrefix, Task step, CancellationToken token)
     {

@@ -166,6 +166,8 @@ let private check =
         shell.Do "kv put a bad"
         shell.ExpectFailure(ExitCode.Failed, $"sync ~/out --once {options}", "the --check command exited with code 1 for revision 1")
         Expect.isEmpty (shell.Files "out") "the first files are checked, too"
+        shell.Do "sync ~/fetched --once"
+        shell.ExpectFailure(ExitCode.Failed, $"sync ~/fetched --once {options}", "the --check command exited with code 1")
         // A crash during a check leaves its copy.
         shell.Write [ "out/..regatta/..candidate/a", "bad" ]
         List.iter shell.Do [ "kv put a good"; $"sync ~/out --once {options}" ]

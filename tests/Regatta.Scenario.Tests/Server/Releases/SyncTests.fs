@@ -142,4 +142,20 @@ let private newPod =
             do! runCiJob fleet node [ "pay", "bad" ] |> expectExit 1 "1 rejected"
         })
 
-let tests = testList "sync" [ bursts; spread; bake; refused; refusedAtOnce; rollback; newPod ] |> Tier.medium
+let private alreadyFetched =
+    onRealNodes "after an init container, --check rejects a release whose files are already there, and they are not loaded" (fun fleet ->
+        task {
+            let! node = labWith fleet "rings: [{ name: canary, sites: [lab], bake: 1h }, { name: world }]"
+            let directory, reloads = fleet.Path "config", fleet.Path "reloads"
+            File.WriteAllText(reloads, "")
+            do! node.Release("pay", "bad")
+            do! node.WaitForContent("default@canary", "pay=bad")
+            do! succeeds (node.Run $"sync {directory} --once")
+            let hooks = [ "--check"; "grep -qv bad $REGATTA_SYNC_DIR/pay"; "--exec"; $"cat $REGATTA_SYNC_DIR/pay >> {reloads}" ]
+            use _ = new Host(fleet, node, hooks, directory)
+            do! until "the first reload" (fun () -> Task.FromResult(FileInfo(reloads).Length > 0))
+            Expect.equal (File.ReadAllText reloads) "100" "the value after the abort"
+        })
+
+let tests =
+    testList "sync" [ bursts; spread; bake; refused; refusedAtOnce; rollback; newPod; alreadyFetched ] |> Tier.medium
