@@ -130,10 +130,11 @@ let private pruning =
 
       oneSite "deletes nothing after a put fails or an interruption, and can be repeated" (fun shell ->
           load shell (numberedPairs 1 100 "old")
-          shell.Do "limit set table-size default 64KiB"
           let expected = numberedPairs 2 100 "new" @ [ "large", String.replicate 100_000 "x" ]
           writeFeed shell expected
-          shell.ExpectFailure(ExitCode.Failed, $"{prune} --yes", "line 100: the write does not fit")
+          let code, errors = shell.Confirm(prune, fun () -> shell.Do "limit set table-size default 64KiB")
+          Expect.equal code ExitCode.Failed errors
+          Expect.stringContains errors "line 100: the write does not fit" "the error"
           shell.Do "limit set table-size default unlimited"
           shell.Do "limit set write-rate * 1KiB/s"
           let expected = expected @ [ "last", "v" ]

@@ -150,7 +150,7 @@ let private space =
             let bytes = 2000 * (32 + 4 + 1000)
             do! runAll leader.Run [ $"limit set table-size default {bytes}B"; $"{import} --dry-run" ]
             do! leader.Run $"limit set table-size default {bytes - 1}B" |> succeeds
-            do! expectBothRefuse leader [ import, "does not fit into the quota" ]
+            do! expectBothRefuse leader [ import, "the import does not fit into the quota" ]
             do! leader.Run "limit set table-size default unlimited" |> succeeds
             leader.SetDiskSpace DiskSpace.Full
             do! expectBothRefuse leader [ import, "disk" ]

@@ -9,6 +9,7 @@ using Regatta.Client;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.Mvcc;
 using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Files;
 
@@ -42,11 +43,9 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
             DiffTableWithInputAsync(plan, token));
         if (!await ConfirmAsync(plan, token))
         {
-            await ThrowIfOverQuotaAsync(plan, token);
             await _invocation.CheckAsync(dryRunClient => CheckWritesAsync(dryRunClient, plan, concurrency, token));
             return;
         }
-
 
         ImportDiffWriter writer = new(client, _invocation.TableNameUtf8, policy, concurrency);
         long changeCount = plan.Puts.Count + plan.Deletes.Count;
@@ -73,7 +72,7 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
             throw failure.Error is RegattaException { Status: StatusCode.Unimplemented } ? failure.Error : TranslateError(failure, token);
     }
 
-    /// <summary>A node checks each batch of a dry run against the unchanged table, so it cannot see that their sum is too large.</summary>
+    /// <summary>A node sees one batch at a time, so it would refuse only when the table is half imported and full.</summary>
     private async Task ThrowIfOverQuotaAsync(ImportDiffPlan plan, CancellationToken token)
     {
         long bytes = plan.StoredBytes + plan.GrowthBytes;
@@ -91,11 +90,14 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
     {
         try
         {
-            return (await client.Quotas.ListAsync(token)).Sizes.FirstOrDefault(quota => quota.Table == _invocation.Table)?.MaxBytes;
+            IEnumerable<SizeQuota> quotas = [];
+            await RetryAsync(async () => quotas = (await client.Quotas.ListAsync(token)).Sizes, token);
+            return quotas.FirstOrDefault(quota => quota.Table == _invocation.Table)?.MaxBytes;
         }
         catch (RegattaException e) when (e.Kind == FailureKind.Refused)
         {
-            _invocation.Warn($"the table's size quota was not checked: {e.Message}");
+            if (import.Confirmation.IsDryRun(_invocation))
+                _invocation.Warn($"the table's size quota was not checked: {e.Message}");
             return null;
         }
     }
@@ -149,6 +151,7 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
         import.ThrowIfTooManyDeletes(plan.Deletes.Count, keyCount: plan.Deletes.Count + plan.UpdateCount + plan.UnchangedCount);
         await ThrowIfTooLargeAsync(plan.LongestKey.Line, plan.LongestKey.Bytes, valueBytes: 0, token);
         await ThrowIfTooLargeAsync(plan.LongestValue.Line, keyBytes: 1, plan.LongestValue.Bytes, token);
+        await ThrowIfOverQuotaAsync(plan, token);
         bool hasChanges = plan.Puts.Count + plan.Deletes.Count > 0;
         string counts =
             $"{plan.CreateCount} to create, {plan.UpdateCount} to update, {plan.Deletes.Count} to delete, {plan.UnchangedCount} unchanged";
