@@ -24,6 +24,7 @@ let private refusals =
       "tls.secretName=a,externalAccess.hosts={10.0.0.1}", "is not a host name"
       "tls.secretName=a,externalAccess.hosts={a},config.replication\\.advertise-address=https://b:1", "not both"
       "tls.insecure=true,externalAccess.hosts={a}", "use TLS"
+      "tls.insecure=true,singleCluster=true,service.type=LoadBalancer", "or set service.loadBalancerSourceRanges"
       "tls.insecure=true,podSpec.volumes[0].name=a", "extraVolumes"
       "joinTokenSecret=a", "set role=follower"
       "tls.insecure=true,config.Raft=1", "'Raft'"

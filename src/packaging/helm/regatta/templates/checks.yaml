@@ -18,9 +18,14 @@
 {{- if index $.Values.config "replication.advertise-address" }}
 {{- fail "set either externalAccess.hosts or replication.advertise-address, not both" }}
 {{- end }}
-{{- $service := include "regatta.serviceType" $.Values.externalAccess | fromYaml }}
-{{- if and $.Values.tls.insecure (eq $service.type "LoadBalancer") (not $service.loadBalancerSourceRanges) }}
-{{- fail "anyone who reaches the load balancers could read and write all data: use TLS, or set externalAccess.loadBalancerSourceRanges" }}
+{{- end }}
+
+{{- range $name := list "service" "externalAccess" }}
+{{- $values := index $.Values $name | default dict }}
+{{- $service := include "regatta.serviceType" $values | fromYaml }}
+{{- $isPublic := and (or (eq $name "service") $values.hosts) (eq $service.type "LoadBalancer") (not $service.loadBalancerSourceRanges) }}
+{{- if and $.Values.tls.insecure $isPublic }}
+{{- fail (printf "anyone who reaches the load balancer could read and write all data: use TLS, or set %s.loadBalancerSourceRanges" $name) }}
 {{- end }}
 {{- end }}
 
