@@ -71,7 +71,7 @@ type event struct {
 	StalenessMs  *int64 `json:"staleness_ms"`
 }
 
-var errConflict = errors.New("HTTP 409")
+var errRefused = errors.New("the node refused the request")
 
 func (m *mirror) run(nodes []string) {
 	if err := m.load(); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -137,8 +137,8 @@ func (m *mirror) follow(node string) error {
 // listKeys also returns the event ID to watch after. A node refuses if its data is older than the last good copy.
 func (m *mirror) listKeys(node string) (snapshot, string, error) {
 	listed, eventID, err := m.readPages(node, url.Values{"min_revision": {fmt.Sprint(m.good.Revision)}}, m.good.Session)
-	if errors.Is(err, errConflict) {
-		// The copy is from another history, for example from before a restore. Only a node that is up to date may replace it.
+	if errors.Is(err, errRefused) {
+		// The copy is damaged, or from another history, as after a restore. Only a node that is up to date may replace it.
 		return m.readPages(node, url.Values{"max_staleness": {"1ms"}}, "")
 	}
 	return listed, eventID, err
@@ -243,8 +243,8 @@ func (m *mirror) call(method, node, route string, query url.Values, session stri
 	}
 	defer response.Body.Close()
 	problem, _ := io.ReadAll(response.Body)
-	if response.StatusCode == http.StatusConflict {
-		return nil, fmt.Errorf("%w: %s", errConflict, bytes.TrimSpace(problem))
+	if response.StatusCode == http.StatusBadRequest || response.StatusCode == http.StatusConflict {
+		return nil, fmt.Errorf("%w: %s", errRefused, bytes.TrimSpace(problem))
 	}
 	return nil, fmt.Errorf("HTTP %d: %s", response.StatusCode, bytes.TrimSpace(problem))
 }

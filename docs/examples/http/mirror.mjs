@@ -73,8 +73,8 @@ async function listKeys(node) {
   try {
     return await readPages(node, { min_revision: good.revision }, good.session)
   } catch (error) {
-    if (error.status !== 409) throw error
-    // The copy is from another history, for example from before a restore. Only a node that is up to date may replace it.
+    if (error.status !== 400 && error.status !== 409) throw error
+    // The copy is damaged, or from another history, as after a restore. Only a node that is up to date may replace it.
     return readPages(node, { max_staleness: '1ms' }, '')
   }
 }

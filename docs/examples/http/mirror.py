@@ -90,9 +90,9 @@ class Mirror:
         try:
             return self.read_pages(node, {"min_revision": self.good["revision"]}, self.good["session"])
         except HTTPError as error:
-            if error.code != 409:
+            if error.code not in (400, 409):
                 raise
-        # The copy is from another history, for example from before a restore. Only a node that is up to date may replace it.
+        # The copy is damaged, or from another history, as after a restore. Only a node that is up to date may replace it.
         return self.read_pages(node, {"max_staleness": "1ms"}, "")
 
     def read_pages(self, node, query, session):
@@ -134,7 +134,7 @@ class Mirror:
             copy = json.loads(FILE.read_bytes())
             if copy["source"] != self.good["source"]:
                 raise ValueError("it is a copy of other keys")
-            self.offer(copy)
+            self.offer({**self.good, **copy})
         except FileNotFoundError:
             pass
         except (OSError, ValueError, LookupError, TypeError) as error:

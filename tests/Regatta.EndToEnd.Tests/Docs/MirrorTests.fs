@@ -194,6 +194,23 @@ let private lastGoodCopy =
         mirrors.ExpectNext [ "a", "1" ]
         List.iter mirrors.ExpectLog [ "ignoring"; "cannot save"; "stale" ])
 
+let private damagedSession =
+    case "replace a copy whose session is damaged" InProcess (fun fleet ->
+        let node = await (fleet.Leader(site "eu"))
+        run node "kv put a 1"
+
+        let files =
+            use mirrors = new Mirrors(fleet, [ node.Rest ])
+            mirrors.ExpectNext [ "a", "1" ]
+            mirrors.All |> List.map _.File
+
+        for file in files do
+            File.WriteAllText(file, """{"source": "default/", "session": "AAAA", "values": {"a": "0"}}""")
+
+        use mirrors = new Mirrors(fleet, [ node.Rest ])
+        mirrors.ExpectNext [ "a", "0" ]
+        mirrors.ExpectNext [ "a", "1" ])
+
 let private restore =
     case "continue after a compaction, a restore, and a site that was built again" InProcess (fun fleet ->
         let node = await (fleet.Leader(site "eu" @ [ "--changelog.max-count"; "1" ]))
@@ -300,4 +317,5 @@ let private releases =
 let tests =
     testList
         "mirrors in Python, Node.js and Go"
-        [ changes; testList "faults" [ pages; frozen; stale; lastGoodCopy; restore; promotion; rings; releases ] ]
+        [ changes
+          testList "faults" [ pages; frozen; stale; lastGoodCopy; damagedSession; restore; promotion; rings; releases ] ]
