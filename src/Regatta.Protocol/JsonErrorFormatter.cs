@@ -13,6 +13,7 @@ internal static class JsonErrorFormatter
         ("trailing comma", "trailing comma"),
         ("maximum configured depth", "nesting too deep"),
         ("Duplicate propert", "duplicate field name"),
+        ("after a single JSON value", "text after the end"),
         ("end of data", "unexpected end"),
         ("end of the JSON payload", "unexpected end"),
         ("any JSON tokens", "unexpected end"),

@@ -70,6 +70,8 @@ let private optIn =
 
         shell.Write [ "in/a.json", "{" ]
         shell.ExpectFailure(ExitCode.Usage, "apply ~/in -y --lenient-json", "unexpected end")
+        shell.Write [ "in/a.json", "{} {}" ]
+        shell.ExpectFailure(ExitCode.Usage, "apply ~/in -y", "text after the end")
         File.WriteAllBytes(shell.Path "in/a.json", [| 0x22uy; 0xFCuy; 0x22uy |])
         shell.ExpectFailure(ExitCode.Usage, "apply ~/in -y", "invalid UTF-8"))
 

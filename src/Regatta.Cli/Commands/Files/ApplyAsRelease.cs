@@ -98,8 +98,9 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
         // Check again: someone may have started a release while the user was reviewing the plan.
         status = await table.RequireNoActiveReleaseAsync(token);
         ulong revision = await writeDraft();
+        string exception = hotfixKeys.Length > 0 ? ", apart from its hotfixes" : "";
         if (changes.Length == 0)
-            await run.Context.StandardError.WriteLineAsync("nothing to release: the table already matches the files");
+            await run.Context.StandardError.WriteLineAsync($"nothing to release: the table already matches the files{exception}");
         else
             status = await StartAsync(client, revision, token);
         await (wait && changes.Length > 0

@@ -9,9 +9,6 @@ namespace Regatta.Server.Releases.Guards;
 /// <summary>The calls of one instance run one at a time, which bounds their memory. Thread-safe.</summary>
 internal sealed class SchemaGuard(ISchemaEvaluator evaluator)
 {
-    private const string TooCostlyMessage =
-        "checking it takes too long or needs too much memory; simplify the schema, or use smaller values";
-
     private SemaphoreSlim EvaluationLock { get; } = new(1);
 
     /// <exception cref="ServerException">A schema is not valid.</exception>
@@ -58,7 +55,7 @@ internal sealed class SchemaGuard(ISchemaEvaluator evaluator)
             {
                 if (!await results.MoveNextAsync())
                 {
-                    yield return (target, target.Describe(TooCostlyMessage));
+                    yield return (target, target.DescribeExceededLimit());
                     yield break;
                 }
 
@@ -81,6 +78,10 @@ internal sealed class SchemaGuard(ISchemaEvaluator evaluator)
             ? $"{Quoted(Change!.Key)} is not valid JSON: {violation}; if all readers accept that, end the key in .jsonc, "
                 + "or add `lenient-json: true` to the guards"
             : null;
+
+        public string DescribeExceededLimit() =>
+            $"checking {(Change is null ? "" : $"{Quoted(Change.Key)} against ")}the schema for {Quoted(Rule.Prefix)} takes too long or "
+            + "needs too much memory; simplify the schema, use smaller values, or try again if the node was overloaded";
 
         public string Describe(string problem) => Change is null
             ? $"the schema for {Quoted(Rule.Prefix)} is not valid: {problem.TrimEnd('.')}; correct the schema"

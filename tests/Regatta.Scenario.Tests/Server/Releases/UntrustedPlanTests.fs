@@ -21,12 +21,12 @@ let private zeros (count: int) = "[" + String.replicate count "0," + "0]"
 let private quoted (count: int) = "\"" + String.replicate count "a" + "\""
 
 let private costly =
-    let blamesValue = "'kill/1' does not match the schema for 'kill/': checking it takes too long or needs too much memory"
+    let blamesValue = "checking 'kill/1' against the schema for 'kill/' takes too long or needs too much memory"
     let nestedClasses = "{\"pattern\": \"" + String.replicate 200_000 "[a-z-" + "\"}"
 
     [ "a result for each of a million elements", """{"items": true}""", zeros 1_000_000, blamesValue
       "a pattern that remembers each character", """{"pattern": "^(((((a)|b))))*$"}""", quoted 1_000_000, blamesValue
-      "a pattern that overflows the stack", nestedClasses, "1", "the schema for 'kill/' is not valid: checking it takes too long" ]
+      "a pattern that overflows the stack", nestedClasses, "1", "checking the schema for 'kill/' takes too long" ]
     |> List.map (fun (name, schema, value, expected) ->
         testTask $"{name} ends only the child process, and is a violation" {
             let! actual = mismatches schema [ "1"; value; "1" ]
