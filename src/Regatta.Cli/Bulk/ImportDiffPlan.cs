@@ -11,6 +11,7 @@ namespace Regatta.Cli.Bulk;
 internal sealed class ImportDiffPlan : IDisposable
 {
     private readonly IEnumerator<ImportRecord> _sortedInput;
+    private long _growthBytes;
     private bool _hasCurrentInputRecord;
 
     public ImportDiffPlan(SortedImportRecords records, string directory)
@@ -36,8 +37,8 @@ internal sealed class ImportDiffPlan : IDisposable
     /// <summary>The table's size, as its quota counts it.</summary>
     public long StoredBytes { get; private set; }
 
-    /// <summary>By how much the puts change <see cref="StoredBytes"/>.</summary>
-    public long GrowthBytes { get; private set; }
+    /// <summary>The most that the puts add to <see cref="StoredBytes"/> at any point, if they are written in order.</summary>
+    public long PeakGrowthBytes { get; private set; }
 
     public ByteString? LastComparedKey { get; private set; }
 
@@ -89,7 +90,8 @@ internal sealed class ImportDiffPlan : IDisposable
     private void AddPut(in ImportRecord record, long replacedBytes)
     {
         Puts.Append(record);
-        GrowthBytes += TableSizeCounter.SizeOfRecord(record.Key.Span, record.Value.Span) - replacedBytes;
+        _growthBytes += TableSizeCounter.SizeOfRecord(record.Key.Span, record.Value.Span) - replacedBytes;
+        PeakGrowthBytes = Math.Max(PeakGrowthBytes, _growthBytes);
         if (record.Key.Length > LongestKey.Bytes)
             LongestKey = (record.Key.Length, record.InputLine);
         if (record.Value.Length > LongestValue.Bytes)

@@ -128,6 +128,13 @@ let private pruning =
           Expect.stringContains errors "skipped 4 keys" "the warning"
           Expect.equal shell.Keys "a=theirs c=theirs e=new f=new g=theirs h=new x=leased y=leased z=theirs" "the table")
 
+      oneSite "writes nothing if the table would exceed its quota halfway" (fun shell ->
+          let large = String.replicate 40_000 "x"
+          load shell [ "a", "small"; "b", large ]
+          shell.Do "limit set table-size default 64KiB"
+          writeFeed shell [ "a", large; "b", "small" ]
+          shell.ExpectFailure(ExitCode.Failed, $"{prune} --yes", "the import does not fit"))
+
       oneSite "deletes nothing after a put fails or an interruption, and can be repeated" (fun shell ->
           load shell (numberedPairs 1 100 "old")
           let expected = numberedPairs 2 100 "new" @ [ "large", String.replicate 100_000 "x" ]

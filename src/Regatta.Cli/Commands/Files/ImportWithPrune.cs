@@ -75,13 +75,13 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
     /// <summary>A node sees one batch at a time, so it would refuse only when the table is half imported and full.</summary>
     private async Task ThrowIfOverQuotaAsync(ImportDiffPlan plan, CancellationToken token)
     {
-        long bytes = plan.StoredBytes + plan.GrowthBytes;
-        if (plan.GrowthBytes > 0 && await FindQuotaAsync(token) is { } maxBytes && bytes > maxBytes)
+        long bytes = plan.StoredBytes + plan.PeakGrowthBytes;
+        if (plan.PeakGrowthBytes > 0 && await FindQuotaAsync(token) is { } maxBytes && bytes > maxBytes)
         {
             throw new CommandException(
                 ExitCode.Failed,
                 $"the import does not fit into the quota of table '{_invocation.Table}' ({maxBytes} bytes): "
-                    + $"it needs {bytes} bytes, because keys are deleted last",
+                    + $"it needs {bytes} bytes, because keys are written in order, and deleted last",
                 $"use --replace, or raise the quota with `regatta limit set table-size {_invocation.Table} SIZE`");
         }
     }
