@@ -13,7 +13,7 @@ namespace Regatta.Cli.Files;
 /// <param name="Session">The session token, which keeps a lagging site from serving an older revision.</param>
 /// <param name="ExecPending">True if the --exec command has not yet succeeded for this version of the files.</param>
 /// <param name="AwaitsFirstExec">
-/// True if a run without --exec has created the directory, and no such command has succeeded since. The application may not have started.
+/// True if a run without --exec has fetched the files, and no such command has succeeded since. The application may not have started.
 /// </param>
 internal sealed record SyncState(
     string Table, string Prefix, ulong Revision, string Session, bool ExecPending, bool AwaitsFirstExec = false)

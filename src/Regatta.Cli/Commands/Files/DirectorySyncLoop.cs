@@ -163,11 +163,16 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
 
         SyncState state = new(
             _invocation.Table, _folder.Prefix.ToStringUtf8(), snapshot.Revision, _consistencySession.Token, ExecPending: true,
-            AwaitsFirstExec: _directory.LoadState()?.AwaitsFirstExec ?? _options.Exec is null);
+            AwaitsFirstExec: _options.Exec is null || _directory.LoadState() is { AwaitsFirstExec: true });
         bool hasSwitched = _directory.ReplaceFilesAtomically(files, state, token);
         _liveFilesPassedCheck = true;
         if (!hasSwitched)
-            _directory.SaveState(state with { ExecPending = _directory.LoadState()!.ExecPending });
+        {
+            // Without a pending hook, nothing would clear AwaitsFirstExec before the next release.
+            bool isPending = _directory.LoadState()!.ExecPending;
+            _directory.SaveState(state with { ExecPending = isPending, AwaitsFirstExec = isPending && state.AwaitsFirstExec });
+        }
+
         foreach (ByteString key in snapshot.Pairs.Keys.Where(key => !layout.ContainsKey(key)))
             _invocation.Warn($"skipping key {_folder.FormatKey(key)}: it is too long for a path");
         if (!hasSwitched && _isStatusPrinted)
@@ -208,10 +213,14 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
 
     private async Task RunExecHookAsync(bool sendAck, CancellationToken token)
     {
-        if (!_options.AnswersReleases || _liveFilesPassedCheck is false || _directory.LoadState() is not { } state)
+        if (!_options.AnswersReleases || _directory.LoadState() is not { } state)
             return;
         if (state.ExecPending && _options.Exec is { } exec)
         {
+            if (_options.Check is not null)
+                _liveFilesPassedCheck ??= await CheckAsync(_directory.ReadFiles(), state.Revision, token) is null;
+            if (_liveFilesPassedCheck is false)
+                return;
             if (await exec.RunAsync(_directory.Root, state.Revision, token) is { } failure)
             {
                 string reason = $"{failure} after revision {state.Revision} was synced";
