@@ -135,8 +135,8 @@ internal sealed partial class UpstreamSelector(
         while (_switchPolicy.Choose(local, candidates, current, queriedAt, Now) is { } next)
         {
             // Keep a working upstream until the relay is connected. That takes four round trips, in which no change would arrive.
-            bool mayLeave = !isFreshEnough || allRoutes[next].Relay is null
-                || await sites.TryPreconnectUpstreamAsync(allRoutes[next].Addresses[0], cancellationToken);
+            bool mayLeave = !isFreshEnough || upstream.Outage is not null || allRoutes[next].Relay is null
+                || await TryPreconnectAsync(allRoutes[next].Addresses[0], cancellationToken);
             if (mayLeave && await TrySwitchAsync(allRoutes[next], candidates[next].Offer.NodeUrl!, cancellationToken))
                 return;
             candidates[next] = candidates[next] with { Offer = UpstreamOffer.None };
@@ -147,6 +147,15 @@ internal sealed partial class UpstreamSelector(
         else if (!_switchPolicy.IsSwitchPending && WorstStaleness(local, local) > 2 * offers.StalenessMargin
             && allRoutes[current] is { Relay: not null } relay && !isFreshEnough)
             await LeaveCycleAsync(relay.Addresses[0], cancellationToken);
+    }
+
+    /// <summary>Gives up if the current upstream fails meanwhile, so that a silent relay does not delay the failover.</summary>
+    private async Task<bool> TryPreconnectAsync(Uri relay, CancellationToken cancellationToken)
+    {
+        Task<bool> connecting = sites.TryPreconnectUpstreamAsync(relay, cancellationToken);
+        while (!connecting.IsCompleted && upstream.Outage is null)
+            await await Task.WhenAny(connecting, Task.Delay(CheckInterval, time, cancellationToken));
+        return connecting.IsCompleted && await connecting;
     }
 
     private async Task LeaveCycleAsync(Uri relay, CancellationToken cancellationToken)
