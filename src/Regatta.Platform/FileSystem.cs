@@ -108,11 +108,11 @@ public static class FileSystem
     /// <returns>Null if the file system has no such identity.</returns>
     public static string? GetFileIdentity(string file)
     {
-        // Copies can keep the creation time on Windows and macOS, but NTFS and APFS give each new file a new id.
+        // Copies can keep the creation time on Windows and macOS, but NTFS and APFS give each new file a new id. FAT's ids change.
         if (OperatingSystem.IsWindows())
             return Kernel32.TryGetFileId(file);
         if (OperatingSystem.IsMacOS())
-            return LibC.MacTryGetFileId(file);
+            return new DriveInfo(file).DriveFormat is "apfs" or "hfs" ? LibC.MacTryGetFileId(file) : null;
         try
         {
             return LibC.TryGetStatus(file, InodeMask | BirthTimeMask, out LibC.FileStatus status)
