@@ -158,7 +158,9 @@ let private drafts =
                 plan.Rings.AddRange [ V1Ext.RingPlan(Name = "canary"); V1Ext.RingPlan(Name = "world") ]
                 plan.Rings[0].Sites.Add "lab"
                 plan.Guards.Schemas.Add(V1Ext.ValueSchema(Schema = "{}"))
-                let! _ = releases.InitAsync(V1Ext.InitReleasesRequest(Table = "t", Plan = plan))
+                let deadline = Nullable((TimeProvider.System.GetUtcNow() + Nodes.testTimeout).UtcDateTime)
+                // Without a deadline, the node would have five seconds to create three tables.
+                let! _ = releases.InitAsync(V1Ext.InitReleasesRequest(Table = "t", Plan = plan), deadline = deadline)
                 let! _ = clients.Kv.PutAsync(V1.PutRequest(Table = Bytes.text "t@draft", Key = Bytes.text "a", Value = Bytes.text "1"))
                 let root, reader = Metadata(), Metadata()
 
@@ -172,7 +174,7 @@ let private drafts =
                     ()
 
                 let diff = V1Ext.ReleaseDiffRequest(Table = "t")
-                use costly = releases.DiffAsync(diff, reader, Nullable((TimeProvider.System.GetUtcNow() + Nodes.testTimeout).UtcDateTime))
+                use costly = releases.DiffAsync(diff, reader, deadline)
                 do! stalled.Task
                 let! _ = releases.DiffAsync(diff, root)
                 let! _ = releases.StartAsync(V1Ext.StartReleaseRequest(Table = "t"), root)
