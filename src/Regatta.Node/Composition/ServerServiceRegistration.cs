@@ -77,6 +77,11 @@ internal static class ServerServiceRegistration
             NodeIdentity identity = provider.Get<NodeDirectory>().Identity;
             return provider.Create<SiteLeadership>(new SiteState(identity.SiteId, identity.LeadsFirstEpoch, identity.PredecessorEpoch));
         })
+        .AddStartStep<IServiceProvider>(static (provider, _) =>
+        {
+            provider.Get<ISitePeerRpc>().SetHandler(provider.Get<TableDeletionFence>().HandleWhileStartingAsync);
+            return Task.CompletedTask;
+        })
         .AddStartStep<TablesStartup>(static (tables, token) => tables.OpenTablesAsync(token));
 
     private static IServiceCollection AddMembers(this IServiceCollection services, NodeOptions options) => services

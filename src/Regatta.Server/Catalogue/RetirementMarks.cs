@@ -12,7 +12,7 @@ internal sealed class RetirementMarks(ITableGroup catalogue)
 {
     private readonly ConcurrentDictionary<long, bool> _loaded = [];
 
-    /// <summary>Cheap enough for every call. A mark in the catalogue counts only after <see cref="TryLoad"/>.</summary>
+    /// <summary>Cheap enough for every call. A mark in the catalogue counts only after <see cref="Load"/>.</summary>
     public bool IsMarked(ITableGroup table) => table.Reader.IsPendingDeleteOrReplace || _loaded.ContainsKey(table.GroupId);
 
     /// <returns>The revision of the mark, or null if it could not be written.</returns>
@@ -24,13 +24,11 @@ internal sealed class RetirementMarks(ITableGroup catalogue)
         return ((await catalogue.ProposeAsync(mark, cancellationToken)).Result as TxnResult)?.Revision;
     }
 
-    /// <returns>Whether this node's catalogue has a mark for the table.</returns>
-    public bool TryLoad(long groupId)
+    /// <summary>Remembers the table's mark, if this node's catalogue has one.</summary>
+    public void Load(long groupId)
     {
-        if (FindRevision(groupId) is null)
-            return false;
-        _loaded[groupId] = true;
-        return true;
+        if (FindRevision(groupId) is not null)
+            _loaded[groupId] = true;
     }
 
     private long? FindRevision(long groupId) =>

@@ -1,3 +1,4 @@
+using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.RaftLog;
@@ -38,9 +39,9 @@ internal sealed class TableDeletionFence(
         // A repair can give the table a quorum at any moment. Its log would not tell a node of the mark, so every node must load it now.
         long markedAt =
             await catalogue.Retirements.MarkInCatalogueAsync(table.GroupId, limit.Token) ?? throw TooFewNodes(table).ToException();
-        RetireRequest request = new() { GroupId = table.GroupId, ListedAt = markedAt };
+        RetireRequest request = new() { GroupId = table.GroupId, ListedAt = markedAt, IsMarked = true };
         NodeResponse?[] responses = await Task.WhenAll(rpc.NodeIds.Select(node => SendAsync(node, request, limit.Token)));
-        if (!responses.All(static response => response is { HasRetired: true }))
+        if (!responses.All(static response => response is { Refusal: null }))
             throw TooFewNodes(table).ToException();
     }
 
@@ -72,16 +73,31 @@ internal sealed class TableDeletionFence(
     }
 
     /// <summary>
+    /// Answers the site's nodes until this one has opened its tables. With an empty disk, it cannot open a table that has no quorum, and
+    /// waits for that table to be deleted or replaced.
+    /// </summary>
+    /// <exception cref="IOException">The request is of another kind.</exception>
+    public async Task<ReadOnlyMemory<byte>> HandleWhileStartingAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
+        NodeRequest.Parser.ParseFrom(request.Span).Retire is { } retire
+            ? (await HandleAsync(retire, cancellationToken)).ToByteArray()
+            : throw new IOException("the node is starting");
+
+    /// <summary>
     /// Tries to commit a <c>MarkRetiringCommand</c>, which marks the table as about to be deleted or replaced. Returns an empty response if
     /// the outcome is unknown.
     /// </summary>
     public async Task<NodeResponse> HandleAsync(RetireRequest request, CancellationToken cancellationToken)
     {
-        await catalogue.Group.WaitForRevisionAsync(request.ListedAt, cancellationToken);
-        if (catalogue.Retirements.TryLoad(request.GroupId))
-            return new() { Retired = false };
+        if (request.IsMarked)
+        {
+            await catalogue.Group.WaitForRevisionAsync(request.ListedAt, cancellationToken);
+            catalogue.Retirements.Load(request.GroupId);
+            return new() { Retired = true };
+        }
+
         if (!groups.TryGet(request.GroupId, out _))
         {
+            await catalogue.Group.WaitForRevisionAsync(request.ListedAt, cancellationToken);
             using TimeLimit openLimit = new(OpenTimeout, time, cancellationToken);
             await reconciler.WaitForCatalogueRevisionAsync(request.ListedAt, openLimit.Token)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);

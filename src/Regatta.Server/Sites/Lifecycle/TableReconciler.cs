@@ -268,7 +268,7 @@ internal sealed partial class TableReconciler(
     private async Task<ServedTable> StartAsync(CatalogueTable table, bool skipDivergenceCheck, CancellationToken cancellationToken)
     {
         GroupSpec spec = CreateSpec(table) with { ServesBeforeHistoryCheck = skipDivergenceCheck };
-        catalogue.Retirements.TryLoad(table.GroupId);
+        catalogue.Retirements.Load(table.GroupId);
         ITableGroup group = await host.StartAsync(spec, cancellationToken);
         LogStarted(table.Name, table.GroupId, group.Reader.Revision);
         return new ServedTable(table.Name, spec.Incarnation, new DeletionAwareGroup(group, catalogue), options.RaftNodeId)

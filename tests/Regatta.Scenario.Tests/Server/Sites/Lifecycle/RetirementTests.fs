@@ -19,57 +19,98 @@ let private siteWithBackup (fleet: Fleet) (location: string) =
         return nodes
     }
 
-/// Leaves the table as a repair in the middle of its deletion would: with a majority, but without a mark in its log.
-let private repairAfterMarking (healthy: Node) (damaged: Node list) =
+/// The command overtakes the other nodes only if it runs at the catalogue's Raft leader.
+/// `openCount`: how often nodes open a table before the command can do without them.
+let private startAtLeader (fleet: Fleet) (nodes: Node list) (command: string) (openCount: int) =
     task {
-        for node in damaged do
+        let node, logged = nodes |> List.find _.Simulated.LeadsCatalogue, fleet.Log.Length
+        let running = node.Run $"{command} --timeout 60s"
+
+        while Regex.Count(fleet.Log.Substring logged, "opened at revision") < openCount && not running.IsCompleted do
+            do! sleep 1.
+
+        return node, running
+    }
+
+/// Lets the command end while the other nodes' catalogues lag, and then uses the former table at one of them.
+let private expectFenced (nodes: Node list) (node: Node) (finish: unit -> Task) =
+    task {
+        let other = List.find ((<>) node) nodes
+        node.DelayCatalogue lag
+        let elapsed = stopwatch ()
+        do! finish ()
+        Expect.isLessThan (elapsed ()) (lag / 2.) "the command ended while other nodes lagged"
+        do! sleep 500.
+        let writing = other.Run "kv put b late"
+        let! reads = Task.WhenAll(other.Run "kv get a --consistency global", other.Run "kv get a --max-staleness 400ms")
+        Expect.all reads (fun read -> not (read.Output.Contains "former")) "reads after the command"
+        let! write = writing
+        let! retained = node.Run "kv get b --consistency global"
+        Expect.isTrue (write.Code <> 0 || retained.Output.Contains "late") "an acknowledged write is kept"
+    }
+
+let private laggingNodeTest (operation: string) (command: string -> string) (openCount: int) =
+    onlySimulated $"a node whose catalogue lags confirms no write or read in the former table after {operation}" (fun fleet ->
+        task {
+            let location = fleet.Path "backups"
+            let! nodes = siteWithBackup fleet location
+            let! node, running = startAtLeader fleet nodes (command location) openCount
+            do! expectFenced nodes node (fun () -> succeeds running)
+        })
+
+/// Damages the table at all nodes but the first, and has it marked in the catalogue by a deletion that is refused.
+let private damageAndMark (nodes: Node list) =
+    task {
+        for node in nodes.Tail do
             node.Simulated.AreRepairsHeld <- true
             node.DestroyTable "default"
             do! sleep 3000.
             node.Launch()
             do! untilPrints "cannot be opened" (fun () -> node.Run "kv get a")
 
-        do! healthy.Stop()
-        let! refused = damaged.Head.Run "table delete default --yes --timeout 60s"
+        do! nodes.Head.Stop()
+        let! refused = nodes[1].Run "table delete default --yes --timeout 60s"
         Expect.stringContains refused.Errors "too few nodes answered" "a deletion without the node that has the last copy"
-        healthy.Launch()
+        nodes.Head.Launch()
+        do! untilPrints "default" (fun () -> nodes.Head.Run "table list")
+    }
 
-        for node in damaged do
+let private repair (nodes: Node list) =
+    task {
+        for node in nodes do
             node.Simulated.AreRepairsHeld <- false
 
-        for node in healthy :: damaged do
+        for node in nodes do
             do! untilPrints "former" (fun () -> node.Run "kv get a --consistency global")
     }
 
-/// `openCount`: how often nodes open a table before the command can do without them.
-let private laggingNodeTest (operation: string) (command: string -> string) (openCount: int) (isRepaired: bool) =
-    let kind = if isRepaired then "repaired" else "former"
-
-    onlySimulated $"a node whose catalogue lags confirms no write or read in the {kind} table after {operation}" (fun fleet ->
+let private repairedTableTest (operation: string) (command: string -> string) (openCount: int) =
+    onlySimulated $"a table that gets its majority back during {operation} confirms no write or read afterwards" (fun fleet ->
         task {
             let location = fleet.Path "backups"
             let! nodes = siteWithBackup fleet location
-            if isRepaired then do! repairAfterMarking nodes.Head nodes.Tail
-            // The command overtakes the other nodes only if it runs at the catalogue's Raft leader.
-            let node = nodes |> List.find _.Simulated.LeadsCatalogue
-            let other = List.find ((<>) node) nodes
-            let logged = fleet.Log.Length
-            let running = node.Run(command location)
-
-            while Regex.Count(fleet.Log.Substring logged, "opened at revision") < openCount && not running.IsCompleted do
-                do! sleep 1.
-
-            node.DelayCatalogue lag
-            let elapsed = stopwatch ()
-            do! succeeds running
-            Expect.isLessThan (elapsed ()) (lag / 2.) "the command ended while other nodes lagged"
+            do! damageAndMark nodes
+            let! node, running = startAtLeader fleet nodes (command location) openCount
+            node.DelayCommits("catalogue", lag * 10.)
             do! sleep 500.
-            let writing = other.Run "kv put b late"
-            let! reads = Task.WhenAll(other.Run "kv get a --consistency global", other.Run "kv get a --max-staleness 400ms")
-            Expect.all reads (fun read -> not (read.Output.Contains "former")) "reads after the command"
-            let! write = writing
-            let! retained = node.Run "kv get b --consistency global"
-            Expect.isTrue (write.Code <> 0 || retained.Output.Contains "late") "an acknowledged write is kept"
+            // Otherwise this node would still mark the log, as soon as the table has a Raft leader.
+            do! nodes.Head.Stop()
+            nodes.Head.Launch()
+            do! repair nodes
+            Expect.isFalse running.IsCompleted "the command has ended before the repair"
+            // Another entry makes the catalogue commit again.
+            do! expectFenced nodes node (fun () -> Task.WhenAll(succeeds (node.Run "access token create any"), succeeds running))
+        })
+
+let private afterRepair =
+    onlySimulated "a table that was repaired after a refused deletion can be deleted while a node is down" (fun fleet ->
+        task {
+            let! nodes = siteWithBackup fleet (fleet.Path "backups")
+            do! damageAndMark nodes
+            do! repair nodes
+            do! nodes.Head.Stop()
+            do! untilPrints "former" (fun () -> nodes[1].Run "kv get a --consistency global")
+            do! nodes[1].Run "table delete default --yes" |> succeeds
         })
 
 let private overtaken =
@@ -148,8 +189,10 @@ let private imported =
             do! node.Run "kv put b later" |> succeeds
         })
 
-let private damagedTableTest (count: int) (targetNode: int) =
-    onRealNodes $"a table that is damaged at the first {count} of 3 nodes can be replaced at node {targetNode}" (fun fleet ->
+let private damagedTableTest (count: int) (targetNode: int) (isLastDiskLost: bool) =
+    let loss = if isLastDiskLost then " and lost at the last" else ""
+
+    onRealNodes $"a table that is damaged at the first {count} of 3 nodes{loss} can be replaced at node {targetNode}" (fun fleet ->
         task {
             let location = fleet.Path "backups"
             let! nodes = siteWithBackup fleet location
@@ -164,7 +207,16 @@ let private damagedTableTest (count: int) (targetNode: int) =
                 node.Launch()
                 do! untilPrints "cannot be opened" (fun () -> node.Run "kv get a")
 
-            do! nodes[targetNode - 1].Run $"backup restore {location} --replace --yes" |> succeeds
+            let restore () = nodes[targetNode - 1].Run $"backup restore {location} --replace --yes"
+
+            if isLastDiskLost then
+                do! nodes[2].Stop()
+                Directory.Delete(nodes[2].Data, recursive = true)
+                nodes[2].Launch()
+                // The command is refused until that node has the catalogue.
+                do! eventually "the restore" (fun result -> result.Code = 0) restore
+            else
+                do! succeeds (restore ())
 
             for node in nodes do
                 do! untilPrints "saved" (fun () -> node.Run "kv get a")
@@ -173,12 +225,14 @@ let private damagedTableTest (count: int) (targetNode: int) =
 let tests =
     testList
         "retirement"
-        [ for isRepaired in [ false; true ] do
-              laggingNodeTest "a deletion" (fun _ -> "table delete default --yes") 0 isRepaired
-              laggingNodeTest "a restore" (fun location -> $"backup restore {location} --replace --yes") 3 isRepaired
+        [ for test in [ laggingNodeTest; repairedTableTest ] do
+              test "a deletion" (fun _ -> "table delete default --yes") 0
+              test "a restore" (fun location -> $"backup restore {location} --replace --yes") 3
+          afterRepair
           overtaken
           imported
           Tier.medium abort
           Tier.medium draft
-          Tier.medium (damagedTableTest 1 1)
-          Tier.medium (damagedTableTest 2 3) ]
+          Tier.medium (damagedTableTest 1 1 false)
+          Tier.medium (damagedTableTest 2 3 false)
+          Tier.medium (damagedTableTest 2 1 true) ]
