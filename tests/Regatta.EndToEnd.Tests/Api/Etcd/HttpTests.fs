@@ -29,11 +29,14 @@ let private encode (json: string) =
 
 let private post (address: string) (path: string) (json: string) = curl [ $"http://{address}/v3/{path}"; "-d"; encode json ]
 
+/// Go's protobuf library adds spaces to JSON in some builds, so that nobody depends on its exact output.
+let private compact (json: string) = Regex.Replace(json, @"(""(?:[^""\\]|\\.)*"")| ", "$1")
+
 /// The first lines of a stream that does not end.
 let private lines (address: string) (path: string) (json: string) (count: int) =
     use client = new BackgroundProcess("curl", [ "-sSN"; "--noproxy"; "*"; $"http://{address}/v3/{path}"; "-d"; encode json ])
     (until $"{count} lines of {path}" (fun () -> client.Lines.Length >= count)).GetAwaiter().GetResult()
-    List.take count client.Lines
+    List.take count client.Lines |> List.map compact
 
 /// Without what differs between any two servers. HeaderTests.fs checks those fields.
 let private stripServerIds (reply: string) = Regex.Replace(reply, "\"(cluster_id|member_id)\":\"\\d+\",|,\"raft_term\":\"\\d+\"", "").Trim()
@@ -73,7 +76,10 @@ let private gateway siteRole =
                     (if status = 200 then [ stripServerIds reply ] else List.sort (List.ofArray (reply.Trim().Trim('{', '}').Split ',')))
 
                 for path, json in calls do
-                    Expect.equal (fields (post regattaAddress path json)) (fields (post etcdAddress path json)) $"{path} {json}"
+                    let (status, reply), (etcdStatus, etcdReply) = post regattaAddress path json, post etcdAddress path json
+                    // etcd 3.6 no longer repeats an error's message in this field, but older clients read it.
+                    let reply = if etcdReply.Contains "\"error\"" then reply else Regex.Replace(reply, "\"error\":\"[^\"]*\",", "")
+                    Expect.equal (fields (status, reply)) (fields (etcdStatus, compact etcdReply)) $"{path} {json}"
 
                 for path, json, count in
                     [ "watch", """{"create_request":{"key":'a',"range_end":'c',"start_revision":4,"prev_kv":true}}""", 2
