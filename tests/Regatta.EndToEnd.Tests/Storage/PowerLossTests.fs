@@ -106,7 +106,9 @@ let private afterCopy =
             use! _third = Rounds.startReady (Launch.leader copy ports [])
             use reader = Rounds.client ports
             let! actual = reader.Dump()
-            Expect.equal actual acknowledged "the table"
+            Expect.equal actual.Keys acknowledged.Keys "the keys"
+            // If the node has not yet recorded that its history break is done, it makes another.
+            Expect.isGreaterThanOrEqual actual.Revision acknowledged.Revision "the revision"
         })
 
 let tests =
