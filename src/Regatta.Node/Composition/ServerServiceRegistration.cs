@@ -71,7 +71,7 @@ internal static class ServerServiceRegistration
             CatalogueInitialSync = provider.Get<InitialSyncStore>().Get(CatalogueKeys.CatalogueGroupId),
             HadCatalogueBeforeResync = provider.Get<InitialSyncStore>().HadCatalogueBeforeResync,
         })
-        .Add<TableReconciler>()
+        .Add<TableReconciler>().Add<StartupLeadershipTransfer>()
         .AddSingleton(static provider =>
         {
             NodeIdentity identity = provider.Get<NodeDirectory>().Identity;

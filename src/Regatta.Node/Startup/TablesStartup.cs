@@ -22,7 +22,7 @@ namespace Regatta.Node.Startup;
 internal sealed partial class TablesStartup(
     NodeDirectory directory, IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
     SiteLeadership leadership, GossipScheduler gossip, PrefilledTableCreator creator, NodeOptions options, StartupStatus progress,
-    StartupCheck check, WriteGate gate, TimeProvider time, ILogger<TablesStartup> logger)
+    StartupCheck check, WriteGate gate, StartupLeadershipTransfer transfer, TimeProvider time, ILogger<TablesStartup> logger)
 {
     // `regatta release init` creates the draft tables of staged releases (NAME@draft).
     private IEnumerable<string> ConfiguredTables => options.TablesNames.Union(
@@ -46,7 +46,7 @@ internal sealed partial class TablesStartup(
             return;
         }
 
-        await RunQuorumStepsAsync(cancellationToken);
+        await transfer.RunDuringAsync(RunQuorumStepsAsync(cancellationToken));
     }
 
     /// <summary>

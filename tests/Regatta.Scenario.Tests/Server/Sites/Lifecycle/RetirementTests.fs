@@ -189,37 +189,55 @@ let private imported =
             do! node.Run "kv put b later" |> succeeds
         })
 
-let private damagedTableTest (count: int) (targetNode: int) (isLastDiskLost: bool) =
-    let loss = if isLastDiskLost then " and lost at the last" else ""
+let private damage (node: Node) =
+    task {
+        do! node.Stop()
+        let files = Directory.GetFiles(node.Data, "FLUSHED", SearchOption.AllDirectories)
+        File.WriteAllText(files |> Array.find (fun file -> Path.GetRelativePath(node.Data, file).Contains "10001"), "damaged")
+        // A file in the place of the repair's directory keeps the table damaged.
+        Directory.CreateDirectory(Path.Combine(node.Data, "snapshots")) |> ignore
+        File.WriteAllText(Path.Combine(node.Data, "snapshots", "10001.repair"), "")
+        node.Launch()
+        do! untilPrints "cannot be opened" (fun () -> node.Run "kv get a")
+    }
 
-    onRealNodes $"a table that is damaged at the first {count} of 3 nodes{loss} can be replaced at node {targetNode}" (fun fleet ->
+let private expectRestores (nodes: Node list) (target: Node) (location: string) =
+    task {
+        do! target.Run $"backup restore {location} --replace --yes" |> succeeds
+
+        for node in nodes do
+            do! untilPrints "saved" (fun () -> node.Run "kv get a")
+    }
+
+let private damagedTableTest (count: int) (targetNode: int) =
+    onRealNodes $"a table that is damaged at the first {count} of 3 nodes can be replaced at node {targetNode}" (fun fleet ->
         task {
             let location = fleet.Path "backups"
             let! nodes = siteWithBackup fleet location
 
             for node in List.take count nodes do
-                do! node.Stop()
-                let files = Directory.GetFiles(node.Data, "FLUSHED", SearchOption.AllDirectories)
-                File.WriteAllText(files |> Array.find (fun file -> Path.GetRelativePath(node.Data, file).Contains "1000"), "damaged")
-                // A file in the place of the repair's directory keeps the table damaged.
-                Directory.CreateDirectory(Path.Combine(node.Data, "snapshots")) |> ignore
-                File.WriteAllText(Path.Combine(node.Data, "snapshots", "10001.repair"), "")
-                node.Launch()
-                do! untilPrints "cannot be opened" (fun () -> node.Run "kv get a")
+                do! damage node
 
-            let restore () = nodes[targetNode - 1].Run $"backup restore {location} --replace --yes"
+            do! expectRestores nodes nodes[targetNode - 1] location
+        })
 
-            if isLastDiskLost then
-                do! nodes[2].Stop()
-                Directory.Delete(nodes[2].Data, recursive = true)
-                nodes[2].Launch()
-                // The command is refused until that node has the catalogue.
-                do! eventually "the restore" (fun result -> result.Code = 0) restore
-            else
-                do! succeeds (restore ())
-
-            for node in nodes do
-                do! untilPrints "saved" (fun () -> node.Run "kv get a")
+let private emptyDisk =
+    onRealNodes "a node with an empty disk that waits for a damaged table holds up neither other tables nor the restore" (fun fleet ->
+        task {
+            let location = fleet.Path "backups"
+            let! nodes = siteWithBackup fleet location
+            do! nodes[0].Run "table create other" |> succeeds
+            do! damage nodes[0]
+            do! damage nodes[1]
+            do! nodes[2].Stop()
+            Directory.Delete(nodes[2].Data, recursive = true)
+            nodes[2].Launch()
+            let untilExits code (line: string) = eventually line (fun result -> result.Code = code) (fun () -> nodes[0].Run line)
+            do! untilExits 0 "table move-leader other --to 3"
+            // Only a Raft leader that has started expires leases.
+            do! untilExits 0 "kv put leased 1 -t other --ttl 2s"
+            do! untilExits Regatta.Cli.Running.ExitCode.NotFound "kv get leased -t other"
+            do! expectRestores nodes nodes[0] location
         })
 
 let tests =
@@ -233,6 +251,6 @@ let tests =
           imported
           Tier.medium abort
           Tier.medium draft
-          Tier.medium (damagedTableTest 1 1 false)
-          Tier.medium (damagedTableTest 2 3 false)
-          Tier.medium (damagedTableTest 2 1 true) ]
+          Tier.medium (damagedTableTest 1 1)
+          Tier.medium (damagedTableTest 2 3)
+          Tier.medium emptyDisk ]
