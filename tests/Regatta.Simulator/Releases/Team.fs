@@ -2,6 +2,7 @@ namespace Regatta.Simulator.Releases
 
 open System
 open System.IO
+open System.Text.RegularExpressions
 open System.Threading.Tasks
 open Regatta.Chaos.Operators
 open Regatta.Protocol
@@ -82,7 +83,7 @@ type Team(fleet: Fleet, oracle: Oracle) =
             match decision () with
             | Some known when known.Release <> 0L && (known.IsReportedStuck || known.Phase = V1Ext.ReleasePhase.Interrupted) ->
                 let! status = fleet.Run(leader (), "status --all")
-                let isNamed = (status.Output + status.Errors).Contains $"release {known.Release}"
+                let isNamed = Regex.IsMatch(status.Output + status.Errors, $@"\(id {known.Release}\) (is stuck|was interrupted)")
                 return if isNamed then None else Some $"`regatta status` does not name release {known.Release}"
             | Some known when known.Phase <> V1Ext.ReleasePhase.Idle -> return Some $"release {known.Release} is still {known.Phase}"
             | _ -> return None
