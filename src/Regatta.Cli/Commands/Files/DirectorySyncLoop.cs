@@ -265,7 +265,7 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
             await RejectAsync(state.Revision, failure, token);
     }
 
-    /// <summary>Returns null if there are no files yet, or they lack the success of --check or --exec.</summary>
+    /// <summary>Returns null if there are no files yet, if they have failed --check, or if --exec has not succeeded for them.</summary>
     private SyncState? LoadWorkingState() =>
         _liveFilesPassedCheck is not false && _directory.LoadState() is { } state && (_options.Exec is null || !state.ExecPending)
             ? state

@@ -47,7 +47,7 @@ internal sealed class TableDeletionFence(
 
     private static ServerError TooFewNodes(CatalogueTable table) => ServerError.Unavailable(
         $"cannot delete or replace table '{table.Name}', because too few nodes answered; the table was not changed. "
-            + "Start the nodes that are down, wait until they are ready, and try again");
+            + "Start the nodes that are down, and try again");
 
     /// <returns>False if a majority of the nodes will not commit the mark.</returns>
     private async Task<bool> TryMarkInLogAsync(CatalogueTable table, CancellationToken cancellationToken)
