@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using Regatta.Core;
+using Regatta.RaftLog;
 using Regatta.Tables;
 
 namespace Regatta.Server.Catalogue;
@@ -15,13 +16,20 @@ internal sealed class RetirementMarks(ITableGroup catalogue)
     /// <summary>Cheap enough for every call. A mark in the catalogue counts only after <see cref="Load"/>.</summary>
     public bool IsMarked(ITableGroup table) => table.Reader.IsPendingDeleteOrReplace || _loaded.ContainsKey(table.GroupId);
 
-    /// <returns>The revision of the mark, or null if it could not be written.</returns>
+    /// <returns>The revision of the mark, or null if the catalogue did not commit it in time.</returns>
+    /// <exception cref="ServerException">The catalogue refuses writes.</exception>
     public async Task<long?> MarkInCatalogueAsync(long groupId, CancellationToken cancellationToken)
     {
         if (FindRevision(groupId) is { } revision)
             return revision;
         TxnCommand mark = new([], [new TxnOp.Put(CatalogueKeys.RetiringKey(groupId), default, WantPrevious: false)], []);
-        return ((await catalogue.ProposeAsync(mark, cancellationToken)).Result as TxnResult)?.Revision;
+        return await catalogue.ProposeAsync(mark, cancellationToken) switch
+        {
+            { Result: TxnResult marked } => marked.Revision,
+            { Result: NotLeaderSiteResult } => throw ServerError.NotLeaderSite.ToException(),
+            { Failure: GroupFailure.DiskFull, Reason: { } reason } => throw new ServerException(ErrorKind.DiskFull, reason),
+            _ => null,
+        };
     }
 
     /// <summary>Remembers the table's mark, if this node's catalogue has one.</summary>

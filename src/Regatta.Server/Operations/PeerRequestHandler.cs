@@ -65,7 +65,7 @@ internal sealed class PeerRequestHandler(
         { HotKeys: not null } => new() { HotKeys = hotKeys.GetReport() },
         { Arrivals: { } groups } => new() { Arrivals = initialSync.GetSyncTargets(groups) },
         { HoldWrites: { } hold } => SetGoForwardingPaused(hold.Holds),
-        { Retire: { } retire } => await deletionFence.HandleAsync(retire, token),
+        { Retire: not null } or { RetireDryRun: not null } => await deletionFence.HandleAsync(request, token),
         { Vote: { } vote } => RespondIfOpen(() => new() { Vote = voter.Vote(vote) }),
         { Inventory: not null } => RespondIfOpen(() => new() { Inventory = inventory.GetLocal() }),
         _ => throw ServerError.Invalid(

@@ -139,7 +139,7 @@ internal sealed partial class RingTableReconciler(
     {
         if (catalogue.Find(table.Name) is not { } entry || entry.IncarnationNumber != table.Incarnation.Number)
             return;
-        await deletionFence.AnnounceDeletionAsync(entry, deadline.Token);
+        await deletionFence.AnnounceDeletionAsync(entry, isDryRun: false, deadline.Token);
         if (expectedRevision is not null)
         {
             // Keep the draft if a client has written to it since revision expectedRevision. A write that commits after this check is

@@ -159,8 +159,8 @@ internal sealed class TableAdmin(
             CatalogueTable table = catalogue.Find(name)
                 ?? throw (ServerError.TableNotFound(name) with { Kind = ErrorKind.InvalidArgument }).ToException();
             await ThrowIfStagedAsync(name, deadline);
+            await deletionFence.AnnounceDeletionAsync(table, call.IsDryRun, deadline.Token);
             call.EndIfDryRun();
-            await deletionFence.AnnounceDeletionAsync(table, deadline.Token);
             ProposalOutcome outcome = await gate.AwaitAndConfirmWitnessLeaseAsync(
                 catalogue.DeleteAsync(table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token), deadline);
             TxnResult deleted = outcome.ResultOrThrow<TxnResult>(deadline);

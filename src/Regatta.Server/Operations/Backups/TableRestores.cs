@@ -131,7 +131,7 @@ internal sealed partial class TableRestores(
                 breaks.GetBreakRevision(Math.Max(manifest.Applied.Revision, HighestKnownRevision(name)), table.BumpRevision);
             if (table.DryRun && await staged.FindDecisionAsync(catalogue.Find(name), cancellationToken) is null)
             {
-                await creator.ThrowIfNoCapacityAsync(cancellationToken);
+                await creator.ThrowIfCannotCreateAsync(name, cancellationToken);
                 return null;
             }
 

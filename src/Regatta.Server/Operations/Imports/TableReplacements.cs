@@ -49,7 +49,7 @@ internal sealed class TableReplacements(
         receive = imports.AdmitEach(call, table.Name, receive);
         if (table.DryRun)
         {
-            await creator.ThrowIfNoCapacityAsync(cancellationToken);
+            await creator.ThrowIfCannotCreateAsync(table.Name, cancellationToken);
             await ReadPagesAsync(cancellationToken).LastAsync(cancellationToken);
         }
         else

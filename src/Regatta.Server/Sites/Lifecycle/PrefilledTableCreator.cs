@@ -81,9 +81,13 @@ internal sealed partial class PrefilledTableCreator(
         }
     }
 
-    /// <summary>For a dry run: throws if a node of the site could not open one more table.</summary>
-    public Task ThrowIfNoCapacityAsync(CancellationToken cancellationToken) =>
-        admission.RunAsync(static () => Task.FromResult(true), cancellationToken);
+    /// <summary>For a dry run: throws if a node could not open one more table, or if too few nodes are up to replace this one.</summary>
+    public async Task ThrowIfCannotCreateAsync(string name, CancellationToken cancellationToken)
+    {
+        await admission.RunAsync(static () => Task.FromResult(true), cancellationToken);
+        if (catalogue.Find(name) is { } existing)
+            await deletionFence.AnnounceDeletionAsync(existing, isDryRun: true, cancellationToken);
+    }
 
     /// <summary>Fills a new table, which clients cannot see yet, with the files of another table.</summary>
     public async Task InstallFilesAsync(ITableGroup group, ISnapshotFileSet files, CancellationToken cancellationToken)
@@ -239,19 +243,19 @@ internal sealed partial class PrefilledTableCreator(
                     return;
                 if (await table.ValidateAsync(existing) is { } error)
                     throw error.ToException(WriteOutcome.NotApplied);
-                if (table.IsDryRun)
-                    return;
                 // Never replace a table with one that has a lower incarnation number, or sessions and watches would confuse the two.
                 if (existing?.IncarnationNumber > restore.IncarnationNumber)
                     throw ConcurrentChangeError.ToException(WriteOutcome.NotApplied);
                 if (existing is not null && existing.IncarnationNumber != retiredNumber)
                 {
-                    await deletionFence.AnnounceDeletionAsync(existing, cancellationToken);
+                    await deletionFence.AnnounceDeletionAsync(existing, table.IsDryRun, cancellationToken);
                     retiredNumber = existing.IncarnationNumber;
                     // Repeat the checks. The catalogue might have changed while we marked the old table as about to be replaced.
                     continue;
                 }
 
+                if (table.IsDryRun)
+                    return;
                 unknownAttempts++;
                 ProposalOutcome outcome = await catalogue.CompleteRestoreAsync(restore, existing, cancellationToken);
                 if (outcome.Result is TxnResult { Succeeded: true })

@@ -28,18 +28,18 @@ internal sealed class TableDeletionFence(
     /// log. Every node is asked to propose the command, because this node's copy might be damaged. If too few nodes can open the table to
     /// form a quorum, the table is marked in the catalogue instead, so that a broken table can still be deleted.
     /// </summary>
-    /// <exception cref="ServerException">
-    /// Some node might not see the mark. The table stays usable.
-    /// </exception>
-    public async Task AnnounceDeletionAsync(CatalogueTable table, CancellationToken cancellationToken)
+    /// <param name="isDryRun">True to ask the same nodes, but write no mark.</param>
+    /// <exception cref="ServerException">Some node might not see the mark. The table stays usable.</exception>
+    public async Task AnnounceDeletionAsync(CatalogueTable table, bool isDryRun, CancellationToken cancellationToken)
     {
         using TimeLimit limit = new(RequestTimeout, time, cancellationToken);
-        if (await TryMarkInLogAsync(table, limit.Token))
+        if (await TryMarkInLogAsync(table, isDryRun, limit.Token))
             return;
         // A repair can give the table a quorum at any moment. Its log would not tell a node of the mark, so every node must load it now.
-        long markedAt =
-            await catalogue.Retirements.MarkInCatalogueAsync(table.GroupId, limit.Token) ?? throw TooFewNodes(table).ToException();
-        RetireRequest request = new() { GroupId = table.GroupId, ListedAt = markedAt, IsMarked = true };
+        long markedAt = isDryRun
+            ? table.ModRevision
+            : await catalogue.Retirements.MarkInCatalogueAsync(table.GroupId, limit.Token) ?? throw TooFewNodes(table).ToException();
+        NodeRequest request = Wrap(new() { GroupId = table.GroupId, ListedAt = markedAt, IsMarked = true }, isDryRun);
         NodeResponse?[] responses = await Task.WhenAll(rpc.NodeIds.Select(node => SendAsync(node, request, limit.Token)));
         if (!responses.All(static response => response is { Refusal: null }))
             throw TooFewNodes(table).ToException();
@@ -49,10 +49,13 @@ internal sealed class TableDeletionFence(
         $"cannot delete or replace table '{table.Name}', because too few nodes answered; the table was not changed. "
             + "Start the nodes that are down, and try again");
 
+    private static NodeRequest Wrap(RetireRequest request, bool isDryRun) =>
+        isDryRun ? new() { RetireDryRun = request } : new() { Retire = request };
+
     /// <returns>False if a majority of the nodes will not commit the mark.</returns>
-    private async Task<bool> TryMarkInLogAsync(CatalogueTable table, CancellationToken cancellationToken)
+    private async Task<bool> TryMarkInLogAsync(CatalogueTable table, bool isDryRun, CancellationToken cancellationToken)
     {
-        RetireRequest request = new() { GroupId = table.GroupId, ListedAt = table.ModRevision };
+        NodeRequest request = Wrap(new() { GroupId = table.GroupId, ListedAt = table.ModRevision }, isDryRun);
         using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         Task<NodeResponse?>[] responses = [.. rpc.NodeIds.Select(node => SendAsync(node, request, cancellation.Token))];
         int possibleVoters = responses.Length;
@@ -78,16 +81,18 @@ internal sealed class TableDeletionFence(
     /// </summary>
     /// <exception cref="IOException">The request is of another kind.</exception>
     public async Task<ReadOnlyMemory<byte>> HandleWhileStartingAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
-        NodeRequest.Parser.ParseFrom(request.Span).Retire is { } retire
-            ? (await HandleAsync(retire, cancellationToken)).ToByteArray()
+        NodeRequest.Parser.ParseFrom(request.Span) is ({ Retire: not null } or { RetireDryRun: not null }) and var parsed
+            ? (await HandleAsync(parsed, cancellationToken)).ToByteArray()
             : throw new IOException("the node is starting");
 
     /// <summary>
     /// Tries to commit a <c>MarkRetiringCommand</c>, which marks the table as about to be deleted or replaced. Returns an empty response if
     /// the outcome is unknown.
     /// </summary>
-    public async Task<NodeResponse> HandleAsync(RetireRequest request, CancellationToken cancellationToken)
+    /// <param name="message">Has either <c>Retire</c> or <c>RetireDryRun</c>.</param>
+    public async Task<NodeResponse> HandleAsync(NodeRequest message, CancellationToken cancellationToken)
     {
+        RetireRequest request = message.Retire ?? message.RetireDryRun;
         if (request.IsMarked)
         {
             await catalogue.Group.WaitForRevisionAsync(request.ListedAt, cancellationToken);
@@ -110,12 +115,25 @@ internal sealed class TableDeletionFence(
 
         if (!groups.TryGet(request.GroupId, out ITableGroup? group) || group.Fault is not null)
             return new() { Retired = false };
+        return await (message.Retire is null ? CheckMarkAsync(group, cancellationToken) : ProposeMarkAsync(group, cancellationToken));
+    }
+
+    private static NodeResponse DiskFull(string? reason) => new() { Refusal = new() { Code = (int)ErrorKind.DiskFull, Message = reason } };
+
+    private async Task<NodeResponse> CheckMarkAsync(ITableGroup group, CancellationToken cancellationToken) =>
+        group.Reader.IsPendingDeleteOrReplace ? new() { Retired = true }
+        : groups.GetDiskRefusal(group.GroupId, new MarkRetiringCommand()) is { } refusal ? DiskFull(refusal)
+        : (await group.ReadBarrierAsync(cancellationToken)).Succeeded ? new() { Retired = true }
+        : new();
+
+    private static async Task<NodeResponse> ProposeMarkAsync(ITableGroup group, CancellationToken cancellationToken)
+    {
         while (!group.Reader.IsPendingDeleteOrReplace)
         {
             cancellationToken.ThrowIfCancellationRequested();
             ProposalOutcome outcome = await group.ProposeAsync(new MarkRetiringCommand(), cancellationToken);
             if (outcome.Failure == GroupFailure.DiskFull)
-                return new() { Refusal = new() { Code = (int)ErrorKind.DiskFull, Message = outcome.Reason } };
+                return DiskFull(outcome.Reason);
             if (outcome.Result is not null)
                 break;
             if (outcome.Failure != GroupFailure.Unknown)
@@ -125,13 +143,13 @@ internal sealed class TableDeletionFence(
         return new() { Retired = true };
     }
 
-    private async Task<NodeResponse?> SendAsync(long node, RetireRequest request, CancellationToken cancellationToken)
+    private async Task<NodeResponse?> SendAsync(long node, NodeRequest request, CancellationToken cancellationToken)
     {
         try
         {
             return node == options.RaftNodeId
                 ? await HandleAsync(request, cancellationToken)
-                : await rpc.CallAsync(node, new NodeRequest { Retire = request }, cancellationToken);
+                : await rpc.CallAsync(node, request, cancellationToken);
         }
         catch (Exception e) when (e is IOException or OperationCanceledException or TableClosedException)
         {

@@ -58,8 +58,7 @@ let private laggingNodeTest (operation: string) (command: string -> string) (ope
             do! expectFenced nodes node (fun () -> succeeds running)
         })
 
-/// Damages the table at all nodes but the first, and has it marked in the catalogue by a deletion that is refused.
-let private damageAndMark (nodes: Node list) =
+let private damageAllButFirst (nodes: Node list) =
     task {
         for node in nodes.Tail do
             node.Simulated.AreRepairsHeld <- true
@@ -67,7 +66,12 @@ let private damageAndMark (nodes: Node list) =
             do! sleep 3000.
             node.Launch()
             do! untilPrints "cannot be opened" (fun () -> node.Run "kv get a")
+    }
 
+/// Has the damaged table marked in the catalogue by a deletion that is refused.
+let private damageAndMark (nodes: Node list) =
+    task {
+        do! damageAllButFirst nodes
         do! nodes.Head.Stop()
         let! refused = nodes[1].Run "table delete default --yes --timeout 60s"
         Expect.stringContains refused.Errors "too few nodes answered" "a deletion without the node that has the last copy"
@@ -111,6 +115,51 @@ let private afterRepair =
             do! nodes.Head.Stop()
             do! untilPrints "former" (fun () -> nodes[1].Run "kv get a --consistency global")
             do! nodes[1].Run "table delete default --yes" |> succeeds
+        })
+
+let private dryRuns =
+    onlySimulated "a dry run refuses to delete or replace a damaged table only while a node is down, and marks nothing" (fun fleet ->
+        task {
+            let location, input = fleet.Path "backups", fleet.Path "input"
+            File.WriteAllText(input, """{"key":"a","value":"imported"}""")
+            let! nodes = siteWithBackup fleet location
+
+            let dryRuns =
+                [ "table delete default"; $"backup restore {location} --replace"; $"import {input} --replace --max-delete-percent 100" ]
+                |> List.map (fun command -> $"{command} --dry-run --timeout 60s")
+
+            do! runAll nodes[1].Run dryRuns
+            do! damageAllButFirst nodes
+            do! runAll nodes[1].Run dryRuns
+            do! nodes.Head.Stop()
+
+            for line in dryRuns do
+                let! refused = nodes[1].Run line
+                Expect.stringContains refused.Errors "too few nodes answered" line
+
+            nodes.Head.Launch()
+            do! repair nodes
+            // A call to a marked table would wait for the catalogue.
+            nodes.Head.BlockBarriers("catalogue", lag * 100.)
+
+            for node in nodes do
+                do! node.Run "kv put a kept" |> succeeds
+        })
+
+let private markAtFollowerSite =
+    onlySimulated "a table that is marked in the catalogue works at a follower site, which can take over and delete it" (fun fleet ->
+        task {
+            let! nodes = siteWithBackup fleet (fleet.Path "backups")
+            let follower = fleet.FollowerSite(nodes, 1, []).Head
+            do! follower.Start()
+            do! damageAndMark nodes
+            do! repair nodes
+            do! follower.Stop()
+            do! follower.Start()
+            do! runAll follower.Run [ "kv put a forwarded"; "site promote"; "kv put a promoted" ]
+            do! untilPrints "promoted" (fun () -> nodes.Head.Run "kv get a")
+            do! follower.Run "table delete default --yes" |> succeeds
+            do! eventually "the deletion arrives" (fun read -> read.Errors.Contains "table not found") (fun () -> nodes.Head.Run "kv get a")
         })
 
 let private overtaken =
@@ -247,6 +296,8 @@ let tests =
               test "a deletion" (fun _ -> "table delete default --yes") 0
               test "a restore" (fun location -> $"backup restore {location} --replace --yes") 3
           afterRepair
+          dryRuns
+          markAtFollowerSite
           overtaken
           imported
           Tier.medium abort
