@@ -56,8 +56,7 @@ internal sealed class SyncedDirectory : IDisposable
         CreateReadableDirectory(StateDirectory);
         try
         {
-            _lockFileHandle =
-                File.OpenHandle(Path.Join(StateDirectory, LockFileName), FileMode.OpenOrCreate, FileAccess.Write, FileShare.None);
+            _lockFileHandle = File.OpenHandle(LockFile, FileMode.OpenOrCreate, FileAccess.Write, FileShare.None);
         }
         catch (IOException e)
         {
@@ -73,6 +72,8 @@ internal sealed class SyncedDirectory : IDisposable
 
     private string StateDirectory => Path.Join(Root, StateDirectoryName);
 
+    private string LockFile => Path.Join(StateDirectory, LockFileName);
+
     // Not at the top level, where programs watch for changes.
     private string CandidateDirectory => Path.Join(StateDirectory, CandidateName);
 
@@ -80,6 +81,20 @@ internal sealed class SyncedDirectory : IDisposable
     private string? CurrentSnapshotName => new FileInfo(Path.Join(Root, DataLinkName)).LinkTarget;
 
     public static bool IsManagedBySync(string root) => Directory.Exists(Path.Join(root, StateDirectoryName));
+
+    /// <exception cref="CommandException">The directory was deleted or replaced, or its state is damaged. A retry cannot help.</exception>
+    public void ThrowIfLost()
+    {
+        // Nothing writes to the lock file, so its time identifies it. Another process may have created and locked a new one.
+        if (File.GetLastWriteTimeUtc(LockFile) != File.GetLastWriteTimeUtc(_lockFileHandle))
+        {
+            throw new CommandException(
+                ExitCode.Failed, $"{StateDirectory} was deleted or replaced while sync was running",
+                $"empty the directory {Root}, and run `regatta sync` again");
+        }
+
+        _ = LoadState();
+    }
 
     public SyncState? LoadState() => CurrentSnapshotName is { } snapshot ? SyncState.Load(Path.Join(StateDirectory, snapshot), Root) : null;
 

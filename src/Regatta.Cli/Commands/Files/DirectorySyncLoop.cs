@@ -75,6 +75,7 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
         Backoff backoff = new(InitialBackoff, MaxBackoff, Random.Shared);
         while (true)
         {
+            _directory.ThrowIfLost();
             bool isRead = await TryStepAsync("keeping the current files", UpdateAsync(waitForKeys: true, token), token);
             await (isRead ? _watch.RestartAsync(_folder.CreateWatchAfter(_readRevision), token) : _watch.StopAsync());
             bool isUpdated = isRead && await TryStepAsync("the new files were refused", RejectIfCheckFailedAsync(token), token);
@@ -217,8 +218,8 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
             return;
         if (state.ExecPending && _options.Exec is { } exec)
         {
-            if (_options.Check is not null)
-                _liveFilesPassedCheck ??= await CheckAsync(_directory.ReadFiles(), state.Revision, token) is null;
+            if (_options.Check is not null && _liveFilesPassedCheck is null)
+                await CheckLiveFilesAsync(state.Revision, token);
             if (_liveFilesPassedCheck is false)
                 return;
             if (await exec.RunAsync(_directory.Root, state.Revision, token) is { } failure)
@@ -234,6 +235,15 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
 
         if (sendAck)
             await _acknowledger.ReportAcceptedAsync(state.Revision, token);
+    }
+
+    /// <summary>Checks the files that an earlier run has left, while no node answers.</summary>
+    private async Task CheckLiveFilesAsync(ulong revision, CancellationToken token)
+    {
+        string? failure = await CheckAsync(_directory.ReadFiles(), revision, token);
+        _liveFilesPassedCheck = failure is null;
+        if (failure is not null)
+            _invocation.Warn($"not running --exec: {failure} for revision {revision}", "the check runs again when a node answers");
     }
 
     private Task<bool> RejectAsync(ulong revision, string reason, CancellationToken token) =>

@@ -22,7 +22,7 @@ type private CapturingStream(texts: BlockingCollection<string>) =
         ValueTask.CompletedTask
 
 /// A running `regatta sync`.
-type RunningSync(shell: Shell, arguments: string) =
+type RunningSync(shell: Shell, arguments: string, ?exitCode: int) =
     let texts = new BlockingCollection<string>()
     let stop = new CancellationTokenSource()
 
@@ -45,7 +45,7 @@ type RunningSync(shell: Shell, arguments: string) =
     interface IDisposable with
         member _.Dispose() =
             stop.Cancel()
-            Expect.equal (wait running) ExitCode.Ok $"Ctrl-C: %A{texts.ToArray()}"
+            Expect.equal (wait running) (defaultArg exitCode ExitCode.Ok) $"Ctrl-C: %A{texts.ToArray()}"
 
 /// Appends the revision and the content of the file `a` to ~/log, and fails while ~/broken exists.
 let private hook (shell: Shell) =
@@ -141,6 +141,32 @@ let private ownership =
         shell.ExpectFailure(ExitCode.Failed, "sync ~/out --once", "notes: the path already exists")
         Expect.equal (shell.Files "out") [ "a", "1"; "notes", "mine" ] "the files")
 
+let private lostDirectory =
+    oneSite "exits if its directory is deleted, emptied or taken over, or if its state is damaged" (fun shell ->
+        let delete (path: string) = Directory.Delete(path, recursive = true)
+
+        let damageState (path: string) =
+            for file in Directory.GetFiles(Path.Combine(path, "..regatta"), "..2*") do
+                File.WriteAllText(file, "{")
+
+        let cases =
+            [ "deleted", delete, "was deleted or replaced"
+              "emptied", delete >> (fun () -> Directory.CreateDirectory(shell.Path "emptied") |> ignore), "was deleted or replaced"
+              "taken", delete >> (fun () -> shell.Do "sync ~/taken --once"), "was deleted or replaced"
+              "damaged", damageState, "cannot read the sync state file" ]
+
+        shell.Do "kv put a first"
+
+        for name, damage, reason in cases do
+            use sync = new RunningSync(shell, $"~/{name}", ExitCode.Failed)
+            sync.WaitForText "synced"
+            damage (shell.Path name)
+            shell.Do $"kv put a {name}"
+            sync.WaitForText reason
+
+        shell.Do "sync ~/emptied --once"
+        Expect.equal (shell.Files "emptied") [ "a", "damaged" ] "the files after a restart")
+
 let private exec =
     oneSite "--exec runs once per change, and again after a failure even if no node answers" (fun shell ->
         let syncOnce = $"sync ~/out --once {hook shell}"
@@ -168,6 +194,8 @@ let private check =
         Expect.isEmpty (shell.Files "out") "the first files are checked, too"
         shell.Do "sync ~/fetched --once"
         shell.ExpectFailure(ExitCode.Failed, $"sync ~/fetched --once {options}", "the --check command exited with code 1")
+        using (new RunningSync(shell, $"~/fetched --endpoints 127.0.0.1:1 {options}")) (fun sync -> sync.WaitForText "not running --exec")
+        Expect.isFalse (File.Exists(shell.Path "log")) "--exec has run on fetched files that fail the check"
         // A crash during a check leaves its copy.
         shell.Write [ "out/..regatta/..candidate/a", "bad" ]
         List.iter shell.Do [ "kv put a good"; $"sync ~/out --once {options}" ]
@@ -277,6 +305,7 @@ let all =
           mistyped
           modes
           ownership
+          lostDirectory
           exec
           check
           lagging
