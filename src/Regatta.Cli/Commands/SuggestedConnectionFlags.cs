@@ -62,12 +62,23 @@ internal sealed class SuggestedConnectionFlags(ParseResult parsed, CommonCliOpti
         ? (FindContexts(matches).FirstOrDefault() ?? $" --endpoints {ShellArgument(endpoint)}{FormatIfSet(common.ContextName)}")
             + CredentialFlagsText
         : HasCredentialEnvVar ? ContextPlaceholder
-        : FindContexts(matches).Concat(FindContexts(SharesAddressWith(endpoint))).FirstOrDefault(ContextPlaceholder);
+        : FindContexts(matches, SharesAddressWith(endpoint)).FirstOrDefault(ContextPlaceholder);
 
-    private IEnumerable<string> FindContexts(Func<IEnumerable<string>, bool> matches) =>
-        SavedContexts.Load(environment).WithDevSites(environment)
-            .Where(context => context.Value.Endpoints is { } endpoints && matches(ParseAddresses(endpoints)))
+    /// <summary>Contexts with the current credential come first, so that a suggestion keeps the user's identity if it can.</summary>
+    /// <param name="filters">Each selects contexts by their addresses. Earlier ones are preferred.</param>
+    private IEnumerable<string> FindContexts(params Func<IEnumerable<string>, bool>[] filters)
+    {
+        KeyValuePair<string, SavedContext>[] contexts = [.. SavedContexts.Load(environment).WithDevSites(environment)];
+        return filters
+            .SelectMany(matches => contexts.Where(context => context.Value.Endpoints is { } nodes && matches(ParseAddresses(nodes))))
+            .OrderByDescending(context => HasCurrentCredential(context.Value))
             .Select(static context => $" --context {ShellQuote(context.Key)}");
+    }
+
+    private bool HasCurrentCredential(SavedContext context) =>
+        context.Cert == GetFullPath(common.TlsCertificateFile) && context.TokenFile == GetFullPath(common.TokenFile);
+
+    private string? GetFullPath(Option<string> option) => parsed.GetValue(option) is { Length: > 0 } file ? Path.GetFullPath(file) : null;
 
     private string FormatIfSet(Option<string> option) =>
         parsed.GetResult(option) is { Implicit: false } ? $" {option.Name} {ShellQuote(parsed.GetValue(option)!)}" : "";

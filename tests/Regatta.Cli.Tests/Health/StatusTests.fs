@@ -127,6 +127,25 @@ let private credentials =
             Expect.stringContains screen.Output "`regatta login`\n  That site wrote the line above" "advice from the site"
         })
 
+let private sameIdentity =
+    testCaseTask "suggests the context that has the current credential, if another site has several" (fun () ->
+        task {
+            use scratch = new Regatta.Testing.Nodes.TempDirectory()
+            use! site = startWithHealth Verdict.Unhealthy [ leader; follower "us" [ Kind.SiteSilent ] ] []
+            let regatta = Run.withSetup { Run.defaultSetup with Environment = [ "XDG_CONFIG_HOME", scratch.Path ] }
+
+            for user in [ "admin"; "reader" ] do
+                File.WriteAllText(scratch.PathOf user, "secret")
+
+                for name, endpoint in [ "eu", site.Endpoint; "us", "us:8443" ] do
+                    let! _ = regatta [ "context"; "set"; $"{user}-{name}"; "--endpoints"; endpoint; "--token-file"; scratch.PathOf user ]
+                    ()
+
+            for user in [ "admin"; "reader" ] do
+                let! output = regatta [ "status"; "-o"; "simple"; "--context"; $"{user}-eu" ]
+                Expect.equal (suggestedCommands output) [ $"regatta status --context {user}-us" ] user
+        })
+
 let private waits =
     testCaseTask "with --wait gives up in the end, with the exit code of the last check" (fun () ->
         task {
@@ -203,6 +222,7 @@ let all =
           commands
           hostile
           credentials
+          sameIdentity
           waits
           replication
           staged
