@@ -26,7 +26,14 @@ let private refusals =
       "tls.insecure=true,externalAccess.hosts={a}", "use TLS"
       "tls.insecure=true,singleCluster=true,service.type=LoadBalancer", "or set service.loadBalancerSourceRanges"
       "tls.insecure=true,podSpec.volumes[0].name=a", "extraVolumes"
+      "tls.insecure=true,singleCluster=true,service.type=NodePort", "instead of NodePort"
       "joinTokenSecret=a", "set role=follower"
+      @"tls.secretName=a,config.replication\.leader-address=https://a:1", "set role=follower"
+      @"tls.secretName=a,config.rest\.address=https://0.0.0.0:9000", "must keep the port 8446"
+      @"tls.secretName=a,config.raft\.node-id=2", "set nodeIds"
+      "tls.secretName=a,config.data-dir=/var/lib/regatta2", "not on a volume"
+      @"tls.secretName=a,config.rest\.client-cert-auth=true,livenessProbe.tcpSocket.port=rest", "set readinessProbe.tcpSocket"
+      "tls.secretName=a,fullnameOverride=" + String('a', 53), "more than 52 characters"
       "tls.insecure=true,config.Raft=1", "'Raft'"
       "tls.insecure=true,image.name=a", "additional properties 'name' not allowed" ]
 
@@ -35,6 +42,8 @@ let private values =
       "tls.secretName=a,antiAffinity=preferred,config.etcd\\.listen=2379=default"
       "tls.certManager.issuer.name=a,serviceMonitor.enabled=true,join=true,replicas=5,nodeIds={1,2,3,6,7}"
       "tls.insecure=true,externalAccess.hosts={a},externalAccess.type=ClusterIP"
+      @"tls.secretName=a,config.api\.address=https://[::]:8443,config.data-dir=/var/lib/regatta/node"
+      @"tls.secretName=a,config.rest\.client-cert-auth=true,livenessProbe.tcpSocket.port=rest,readinessProbe.tcpSocket.port=api"
       "role=follower,joinTokenSecret=a,serviceMonitor.enabled=true"
       "role=follower,joinTokenSecret=a,tls.secretName=b,externalAccess.hosts={a,b,c}"
       for address in [ "singleCluster=true"; @"config.replication\.enabled=false"; @"config.replication\.advertise-address=https://b:1" ] do
@@ -117,6 +126,8 @@ let private apiserver =
               for set in values do
                   $"helm template regatta {chart} --set '{set}' | {validate}"
               $"{validate} < docs/examples/kubernetes/web.yaml"
+              // YAML reads these names as a Boolean and a number.
+              $"helm template no {chart} --set tls.insecure=true --set-string volume.storageClass=1 | {validate}"
               $"helm template eu {chart} -f {testDirectory}/all-values.yaml | {validate}"
               $"helm install eu {chart} -f {testDirectory}/all-values.yaml"
               "kubectl get configmap/store -o json | jq -r '.data.\"store-2.yaml\"' | grep 'advertise-address: https://c.example.com:443'"

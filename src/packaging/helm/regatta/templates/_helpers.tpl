@@ -15,7 +15,7 @@ missing: write (.Values.a).b, and repeat its default.
 
 {{- define "regatta.selector" -}}
 app.kubernetes.io/name: regatta
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
 {{- define "regatta.labels" -}}
@@ -44,6 +44,11 @@ type: {{ $type }}
 {{ $field }}: {{ toJson $value }}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* The scheme of the HTTP port: http or https. */}}
+{{- define "regatta.restScheme" -}}
+{{ index .Values.config "rest.address" | default (ternary "http" "https" .Values.tls.insecure) | splitList ":" | first }}
 {{- end }}
 
 {{/* The ports of etcd.listen, as JSON. */}}

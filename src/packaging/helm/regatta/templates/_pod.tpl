@@ -45,7 +45,7 @@ topologySpreadConstraints:
 
 {{/* The container's fields that the values of the same names can change. */}}
 {{- define "regatta.containerDefaults" -}}
-{{- $scheme := ternary "HTTP" "HTTPS" .Values.tls.insecure -}}
+{{- $scheme := include "regatta.restScheme" . | upper -}}
 livenessProbe:
   httpGet: { path: /healthz, port: rest, scheme: {{ $scheme }} }
   periodSeconds: 10

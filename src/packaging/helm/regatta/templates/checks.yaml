@@ -29,8 +29,48 @@
 {{- end }}
 {{- end }}
 
-{{- if and .Values.joinTokenSecret (eq .Values.role "leader") }}
-{{- fail "joinTokenSecret is for follower sites: set role=follower" }}
+{{- if and .Values.tls.insecure (eq .Values.service.type "NodePort") }}
+{{- fail "anyone who reaches a machine of the cluster could read and write all data: use TLS, or kubectl port-forward instead of NodePort" }}
+{{- end }}
+
+{{- if and (or .Values.joinTokenSecret (index .Values.config "replication.leader-address")) (eq .Values.role "leader") }}
+{{- fail "joinTokenSecret and replication.leader-address are for follower sites: set role=follower" }}
+{{- end }}
+
+{{- range $option, $port := dict "api.address" 8443 "replication.address" 8444 "raft.address" 8445 "rest.address" 8446 }}
+{{- with index $.Values.config $option }}
+{{- if not (regexMatch (printf ":%d/?$" $port) (toString .)) }}
+{{- fail (printf "%s must keep the port %d, which the chart's Services and probes use" $option $port) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- if and (hasKey .Values.config "raft.node-id") (gt (int .Values.replicas) 1) }}
+{{- fail "raft.node-id would give all pods the same id: set nodeIds" }}
+{{- end }}
+
+{{- with $directory := index .Values.config "data-dir" }}
+{{- $isOnVolume := false }}
+{{- range append ($.Values.extraVolumeMounts | default list) (dict "mountPath" "/var/lib/regatta") }}
+{{- if hasPrefix (print (clean .mountPath) "/") (print (clean $directory) "/") }}{{ $isOnVolume = true }}{{ end }}
+{{- end }}
+{{- if not $isOnVolume }}
+{{- fail "data-dir is not on a volume, so a pod would lose its data: use a directory below /var/lib/regatta" }}
+{{- end }}
+{{- end }}
+
+{{- if eq (index .Values.config "rest.client-cert-auth" | toString | lower) "true" }}
+{{- range $probe := list "livenessProbe" "readinessProbe" }}
+{{- if not (pick (index $.Values $probe | default dict) "exec" "tcpSocket") }}
+{{- fail (printf "with rest.client-cert-auth, the kubelet's HTTP probes fail, because it has no certificate: set %s.tcpSocket or %s.exec"
+  $probe $probe) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* Kubernetes accepts a longer name for the StatefulSet, and then refuses the label that it derives for each pod. */}}
+{{- if gt (len (include "regatta.name" .)) 52 }}
+{{- fail (printf "the name %s has more than 52 characters: set a shorter fullnameOverride" (include "regatta.name" .)) }}
 {{- end }}
 
 {{- if or (.Values.podSpec).containers (.Values.podSpec).volumes }}

@@ -23,7 +23,7 @@ spec:
       relabelings:
         - { targetLabel: job, replacement: regatta }
         - { targetLabel: site, replacement: {{ include "regatta.site" . | quote }} }
-      {{- if not .Values.tls.insecure }}
+      {{- if eq (include "regatta.restScheme" .) "https" }}
       scheme: https
       tlsConfig:
         serverName: {{ include "regatta.name" . }}

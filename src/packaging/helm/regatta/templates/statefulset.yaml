@@ -57,7 +57,10 @@ spec:
             - { name: raft, containerPort: 8445 }
             - { name: rest, containerPort: 8446 }
           {{- range $field, $default := include "regatta.containerDefaults" . | fromYaml }}
-          {{ $field }}: {{- include "regatta.overlay" (list $default (index $.Values $field)) | nindent 12 }}
+          {{- $own := index $.Values $field | default dict }}
+          {{- /* A probe can have only one handler. */}}
+          {{- if pick $own "exec" "grpc" "tcpSocket" }}{{ $default = omit $default "httpGet" }}{{ end }}
+          {{ $field }}: {{- include "regatta.overlay" (list $default $own) | nindent 12 }}
           {{- end }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           {{- $secrets := include "regatta.secretVolumes" . | fromYamlArray }}
@@ -96,7 +99,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.volume.storageClass }}
-        storageClassName: {{ . }}
+        storageClassName: {{ quote . }}
         {{- end }}
         resources:
           requests:
