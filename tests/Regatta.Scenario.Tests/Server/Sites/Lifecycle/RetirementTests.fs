@@ -270,23 +270,43 @@ let private damagedTableTest (count: int) (targetNode: int) =
             do! expectRestores nodes nodes[targetNode - 1] location
         })
 
+let private untilExits code (node: Node) (line: string) = eventually line (fun result -> result.Code = code) (fun () -> node.Run line)
+
+/// The last node cannot finish its start, because `default` has no majority. It becomes the Raft leader of `other`.
+let private electStartingNode (nodes: Node list) =
+    task {
+        do! damage nodes[0]
+        do! damage nodes[1]
+        do! nodes[2].Stop()
+        Directory.Delete(nodes[2].Data, recursive = true)
+        nodes[2].Launch()
+        do! untilExits 0 nodes[0] "table move-leader other --to 3"
+    }
+
 let private emptyDisk =
     onRealNodes "a node with an empty disk that waits for a damaged table holds up neither other tables nor the restore" (fun fleet ->
         task {
             let location = fleet.Path "backups"
             let! nodes = siteWithBackup fleet location
             do! nodes[0].Run "table create other" |> succeeds
-            do! damage nodes[0]
-            do! damage nodes[1]
-            do! nodes[2].Stop()
-            Directory.Delete(nodes[2].Data, recursive = true)
-            nodes[2].Launch()
-            let untilExits code (line: string) = eventually line (fun result -> result.Code = code) (fun () -> nodes[0].Run line)
-            do! untilExits 0 "table move-leader other --to 3"
+            do! electStartingNode nodes
             // Only a Raft leader that has started expires leases.
-            do! untilExits 0 "kv put leased 1 -t other --ttl 2s"
-            do! untilExits Regatta.Cli.Running.ExitCode.NotFound "kv get leased -t other"
+            do! untilExits 0 nodes[0] "kv put leased 1 -t other --ttl 2s"
+            do! untilExits Regatta.Cli.Running.ExitCode.NotFound nodes[0] "kv get leased -t other"
             do! expectRestores nodes nodes[0] location
+        })
+
+let private emptyDiskAtFollowerSite =
+    onRealNodes "a node with an empty disk that waits for a damaged table does not keep a follower site from replicating" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            do! runAll leader.Run [ "kv put a saved"; "table create other" ]
+            let nodes = fleet.FollowerSite([ leader ], 3, [])
+            do! Fleet.Start nodes
+            do! electStartingNode nodes
+            do! runAll leader.Run [ "kv put b pulled -t other"; "table create third" ]
+            do! untilPrints "pulled" (fun () -> nodes[0].Run "kv get b -t other")
+            do! untilPrints "third" (fun () -> nodes[0].Run "table list")
         })
 
 let tests =
@@ -304,4 +324,5 @@ let tests =
           Tier.medium draft
           Tier.medium (damagedTableTest 1 1)
           Tier.medium (damagedTableTest 2 3)
-          Tier.medium emptyDisk ]
+          Tier.medium emptyDisk
+          Tier.medium emptyDiskAtFollowerSite ]
