@@ -17,7 +17,7 @@ internal sealed partial class GrpcRemoteSites
     /// <summary>The state used to decide whether calls to the leader site go through a relay. If null, they never do.</summary>
     public SiteLeadership? Leadership { private get; init; }
 
-    public Uri UpstreamNode => endpoints.Current.Address;
+    public Uri UpstreamNode => endpoints.CurrentAddress;
 
     public void RedirectLeaderSite(ImmutableArray<Uri> addresses) => leaderSite.Redirect(addresses, (int)options.RaftNodeId);
 

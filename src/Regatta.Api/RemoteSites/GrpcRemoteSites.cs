@@ -29,6 +29,7 @@ internal sealed partial class GrpcRemoteSites(
 {
     private const int MaxGossipMessageBytes = 1 << 20;
     private static readonly TimeSpan ResponseTimeout = RoundTripTracker.MaxTimeout;
+    private static readonly TimeSpan SenderCheckInterval = TimeSpan.FromMilliseconds(500);
 
     // Gossip uses a longer connect timeout than replication. A leader site that has been replaced must learn of its successor, even over a
     // link that is too slow for replication.
@@ -136,12 +137,24 @@ internal sealed partial class GrpcRemoteSites(
 
     public IRemoteSiteClient GetClientFor(Uri node) => GetOrCreateSourceClient(node);
 
-    public async Task<ReadOnlyMemory<byte>> FetchSnapshotFilesAsync(FilesRequest request, CancellationToken cancellationToken) =>
-        SnapshotCompression.Decode(await CallAsync(
+    public async Task<ReadOnlyMemory<byte>> FetchSnapshotFilesAsync(FilesRequest request, CancellationToken cancellationToken)
+    {
+        Uri sender = UpstreamNode;
+        using CancellationTokenSource call = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        Task<FilesResponse> reply = CallAsync(
             endpoints, node => new Snapshot.SnapshotClient(node).FilesAsync(
-                new FilesRequest(request) { ForPromotion = IsForPromotion, AcceptsZstd = true }, cancellationToken: cancellationToken),
+                new FilesRequest(request) { ForPromotion = IsForPromotion, AcceptsZstd = true }, cancellationToken: call.Token),
             static e => e.StatusCode is StatusCode.Unavailable or StatusCode.DataLoss or StatusCode.Internal || BrokenCall.Broke(e),
-            cancellationToken));
+            call.Token);
+        // Creating a snapshot can take long, so no short timeout can detect a sender whose disk hangs. But replication leaves such a node.
+        while (!reply.IsCompleted && UpstreamNode == sender)
+            await ((Task)reply).WaitAsync(SenderCheckInterval, time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (reply.IsCompleted)
+            return SnapshotCompression.Decode(await reply);
+        await call.CancelAsync();
+        await ((Task)reply).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        throw new LeaderSiteException(LeaderSiteFailure.Unreachable, $"this node has switched from {sender.Authority} to another node");
+    }
 
     public void Dispose()
     {

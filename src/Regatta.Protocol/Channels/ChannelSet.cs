@@ -52,6 +52,16 @@ public sealed class ChannelSet : IDisposable
         }
     }
 
+    /// <summary>The address of <see cref="Current"/>. Reading it opens no channel, and works after <see cref="Dispose"/>.</summary>
+    internal Uri CurrentAddress
+    {
+        get
+        {
+            RouteList nodes = _routes;
+            return nodes.Addresses[Volatile.Read(ref nodes.CurrentIndex)];
+        }
+    }
+
     internal int? MaxReceiveBytes => _settings.MaxReceiveBytes;
 
     /// <summary>Replaces the list of nodes for new calls. Calls in progress are not affected.</summary>

@@ -75,6 +75,7 @@ internal interface IRemoteSiteClient : ILeaderSiteClient
     /// </summary>
     IRemoteSiteClient GetClientFor(Uri node);
 
+    /// <summary>Calls the upstream node in use. Fails as unreachable if this node switches to another one before the reply.</summary>
     Task<ReadOnlyMemory<byte>> FetchSnapshotFilesAsync(FilesRequest request, CancellationToken cancellationToken);
 
     void UseNextNode();
