@@ -118,14 +118,16 @@ internal sealed partial class UpstreamSelector(
         UpstreamRoute[] allRoutes, int current, UpstreamOffer local, bool isHealthy, CancellationToken cancellationToken)
     {
         TimeSpan queriedAt = Now;
-        UpstreamOffer currentOffer = isHealthy ? local
-            : current < 0 ? UpstreamOffer.None : await offers.GetBestOfferAsync(allRoutes[current], cancellationToken);
+        // During an outage, ask all upstreams at once: a distant node that is silent takes seconds to time out.
+        Task<UpstreamOffer>[]? queries =
+            upstream.Outage is null ? null : [.. allRoutes.Select(route => offers.GetBestOfferAsync(route, cancellationToken))];
+        UpstreamOffer currentOffer = isHealthy ? local : current < 0 ? UpstreamOffer.None : await GetOfferAsync(current);
         bool isFreshEnough = isHealthy || WorstStaleness(currentOffer, local) <= _queryOffersStaleness;
         UpstreamCandidate[] candidates = await Task.WhenAll(allRoutes.Select(async (route, index) => new UpstreamCandidate(
             route.PreferenceRank,
             index == current ? currentOffer
             : isFreshEnough && route.PreferenceRank >= allRoutes[current].PreferenceRank ? UpstreamOffer.None
-            : await offers.GetBestOfferAsync(route, cancellationToken))));
+            : await GetOfferAsync(index))));
         cancellationToken.ThrowIfCancellationRequested();
         // Start over if the current upstream was dropped while we were querying the candidates. That happens when a different site answers
         // at the upstream's address.
@@ -142,11 +144,15 @@ internal sealed partial class UpstreamSelector(
             candidates[next] = candidates[next] with { Offer = UpstreamOffer.None };
         }
 
+        // A trace of a silent relay would only delay the next choice.
+        bool hasAnswered = currentOffer.NodeUrl is not null;
         if (current < 0)
             routes.SetUpstream(route: null);
         else if (!_switchPolicy.IsSwitchPending && WorstStaleness(local, local) > 2 * offers.StalenessMargin
-            && allRoutes[current] is { Relay: not null } relay && !isFreshEnough)
+            && allRoutes[current] is { Relay: not null } relay && !isFreshEnough && hasAnswered)
             await LeaveCycleAsync(relay.Addresses[0], cancellationToken);
+
+        Task<UpstreamOffer> GetOfferAsync(int index) => queries?[index] ?? offers.GetBestOfferAsync(allRoutes[index], cancellationToken);
     }
 
     /// <summary>Gives up if the current upstream fails meanwhile, so that a silent relay does not delay the failover.</summary>
