@@ -107,6 +107,8 @@ public sealed class Node
         set
         {
             Site.Cluster.Disks[Id].AreTablesHung = value;
+            if (!value)
+                Site.Cluster.Disks[Id].HungDownloads.Clear();
             Site.Cluster.Review();
         }
     }

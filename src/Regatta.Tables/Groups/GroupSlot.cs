@@ -43,6 +43,9 @@ internal sealed class GroupSlot
     /// <summary>Held while this node fetches a snapshot that a Raft entry will install later.</summary>
     public SemaphoreSlim SnapshotStagingLock { get; } = new(1);
 
+    /// <summary>Times the disk during such a fetch.</summary>
+    public DiskOperationTimer StagingDiskTimer { get; } = new();
+
     /// <summary>Held while a snapshot is fetched from the group's leader.</summary>
     public SemaphoreSlim SnapshotFetchLock { get; } = new(1);
 

@@ -57,8 +57,8 @@ public interface IGroupHost : IAsyncDisposable
     bool IsLogSlow { get; }
 
     /// <summary>
-    /// How long a group has been applying its current batch of entries. Zero if it is idle or does not run. It keeps growing if the table's
-    /// files hang. Never blocks.
+    /// How long a group has been applying its current batch of entries, or waiting for the disk to take a part of another site's snapshot.
+    /// Zero if it is idle or does not run. It keeps growing if the table's files hang. Never blocks.
     /// </summary>
     TimeSpan GetCurrentApplyDuration(long groupId);
 

@@ -135,6 +135,7 @@ internal sealed partial class SnapshotStaging(
         GroupSpec spec = slot.Spec!;
         SnapshotDownloadPaths paths = SnapshotDownloadPaths.ForStaging(directory, spec.GroupId);
         SnapshotFetchOptions options = fetches.CreateOptions(slot, mustShrink: request.IsCompacted, isForMajority: peer is RemoteSitePeer);
+        options = options with { DiskTimer = slot.StagingDiskTimer };
         // Allow more time for a snapshot of a different table, as in a restore from a backup. In a restore, the client supplies the files
         // and might have to download them first.
         if (sourceTable is not null)

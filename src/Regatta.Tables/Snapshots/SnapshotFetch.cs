@@ -53,7 +53,8 @@ internal sealed partial class SnapshotFetch(
                     SnapshotRefusal.Gone, $"Group {group}: node {peer.NodeId} deletes its snapshots before they can be read.");
         }
 
-        _files.SyncDirectories();
+        using (options.DiskTimer?.Start())
+            _files.SyncDirectories();
         LogFetched(group, manifest.Id, manifest.Applied.Index, manifest.Bytes);
         await CloseAsync(client, manifest.Id, cancellationToken).ConfigureAwait(false);
         await Task.Run(() => Verify(manifest), cancellationToken).ConfigureAwait(false);
@@ -94,7 +95,8 @@ internal sealed partial class SnapshotFetch(
             throw new InvalidDataException(
                 $"Group {group}: node {node} has the table in incarnation {manifest.Applied.Incarnation}, and it should be {incarnation} "
                 + "(a table gets a new incarnation when it is recreated).");
-        _files.Prepare(manifest);
+        using (options.DiskTimer?.Start(_files.Bytes))
+            _files.Prepare(manifest);
         LogBegun(group, manifest.Id, manifest.Applied.Index, node, manifest.Files.Count, manifest.Bytes);
         return manifest;
     }
@@ -205,7 +207,8 @@ internal sealed partial class SnapshotFetch(
                 ThrowIfTooLarge(manifest, fetchedBytes);
                 fetchedBytes += chunk.Count;
                 SnapshotFile file = manifest.Files[chunk.File];
-                part ??= _files.OpenPartialFile(file, chunk.Offset);
+                using (options.DiskTimer?.Start())
+                    part ??= _files.OpenPartialFile(file, chunk.Offset);
                 for (int written = 0; written < chunk.Count;)
                 {
                     await replies.MoveNextAsync().ConfigureAwait(false);
@@ -215,7 +218,8 @@ internal sealed partial class SnapshotFetch(
                         yield break;
                     }
 
-                    await RandomAccess.WriteAsync(part, bytes, chunk.Offset + written, cancellationToken).ConfigureAwait(false);
+                    using (options.DiskTimer?.Start(bytes.Length))
+                        await RandomAccess.WriteAsync(part, bytes, chunk.Offset + written, cancellationToken).ConfigureAwait(false);
                     written += bytes.Length;
                 }
 
@@ -223,7 +227,10 @@ internal sealed partial class SnapshotFetch(
                     continue;
                 part.Dispose();
                 part = null;
-                if (!await Task.Run(() => _files.TryComplete(file, cancellationToken), cancellationToken).ConfigureAwait(false))
+                bool isIntact;
+                using (options.DiskTimer?.Start(file.Bytes))
+                    isIntact = await Task.Run(() => _files.TryComplete(file, cancellationToken), cancellationToken).ConfigureAwait(false);
+                if (!isIntact)
                     yield return file.Name;
             }
         }

@@ -32,6 +32,9 @@ internal sealed record SnapshotFetchOptions
     /// <summary>Names the disks that limit <see cref="GetSnapshotDiskBudget"/>, for error messages.</summary>
     public string DiskDescription { get; init; } = "this node's disk";
 
+    /// <summary>Times the writes and syncs of the download, if set. No other fetch may use it meanwhile.</summary>
+    public DiskOperationTimer? DiskTimer { get; init; }
+
     /// <summary>Whether to ask for a snapshot without history if the whole one does not fit.</summary>
     public bool AcceptsWithoutHistory { get; init; }
 

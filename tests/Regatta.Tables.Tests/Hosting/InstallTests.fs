@@ -344,4 +344,25 @@ let private staging =
                   Expect.equal outcome (false, remote.Applied.Revision) "it is not needed"
               } ]
 
-let tests = testList "Snapshots of another site" [ installing; staging ]
+let private hungDownload =
+    testTask "a download whose file hangs counts as a change that does not finish" {
+        if OperatingSystem.IsWindows() then skiptest "Windows has no mkfifo"
+
+        do!
+            withLaggingSite (fun site remote leader ->
+                task {
+                    let host = site.Node(leader).Host
+                    let paths = SnapshotDownloadPaths.ForStaging(site.Node(leader).Directory, table)
+                    // Opening a pipe blocks until its other end is opened.
+                    let pipe = Path.Combine(paths.PartialFilesDirectory, "CURRENT")
+                    let createPipe = lazy (using (Diagnostics.Process.Start("mkfifo", [ pipe ])) _.WaitForExit())
+                    remote.BeforeReply <- fun method _ -> task { if method = PeerMethod.SnapshotRead then createPipe.Force() }
+                    let staging = Task.Run<InstallCommand>(fun () -> stage host table remote CancellationToken.None)
+                    do! pollUntil (fun () -> host.GetCurrentApplyDuration table > TimeSpan.FromMilliseconds 500.)
+                    use _ = File.Open(pipe, FileMode.Open, FileAccess.Read, FileShare.ReadWrite)
+                    do! pollUntil (fun () -> staging.IsCompleted && host.GetCurrentApplyDuration table = TimeSpan.Zero)
+                    Expect.isNotNull staging.Exception "a pipe cannot take the file"
+                })
+    }
+
+let tests = testList "Snapshots of another site" [ installing; staging; hungDownload ]

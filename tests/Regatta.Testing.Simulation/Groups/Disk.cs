@@ -31,6 +31,9 @@ internal sealed class Disk
     /// <summary>Whether the tables' files hang, while the Raft log works.</summary>
     public bool AreTablesHung { get; set; }
 
+    /// <summary>By group, the virtual time since which a snapshot's download has hung. Cancelling it does not end that.</summary>
+    public Dictionary<long, TimeSpan> HungDownloads { get; } = [];
+
     public bool AreRepairsHeld { get; set; }
 
     /// <summary>It was restored from a copy, and no node has started from it since.</summary>

@@ -68,7 +68,8 @@ internal sealed partial class SimulatedHost(
     public IReadOnlyList<ReplacedCopy> ReplacedCopies => [.. Disk.Quarantined.Keys];
 
     public TimeSpan GetCurrentApplyDuration(long groupId) =>
-        (Scheduler.Now - _groups.GetValueOrDefault(groupId)?.StalledSince) ?? TimeSpan.Zero;
+        (Scheduler.Now - _groups.GetValueOrDefault(groupId)?.StalledSince)
+        ?? (Disk.HungDownloads.TryGetValue(groupId, out TimeSpan since) ? Scheduler.Now - since : TimeSpan.Zero);
 
     public void OnLeaderChanged(long groupId) => LeaderChanged?.Invoke(groupId);
 
@@ -145,7 +146,7 @@ internal sealed partial class SimulatedHost(
     {
         ThrowUnlessSnapshotFits(_groups.GetValueOrDefault(groupId)?.Replica.Spec);
         MemoryState fetched = await Snapshots.FetchAsync(remote, minRevision, machine, cancellationToken);
-        await UseDiskAsync(cancellationToken);
+        await UseDiskAsync(cancellationToken, () => Disk.HungDownloads.TryAdd(groupId, Scheduler.Now));
         AppliedState own = StateOf(groupId).Position;
         if (fetched.Position.Incarnation != (sourceTable ?? own.Incarnation))
             throw new InvalidDataException($"The snapshot is of the incarnation {fetched.Position.Incarnation}.");
@@ -216,10 +217,14 @@ internal sealed partial class SimulatedHost(
         _groups.GetValueOrDefault(groupId)?.Replica.Store.State
             ?? throw new TableClosedException($"Group {groupId} does not run.");
 
-    private async Task UseDiskAsync(CancellationToken cancellationToken)
+    private async Task UseDiskAsync(CancellationToken cancellationToken, Action? onTablesHung = null)
     {
         do
+        {
+            if (Disk.AreTablesHung)
+                onTablesHung?.Invoke();
             await Task.Delay(Scheduler.Milliseconds(2, 40) + Disk.ApplyDelay, machine, cancellationToken);
+        }
         while ((IsHung || Disk.AreTablesHung) && !_stopped.IsCancellationRequested);
         if (_stopped.IsCancellationRequested)
             throw new TableClosedException("The node is stopping.");
