@@ -187,6 +187,72 @@ let private failovers =
                   do! next.DisposeAsync()
               }) ]
 
+let private hungSnapshot =
+    [ for table in [ "$catalogue (group 1)"; "default (group 10001)" ] do
+          for broken in 0..2 ->
+              onlySimulated $"a snapshot of {table} arrives if the disk of node {broken + 1} of the leader site hangs" (fun fleet ->
+                  task {
+                      let eu = fleet.LeaderSite(3, [ "--changelog.max-count"; "1" ])
+                      do! Fleet.Start eu
+                      do! runAll eu[0].Run [ "table create other"; "kv put k 1"; "kv put k 2"; "kv put k 3" ]
+                      do! sleepSeconds 15
+                      // The request for the snapshot is still on its way when the disk begins to hang.
+                      eu |> List.iter _.Link.Delay(TimeSpan.FromMilliseconds 100.)
+                      let us = fleet.FollowerSite(eu, 1, []).Head
+                      us.Launch()
+                      do! fleet.WaitForLog $"table {table} is interrupted (Snapshot)"
+                      eu[broken].HangDisk true
+                      do! Task.WhenAll(writeNew eu[(broken + 1) % 3], sleepSeconds 15)
+                      do! expectValue "new" [ us ]
+                  }) ]
+
+let private hungDownload =
+    onlySimulated "a follower site catches up if the files hang at the node that fetches a snapshot" (fun fleet ->
+        task {
+            let! eu = fleet.Leader [ "--changelog.max-count"; "1" ]
+            let us = fleet.FollowerSite([ eu ], 3, [])
+            do! Fleet.Start us
+            do! us[0].Run "table move-leader default --to 1" |> succeeds
+            eu.Link.ForwardTo None
+            eu.Link.ResetConnections()
+            do! runAll eu.Run [ "kv put k 1"; "kv put k 2"; "kv put k new" ]
+            do! sleepSeconds 15
+            us[0].HangTables()
+            eu.Link.ForwardTo(Some eu.Ports.Replication)
+            do! sleepSeconds 15
+            do! expectValue "new" [ us[1] ]
+            do! expectProblem "node 1: the disk has stalled" [ us[1] ]
+        })
+
+let private distantFailover =
+    onlySimulated "a silent relay does not delay a distant site's move to the leader site" (fun fleet ->
+        task {
+            let! eu = fleet.Leader(named "eu")
+            let! us = startFollowerOf fleet "us" [ eu ] []
+            let link = fleet.Link()
+            [ link; us.Link ] |> List.iter _.Delay(TimeSpan.FromMilliseconds 500.)
+            let! shop = startFollowerOf fleet "shop" [ us; eu ] (viaLink link eu)
+            let waits = ResizeArray()
+
+            // The leader site returns at each phase of the site's attempts.
+            for outageSeconds in 20..27 do
+                do! Task.WhenAll(waitForUpstream us shop, sleepSeconds 30)
+                link.ForwardTo None
+                link.ResetConnections()
+                do! eventually "the relay forwards a write" (fun put -> put.Code = 0) (fun () -> shop.Run "kv put k 1")
+                dropPackets us.Link
+                do! sleepSeconds outageSeconds
+                link.ForwardTo(Some eu.Ports.Replication)
+                let logged, elapsed = fleet.Log.Length, stopwatch ()
+                do! until "the site has moved" (fun () -> Task.FromResult(fleet.Log.Substring(logged).Contains "to the leader site at"))
+                waits.Add(elapsed ())
+                us.Link.Delay(TimeSpan.FromMilliseconds 500.)
+                us.Link.ResetConnections()
+
+            // G12 allows 15 s, and the new connection takes four round trips.
+            Expect.all waits (fun wait -> wait < TimeSpan.FromSeconds 11.) "the waits"
+        })
+
 let private staleSite =
     onlySimulated "a client leaves a site that is cut off only for a better one, and warns otherwise" (fun fleet ->
         task {
@@ -298,4 +364,14 @@ let private lostWitnesses =
             Expect.isNotMatch status.Output "is stale|lagging" "the watermarks are renewed"
         })
 
-let tests = testList "progress" (failovers @ lostLink @ [ staleSite; hungDisk; lastNode; cutOffSite; lostWitnesses ])
+let tests =
+    testList
+        "progress"
+        [ yield! failovers @ hungSnapshot @ lostLink
+          hungDownload
+          distantFailover
+          staleSite
+          hungDisk
+          lastNode
+          cutOffSite
+          lostWitnesses ]

@@ -159,7 +159,10 @@ let private markAtFollowerSite =
             do! runAll follower.Run [ "kv put a forwarded"; "site promote"; "kv put a promoted" ]
             do! untilPrints "promoted" (fun () -> nodes.Head.Run "kv get a")
             do! follower.Run "table delete default --yes" |> succeeds
-            do! eventually "the deletion arrives" (fun read -> read.Errors.Contains "table not found") (fun () -> nodes.Head.Run "kv get a")
+
+            do!
+                eventually "the deletion arrives" (fun read -> read.Errors.Contains "table not found") (fun () ->
+                    nodes.Head.Run "kv get a")
         })
 
 let private overtaken =
