@@ -10,6 +10,12 @@ let private largestTableFile (host: Host) =
     |> Seq.sortByDescending _.Length
     |> Seq.tryHead
 
+/// A scrub pauses 19 times as long as it has worked. On a busy machine it would need minutes for the files before this one.
+let private resumeScrubAt (host: Host) (file: FileInfo) =
+    let group = Path.GetRelativePath(Path.Combine(host.DataDirectory, "tables"), file.FullName).Split('/')[0]
+    let number = int64 (file.Name.Replace(".sst", ""))
+    File.WriteAllText(Path.Combine(host.DataDirectory, "scrub.json"), $"""{{"group":{group},"file":{number - 1L}}}""")
+
 /// Starts the node as a supervisor would, until it has got rid of the file.
 let private repair (context: FaultContext) (host: Host) (file: FileInfo) =
     task {
@@ -42,8 +48,7 @@ let private corrupt (context: FaultContext) =
         | Some file ->
             Disks.flipBit context.Rng file file.Length
             Disks.repairRecords host |> Array.iter File.Delete
-            // Makes a scrub due.
-            File.Delete(Path.Combine(host.DataDirectory, "scrub.json"))
+            resumeScrubAt host file
 
             return
                 { Target = $"{Path.GetRelativePath(host.DataDirectory, file.FullName)} of {host.Name}"
