@@ -148,7 +148,11 @@ internal sealed partial class GrpcRemoteSites(
             call.Token);
         // Creating a snapshot can take long, so no short timeout can detect a sender whose disk hangs. But replication leaves such a node.
         while (!reply.IsCompleted && UpstreamNode == sender)
-            await ((Task)reply).WaitAsync(SenderCheckInterval, time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        {
+            await ((Task)reply).WaitAsync(SenderCheckInterval, time, CancellationToken.None)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+
         if (reply.IsCompleted)
             return SnapshotCompression.Decode(await reply);
         await call.CancelAsync();
