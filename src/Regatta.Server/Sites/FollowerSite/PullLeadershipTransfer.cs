@@ -4,6 +4,7 @@ using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Replication.Pull;
 using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Staleness;
 
 namespace Regatta.Server.Sites.FollowerSite;
 
@@ -15,17 +16,22 @@ namespace Regatta.Server.Sites.FollowerSite;
 /// <param name="getStatus">Returns a table's replication status by Raft group id, or null if this node does not pull that table.</param>
 internal sealed partial class PullLeadershipTransfer(
     PeerRpcClient rpc, Func<IEnumerable<PullTarget>> getTargets, Func<long, PullStatus?> getStatus, GrowingBacklogDetector backlogs,
-    TimeProvider time, ILogger<PullLeadershipTransfer> logger)
+    UpstreamWatermarkProbe upstream, TimeProvider time, ILogger<PullLeadershipTransfer> logger)
 {
     private static readonly TimeSpan CheckInterval = TimeSpan.FromSeconds(1);
 
     // How long this node must be unable to reach the leader site before it gives up a table's Raft leadership. If only one node of the
     // leader site has failed, this is long enough to notice and switch to another.
     private static readonly TimeSpan LeaderSiteUnreachableTimeout = TimeSpan.FromSeconds(3);
+
+    // If a link fails in one direction, changes still arrive, and only a ping notices it after ten seconds. Waiting any longer would miss
+    // guarantee G12. A node of the leader site that fails is replaced before this time.
+    private static readonly TimeSpan UnansweredProbeTimeout = TimeSpan.FromSeconds(8);
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(3);
     private static readonly TimeSpan TransferTimeout = TimeSpan.FromSeconds(5);
 
     private Dictionary<long, long> _unreachableSince = [];
+    private bool _hadProblem;
 
     public Task RunAsync(CancellationToken cancellationToken) =>
         WorkLoop.RunAsync(CheckAsync, CheckInterval, time, logger, cancellationToken);
@@ -51,26 +57,28 @@ internal sealed partial class PullLeadershipTransfer(
 
     /// <summary>
     /// Returns the tables whose Raft leadership should move, because their replication has been unable to reach the leader site for at
-    /// least <c>LeaderSiteUnreachableTimeout</c>. The waiting period then starts over for those tables.
+    /// least <c>LeaderSiteUnreachableTimeout</c>. The waiting period then starts over for those tables. The first one is skipped if the
+    /// upstream stopped answering long before its stream broke.
     /// </summary>
     /// <param name="slowGroups">The group ids of tables that are due at once.</param>
     private List<PullTarget> SelectTablesToTransfer(List<long> slowGroups)
     {
         List<PullTarget> toTransfer = [];
         Dictionary<long, long> waiting = [];
+        bool isNoticedLate = !_hadProblem && upstream.UnansweredDuration >= UnansweredProbeTimeout;
         foreach (PullTarget target in getTargets())
         {
             long group = target.Group.GroupId;
             if (!IsDisconnected(target) && !slowGroups.Contains(group))
                 continue;
             long since = _unreachableSince.GetValueOrDefault(group, time.GetTimestamp());
-            if (time.GetElapsedTime(since) >= LeaderSiteUnreachableTimeout || slowGroups.Contains(group))
+            if (time.GetElapsedTime(since) >= LeaderSiteUnreachableTimeout || slowGroups.Contains(group) || isNoticedLate)
                 toTransfer.Add(target);
             else
                 waiting.Add(group, since);
         }
 
-        _unreachableSince = waiting;
+        (_unreachableSince, _hadProblem) = (waiting, waiting.Count + toTransfer.Count > 0);
         return toTransfer;
     }
 

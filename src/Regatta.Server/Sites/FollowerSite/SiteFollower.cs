@@ -7,6 +7,7 @@ using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Staleness;
 using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Sites.FollowerSite;
@@ -47,7 +48,8 @@ internal sealed class SiteFollower
     public SiteFollower(
         TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, UpstreamRoutes routes,
         IRemoteSiteClient sites, RevocationSafeSnapshotSource snapshots, PeerRpcClient rpc, ServerOptions options, TimeProvider time,
-        IGroupHost groups, GoLeaderSiteClient go, GoTableListSync goCatalogue, UpstreamSnapshotFetcher files, ILoggerFactory loggers)
+        IGroupHost groups, GoLeaderSiteClient go, GoTableListSync goCatalogue, UpstreamSnapshotFetcher files, UpstreamWatermarkProbe probe,
+        ILoggerFactory loggers)
     {
         groups.LeaderChanged += _ => _pullTargetsChanged.Raise();
         (_catalogue, _servedTables, _leadership, _routes) = (catalogue, served, leadership, routes);
@@ -65,7 +67,8 @@ internal sealed class SiteFollower
             () => catalogue.FollowsGoRegatta ? GetTargets().Where(static target => target.Name != LeaderSiteTables.CatalogueTableName) : [],
             options.RaftNodeId, comparesHistory: false, go, pullOptions, Random.Shared, time, logger, go);
         _leadershipTransfer = new PullLeadershipTransfer(
-            rpc, GetTargets, GetStatus, new GrowingBacklogDetector(served, time), time, loggers.CreateLogger<PullLeadershipTransfer>());
+            rpc, GetTargets, GetStatus, new GrowingBacklogDetector(served, time), probe, time,
+            loggers.CreateLogger<PullLeadershipTransfer>());
         PauseGate = new ReplicationPauseGate(
             () => GetStatus(CatalogueKeys.CatalogueGroupId), catalogue, leadership, rpc, options, time,
             loggers.CreateLogger<ReplicationPauseGate>());

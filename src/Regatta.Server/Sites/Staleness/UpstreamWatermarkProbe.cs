@@ -31,11 +31,18 @@ internal sealed class UpstreamWatermarkProbe(
 
     private volatile UpstreamOutage? _outage;
 
+    // When the first probe was sent that the upstream has not answered, or 0 if there is none.
+    private long _unansweredSince;
+
     // The shortest recent round trip. It drifts upwards with each probe, to follow a longer route. A lost update does no harm.
     private TimeSpan _baselineRoundTrip = ProbeTimeout;
 
     /// <summary>The failures since the current upstream last answered a probe in time, or null if there are none.</summary>
     public UpstreamOutage? Outage => _outage is { } outage && outage.Upstream == sites.UpstreamAddresses ? outage : null;
+
+    /// <summary>For how long the upstream has answered no probe in time, although this node has sent some.</summary>
+    public TimeSpan UnansweredDuration =>
+        Volatile.Read(ref _unansweredSince) is not 0 and var sentAt ? time.GetElapsedTime(sentAt) : TimeSpan.Zero;
 
     /// <summary>Whether the last probe of the upstream took a second longer than usual, so that it has waited in a queue.</summary>
     public bool IsSlow { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
@@ -87,6 +94,8 @@ internal sealed class UpstreamWatermarkProbe(
         if (sites.UpstreamAddresses.IsEmpty)
             return "the leader site's address is not known yet";
         (long sentAt, ImmutableArray<Uri> upstream) = (time.GetTimestamp(), sites.UpstreamAddresses);
+        if (request.Table.IsEmpty)
+            Interlocked.CompareExchange(ref _unansweredSince, sentAt, 0);
         try
         {
             ProbeResponse reply = await sites.ProbeWatermarksAsync(request, timeout, cancellationToken);
@@ -120,6 +129,8 @@ internal sealed class UpstreamWatermarkProbe(
             // The probe of one table goes to the leader site, which need not be the upstream.
             if (!request.Table.IsEmpty)
                 return;
+            if (failure?.Failure != LeaderSiteFailure.Unreachable)
+                Volatile.Write(ref _unansweredSince, 0);
             TimeSpan elapsed = time.GetElapsedTime(sentAt);
             IsSlow = elapsed > _baselineRoundTrip + ProbeTimeout;
             if (failure is null)
