@@ -23,6 +23,7 @@ internal sealed partial class UpstreamReplicationStream : IDisposable
     private readonly ConcurrentDictionary<ulong, UnappliedUpdateLimiter.SubscriptionInbox> _inboxesBySubscriptionId = new();
     private readonly ConcurrentDictionary<ulong, TaskCompletionSource<ProbeResponse?>> _pendingStalenessProbes = new();
     private readonly TaskCompletionSource<RpcException> _endCause = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly TaskCompletionSource _left = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly FreshnessWatermarkTracker _watermarks = new();
     private readonly Lock _probeLock = new();
     private readonly RpcException _closedError = StreamError("this node has closed the stream");
@@ -87,7 +88,7 @@ internal sealed partial class UpstreamReplicationStream : IDisposable
                 {
                     if (update.UncompressedBytes > 0)
                         update.Commands = LinkCompression.Decompress(update.Commands, update.UncompressedBytes, MaxMessageBytes);
-                    yield return ReplicationMessageMapper.ToItem(update);
+                    yield return ReplicationMessageMapper.ToItem(update) with { StreamLeft = _left.Task };
                 }
 
                 if (update.State.ErrorResponse is not null)
@@ -184,7 +185,8 @@ internal sealed partial class UpstreamReplicationStream : IDisposable
 
     private void End(RpcException cause)
     {
-        _endCause.TrySetResult(cause);
+        if (_endCause.TrySetResult(cause) && cause == _closedError)
+            _left.SetResult();
         // Close the request queue first. The loops below can miss a subscription or probe that is added concurrently, but sending its
         // request will then fail.
         _outgoingRequests.Writer.TryComplete();

@@ -52,6 +52,9 @@ public readonly record struct PulledItem(FeedItem Item, long LeaderSiteRevision,
 
     /// <summary>Whether the table takes part in staged releases at the leader site, as a staged table or as one of its rings.</summary>
     public bool IsStaged { get; init; }
+
+    /// <summary>Completes if this node leaves the message's stream for a better node or upstream. Null if it never does.</summary>
+    public Task? StreamLeft { get; init; }
 }
 
 public enum LeaderSiteFailure

@@ -144,8 +144,10 @@ public sealed partial class TablePuller(
                 .ConfigureAwait(false))
             {
                 firstResponseAt ??= time.GetTimestamp();
-                if (item.Item is FeedItem.Commands)
-                    await WaitWhilePausedAsync(firstResponseAt.Value, cancellation.Token).ConfigureAwait(false);
+                // A paused table reads no messages. If it missed a change of node, it would subscribe only after the catalogue.
+                if (item.Item is FeedItem.Commands
+                    && !await WaitWhilePausedAsync(firstResponseAt.Value, item.StreamLeft, cancellation.Token).ConfigureAwait(false))
+                    return null;
                 PullInterruption? overflow = BufferAbortedRelease(proposer, item);
                 if ((FindInterruption(item, history.LastBatchedRevision) ?? overflow) is { } interruption)
                 {
@@ -165,7 +167,7 @@ public sealed partial class TablePuller(
                                 $"adopting the leader site's table, which replaces revision {history.LastBatchedRevision} of this site",
                         };
                     if (interruption.State == PullState.Snapshot)
-                        await WaitWhilePausedAsync(firstResponseAt.Value, cancellation.Token).ConfigureAwait(false);
+                        await WaitWhilePausedAsync(firstResponseAt.Value, abort: null, cancellation.Token).ConfigureAwait(false);
 
                     // Do not record the leader site's revision if the table has diverged, because the two sites' revisions are then not
                     // comparable.
@@ -234,16 +236,21 @@ public sealed partial class TablePuller(
         await done.Task.ConfigureAwait(false);
     }
 
-    private async ValueTask WaitWhilePausedAsync(long firstResponseAt, CancellationToken cancellationToken)
+    /// <returns>False if <paramref name="abort"/> has completed while the table must still wait.</returns>
+    private async ValueTask<bool> WaitWhilePausedAsync(long firstResponseAt, Task? abort, CancellationToken cancellationToken)
     {
         while (GetPause?.Invoke(firstResponseAt) is { } pause)
         {
+            if (abort is { IsCompleted: true })
+                return false;
             // Report the table as CatchingUp while it waits. If it is in the Snapshot state, do so only when there is a reason to show to
             // the operator.
             if (pause.Reason.Length > 0 || _state.State != PullState.Snapshot)
                 SetState(PullState.CatchingUp, pause.Reason);
-            await pause.Changed.WaitAsync(cancellationToken).ConfigureAwait(false);
+            await Task.WhenAny(pause.Changed, abort ?? pause.Changed).WaitAsync(cancellationToken).ConfigureAwait(false);
         }
+
+        return true;
     }
 
     private FeedPosition PositionAfter(long revision)
@@ -295,7 +302,7 @@ public sealed partial class TablePuller(
     {
         InstallCommand install =
             await snapshots.DownloadAndStageAsync(group, name, incarnation, minRevision, cancellationToken).ConfigureAwait(false);
-        await WaitWhilePausedAsync(time.GetTimestamp(), cancellationToken).ConfigureAwait(false);
+        await WaitWhilePausedAsync(time.GetTimestamp(), abort: null, cancellationToken).ConfigureAwait(false);
         return install;
     }
 
