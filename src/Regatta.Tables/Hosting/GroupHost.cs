@@ -65,7 +65,7 @@ public sealed class GroupHost : IGroupHost
         Repairs = new GroupRepairs(directory, environment, context, Groups, _lifecycle, _fetchLimiter);
         Purges = new GroupPurges(directory, context, Groups, _snapshotServer.Source, _catchUp);
         _diskWatch = new DiskSpaceWatch(context, Groups, options.DiskCheckInterval, directory.Root);
-        Maintenance = new GroupMaintenance(context, options, environment, Groups, _lifecycle);
+        Maintenance = new GroupMaintenance(context, options, environment, Groups, _lifecycle, new AbandonedDownloads(directory, _catchUp));
         ILogger logger = context.Loggers.CreateLogger<GroupHost>();
         _tickJob = new BackgroundJob(TickInterval, _ => TickAsync(), context.Time, logger);
         if (network is not null)

@@ -24,6 +24,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
     private readonly GroupContext _context;
     private readonly GroupSet _groups;
     private readonly GroupLifecycle _lifecycle;
+    private readonly AbandonedDownloads _downloads;
     private readonly TimeSpan _idleInterval;
     private readonly MemtableFlusher _memtableFlusher;
     private readonly BackgroundJob _maintenanceJob;
@@ -33,9 +34,10 @@ internal sealed class GroupMaintenance : IAsyncDisposable
     private long _lastIdlePassAt;
 
     public GroupMaintenance(
-        GroupContext context, GroupHostOptions options, StorageEnvironment environment, GroupSet groups, GroupLifecycle lifecycle)
+        GroupContext context, GroupHostOptions options, StorageEnvironment environment, GroupSet groups, GroupLifecycle lifecycle,
+        AbandonedDownloads downloads)
     {
-        (_context, _groups, _lifecycle) = (context, groups, lifecycle);
+        (_context, _groups, _lifecycle, _downloads) = (context, groups, lifecycle, downloads);
         // Maintain idle groups often enough that changelog records outlive their maximum age by at most 10 %.
         _idleInterval = new[] { MaxIdleInterval, options.Changelog.Age / 10 ?? MaxIdleInterval }.Min();
         _lastIdlePassAt = context.Time.GetTimestamp();
@@ -87,6 +89,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         if (group.Current.HasConsensusFailed)
             await _lifecycle.RestartBrokenAsync(slot).ConfigureAwait(false);
         _lifecycle.DeleteRepairDownload(slot);
+        _downloads.Delete(groupId, slot);
     }
 
     public Task FlushMemtablesAsync() => _memtableFlusher.FlushUntilWithinLimitAsync();

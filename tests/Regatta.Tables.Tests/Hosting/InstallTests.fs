@@ -365,4 +365,31 @@ let private hungDownload =
                 })
     }
 
-let tests = testList "Snapshots of another site" [ installing; staging; hungDownload ]
+let private abandonedDownloads =
+    taskCase "interrupted downloads are kept until the table advances without them"
+    <| fun () ->
+        withLaggingSite (fun site _ leader ->
+            task {
+                let node = site.Node leader
+                let catchUp = SnapshotDownloadPaths.ForCatchUp(node.Directory, table)
+                let downloads = [ catchUp; SnapshotDownloadPaths.ForStaging(node.Directory, table) ]
+                let remaining () = downloads |> List.filter (fun paths -> Directory.Exists paths.Root) |> List.length
+
+                for paths in downloads do
+                    Directory.CreateDirectory paths.PartialFilesDirectory |> ignore
+
+                for _ in 1..3 do
+                    do! node.Host.MaintainAsync()
+
+                Expect.equal (remaining ()) 2 "the downloads of a table that waits"
+                let mutable writes = 0
+
+                while remaining () > 0 && writes < 10 do
+                    let! _ = put (site.Group(leader, table)) "key" "later"
+                    do! node.Host.MaintainAsync()
+                    writes <- writes + 1
+
+                Expect.equal (remaining ()) 0 "the downloads of a table that has advanced"
+            })
+
+let tests = testList "Snapshots of another site" [ installing; staging; hungDownload; abandonedDownloads ]

@@ -51,12 +51,12 @@ let private everywhere =
             let! _ = backup.ResponseStream.MoveNext CancellationToken.None
             Expect.exists (filesWithSecret site[1]) _.StartsWith("scratch") "a snapshot has the secret"
             Expect.all all (filesWithSecret >> List.exists _.StartsWith("log")) "each Raft log has the secret"
-            let fetched = Directory.CreateDirectory(Path.Combine(home.Data, "snapshots", "10001.staged", "parts"))
-            File.WriteAllText(Path.Combine(fetched.FullName, "000009.sst"), secret)
 
             do! waitForOutput "edge" home.Run "site list"
             let! _ = Task.WhenAll [| edge.Stop(); site[2].Stop() |]
             let! replaced = home.Put("password", "harmless")
+            let fetched = Directory.CreateDirectory(Path.Combine(home.Data, "snapshots", "10001.staged", "parts"))
+            File.WriteAllText(Path.Combine(fetched.FullName, "000009.sst"), secret)
             do! home.Run $"table purge default --through {replaced} --yes --wait-timeout 1ms" |> expectRefusedWith "not complete"
             do! untilClean relay
             let! _ = Task.WhenAll [| edge.Start(upstreams [ relay ]); site[2].Start() |]
