@@ -63,9 +63,10 @@ public sealed class GroupHost : IGroupHost
         _staging = new SnapshotStaging(directory, environment, context, Groups, _fetchLimiter, _stopping.Token);
         _catchUp = new SnapshotCatchUp(directory, context, Groups, _lifecycle, _fetchLimiter, _staging, _stopping.Token);
         Repairs = new GroupRepairs(directory, environment, context, Groups, _lifecycle, _fetchLimiter);
-        Purges = new GroupPurges(directory, context, Groups, _snapshotServer.Source, _catchUp);
+        IdleDownloads downloads = new(directory, _catchUp);
+        Purges = new GroupPurges(directory, context, Groups, _snapshotServer.Source, downloads);
         _diskWatch = new DiskSpaceWatch(context, Groups, options.DiskCheckInterval, directory.Root);
-        Maintenance = new GroupMaintenance(context, options, environment, Groups, _lifecycle, new AbandonedDownloads(directory, _catchUp));
+        Maintenance = new GroupMaintenance(context, options, environment, Groups, _lifecycle, downloads);
         ILogger logger = context.Loggers.CreateLogger<GroupHost>();
         _tickJob = new BackgroundJob(TickInterval, _ => TickAsync(), context.Time, logger);
         if (network is not null)

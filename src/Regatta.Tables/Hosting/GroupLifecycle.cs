@@ -194,18 +194,6 @@ internal sealed partial class GroupLifecycle(
             ExceptionDispatchInfo.Throw(changeError);
     }
 
-    /// <summary>Deletes what repairs have downloaded, once the table is intact. An ordinary snapshot may have replaced it.</summary>
-    public void DeleteRepairDownload(GroupSlot slot)
-    {
-        if (!slot.MayHaveLeftoverDownload || !slot.SnapshotFetchLock.Wait(0, CancellationToken.None))
-            return;
-        using SemaphoreScope held = new(slot.SnapshotFetchLock);
-        if (slot is not { MayHaveLeftoverDownload: true, Damage: null })
-            return;
-        slot.MayHaveLeftoverDownload = false;
-        SnapshotDownloadPaths.ForRepair(directory, slot.Spec!.GroupId).Remove();
-    }
-
     /// <summary>The table's data is intact and is reused.</summary>
     public async Task RestartBrokenAsync(GroupSlot slot)
     {

@@ -24,7 +24,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
     private readonly GroupContext _context;
     private readonly GroupSet _groups;
     private readonly GroupLifecycle _lifecycle;
-    private readonly AbandonedDownloads _downloads;
+    private readonly IdleDownloads _downloads;
     private readonly TimeSpan _idleInterval;
     private readonly MemtableFlusher _memtableFlusher;
     private readonly BackgroundJob _maintenanceJob;
@@ -35,7 +35,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
 
     public GroupMaintenance(
         GroupContext context, GroupHostOptions options, StorageEnvironment environment, GroupSet groups, GroupLifecycle lifecycle,
-        AbandonedDownloads downloads)
+        IdleDownloads downloads)
     {
         (_context, _groups, _lifecycle, _downloads) = (context, groups, lifecycle, downloads);
         // Maintain idle groups often enough that changelog records outlive their maximum age by at most 10 %.
@@ -88,8 +88,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         await group.Current.MaintainAsync().ConfigureAwait(false);
         if (group.Current.HasConsensusFailed)
             await _lifecycle.RestartBrokenAsync(slot).ConfigureAwait(false);
-        _lifecycle.DeleteRepairDownload(slot);
-        _downloads.Delete(groupId, slot);
+        _downloads.DeleteAbandoned(groupId, slot);
     }
 
     public Task FlushMemtablesAsync() => _memtableFlusher.FlushUntilWithinLimitAsync();

@@ -12,7 +12,7 @@ namespace Regatta.Tables.Hosting;
 /// taken during the later steps cannot contain the erased data.
 /// </summary>
 internal sealed class GroupPurges(
-    NodeDirectory directory, GroupContext context, GroupSet groups, SnapshotSource snapshots, SnapshotCatchUp catchUp) : IGroupPurges
+    NodeDirectory directory, GroupContext context, GroupSet groups, SnapshotSource snapshots, IdleDownloads idleDownloads) : IGroupPurges
 {
     private const string NoSpaceReason = "the disk has too little free space to rewrite the files";
 
@@ -54,7 +54,7 @@ internal sealed class GroupPurges(
         await RunBlockingAsync(() => isRewritten = store.TryRewriteFiles(cancellationToken)).ConfigureAwait(false);
         if (!isRewritten)
             return "a read that began before the purge is still running";
-        if (!await TryDeleteDownloadsAsync(groupId, slot).ConfigureAwait(false))
+        if (!idleDownloads.TryDeleteAll(groupId, slot))
             return "a snapshot is being fetched";
         long appliedIndex = store.Applied.Index;
         if (slot.Group is not { } group || !await group.Current.TryCompactLogAsync().ConfigureAwait(false))
@@ -99,27 +99,5 @@ internal sealed class GroupPurges(
             obsolete.IntersectWith(context.Log.ListUnusedFiles()))
             await Task.Delay(TimeSpan.FromMilliseconds(50), context.Time, cancellationToken).ConfigureAwait(false);
         return null;
-    }
-
-    /// <summary>Returns false if a fetch is still running.</summary>
-    private async Task<bool> TryDeleteDownloadsAsync(long groupId, GroupSlot slot) =>
-        await TryDeleteDownloadAsync(groupId, slot.SnapshotStagingLock, SnapshotDownloadPaths.ForStaging(directory, groupId))
-            .ConfigureAwait(false)
-        && await TryDeleteDownloadAsync(groupId, slot.SnapshotFetchLock, SnapshotDownloadPaths.ForRepair(directory, groupId))
-            .ConfigureAwait(false)
-        && await TryDeleteDownloadAsync(groupId, slot.SnapshotFetchLock, SnapshotDownloadPaths.ForCatchUp(directory, groupId))
-            .ConfigureAwait(false);
-
-    private async Task<bool> TryDeleteDownloadAsync(long groupId, SemaphoreSlim fetchLock, SnapshotDownloadPaths paths)
-    {
-        if (!await fetchLock.WaitAsync(TimeSpan.Zero).ConfigureAwait(false))
-            return false;
-        using SemaphoreScope held = new(fetchLock);
-        // The files may be in use even though we hold the fetch lock. A group that is catching up releases that lock before it installs
-        // the fetched snapshot.
-        if (catchUp.IsRunning(groupId))
-            return false;
-        paths.Remove();
-        return true;
     }
 }
