@@ -135,13 +135,13 @@ let private conclude (run: RunContext) (sampler: SoakSampler) (regatta: string) 
               $"a restart of {host.Name}, which it measures"
           yield! verdict.Lacks ] }
 
-/// Writes samples.csv to the directory `output`.
+/// Writes samples.csv and the names of each node's files to the directory `output`.
 let variant (regatta: string) (length: TimeSpan) (output: string) =
     let start (run: RunContext) =
         task {
             do! SoakClients.prepare run
             let hosts = List.filter isMeasured run.Fleet.Hosts
-            let sampler = SoakSampler(run.Fleet, hosts, run.Fleet.TempPath backupFolder, Path.Combine(output, "samples.csv"))
+            let sampler = SoakSampler(run.Fleet, hosts, run.Fleet.TempPath backupFolder, output)
             let stop = new CancellationTokenSource()
             let sampling = sampler.Run stop.Token
 

@@ -10,8 +10,8 @@ open System.Threading
 open System.Threading.Tasks
 open Regatta.Chaos.Operators
 
-/// Measures the present processes of some nodes, and notes what work is done. Writes each sample to a CSV file at once. Thread-safe.
-type SoakSampler(fleet: Fleet, hosts: Host list, backups: string, csv: string) =
+/// Measures the present processes of some nodes, and notes what work is done. Writes each sample to `output` at once. Thread-safe.
+type SoakSampler(fleet: Fleet, hosts: Host list, backups: string, output: string) =
     static let mebibyte = 1024.0 * 1024.0
     static let tls = SslClientAuthenticationOptions(RemoteCertificateValidationCallback = fun _ _ _ _ -> true)
     static let http = new HttpClient(new SocketsHttpHandler(UseProxy = false, SslOptions = tls), Timeout = TimeSpan.FromSeconds 2.0)
@@ -21,6 +21,7 @@ type SoakSampler(fleet: Fleet, hosts: Host list, backups: string, csv: string) =
     /// Leaves out mapped files, whose pages the kernel loads and drops as it likes.
     static let memoryOf (status: string) = (field "RssAnon" status + field "RssShmem" status + field "VmSwap" status) / 1024.0
 
+    let csv = Path.Combine(output, "samples.csv")
     let clock = RunClock()
     let processIds = readOnlyDict [ for host in hosts -> host.NodeId, host.Process.Value.Id ]
     let samples = ConcurrentQueue<(string * Growth.Resource) * (float * float)>()
@@ -50,6 +51,8 @@ type SoakSampler(fleet: Fleet, hosts: Host list, backups: string, csv: string) =
             add host.Name Growth.descriptors (float (Array.length (Directory.GetFileSystemEntries $"{proc}/fd")))
             let entries = DirectoryInfo(host.DataDirectory).GetFileSystemInfos("*", SearchOption.AllDirectories)
             add host.Name Growth.files (float entries.Length)
+            let names = entries |> Array.map (fun entry -> Path.GetRelativePath(host.DataDirectory, entry.FullName))
+            File.WriteAllLines(Path.Combine(output, $"{host.Name}-files.txt"), Array.sort names)
             add host.Name Growth.diskSpace (Array.sumBy sizeOf entries / mebibyte)
             let! metrics = http.GetStringAsync $"https://127.0.0.1:{fleet.Ports(host.NodeId).Rest}/metrics"
             add host.Name Growth.heap (field "regatta_heap_bytes" metrics / mebibyte)
