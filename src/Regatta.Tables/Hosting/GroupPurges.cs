@@ -1,4 +1,3 @@
-using Regatta.Core;
 using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Files;
 using Regatta.Storage.Stores;
