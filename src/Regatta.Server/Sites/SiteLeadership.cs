@@ -17,7 +17,6 @@ internal sealed partial class SiteLeadership
     private readonly ILogger _logger;
     private volatile SiteState _state;
     private long _epochStartedAt;
-    private long _forcedAt;
 
     public SiteLeadership(
         SiteState initial, TableCatalogue catalogue, EpochAnnouncementStore announcements, TimeProvider time,
@@ -53,9 +52,6 @@ internal sealed partial class SiteLeadership
     /// <summary>The time since this node applied the latest promotion, or null if it has applied none.</summary>
     public TimeSpan? TimeSincePromotion =>
         Volatile.Read(ref _epochStartedAt) is not 0 and var startedAt ? _time.GetElapsedTime(startedAt) : null;
-
-    /// <summary>The time since a forced promotion of this site, or null if there was none while this node ran.</summary>
-    public TimeSpan? TimeSinceForcedPromotion => Volatile.Read(ref _forcedAt) is not 0 and var at ? _time.GetElapsedTime(at) : null;
 
     public SiteRole Role => Current.Role;
 
@@ -125,8 +121,6 @@ internal sealed partial class SiteLeadership
             Volatile.Write(ref _epochStartedAt, _time.GetTimestamp());
         if (next.AppliedEpoch != _state.AppliedEpoch && next.IsLeaderSite)
             _announcements.SavePromotion(next.AppliedEpoch.Number);
-        if (siteEvent is SiteEvent.ForcedPromotionApplied)
-            Volatile.Write(ref _forcedAt, _time.GetTimestamp());
         _state = next;
         if (effects.HasFlag(SiteEffects.Log))
         {

@@ -27,19 +27,22 @@ internal sealed class PromotionChecks(
     // How long other sites might still report a conflict that a new epoch has resolved.
     private static readonly TimeSpan StaleConflictReportWindow = TimeSpan.FromMilliseconds(HealthDiagnosis.SilenceTimeoutMs);
 
-    private bool HasConflict => conflicts.Message is not null || reports.Recent.Any(site =>
-        (leadership.TimeSinceForcedPromotion is not { } since || site.CreatedAt >= reports.Uptime - since + StaleConflictReportWindow)
-        && site.Report.Findings.Any(static finding => finding is { Kind: HealthFinding.Types.Kind.Diverged, Table: "" }));
+    private static readonly TimeSpan ReportPollInterval = TimeSpan.FromMilliseconds(100);
+
+    private bool IsWorkingLeaderSite => AcceptsAllWrites(new ChangeWaiter()) && !renewal.IsSuperseded;
 
     /// <summary>Returns the recovery that an operator's request needs, or null if it needs none.</summary>
     /// <exception cref="ServerException">This site cannot be promoted.</exception>
     public async Task<RecoveryCause?> FindCauseAsync(bool isFromGo, ulong bump, CallDeadline deadline)
     {
         await catchUp.ReadBarrierOnAllTablesAsync(deadline);
+        // A wrong guess would either break all histories a second time, or leave a site stuck.
+        while (!isFromGo && IsWorkingLeaderSite && HasConflict() is null)
+            await Task.Delay(ReportPollInterval, time, deadline.Token);
         RecoveryCause? cause = isFromGo
             ? leadership.IsLeaderSite ? null : RecoveryCause.GoTakeover
             : RecoveryState.CauseOfRequest(
-                AcceptsAllWrites(new ChangeWaiter()) && !renewal.IsSuperseded, HasConflict, (long)bump,
+                IsWorkingLeaderSite, HasConflict() is true, (long)bump,
                 lastBump: catalogue.Epoch.IsForced ? catalogue.LastRevisionBump : 0);
         if (cause is not null)
             ThrowUnlessEligible(cause);
@@ -94,5 +97,19 @@ internal sealed class PromotionChecks(
             },
             time, deadline);
         return [.. PromotedTableRows.List(catalogue.Epoch, served.Snapshot.Tables, before, deadline)];
+    }
+
+    /// <summary>Whether a site cannot follow this one. Null while all reports of that are so early that they might be outdated.</summary>
+    private bool? HasConflict()
+    {
+        if (conflicts.Message is not null)
+            return true;
+        TimestampedReport[] diverged = [.. reports.Recent.Where(static site =>
+            site.Report.Findings.Any(static finding => finding is { Kind: HealthFinding.Types.Kind.Diverged, Table: "" }))];
+        if (diverged.Length == 0 || !catalogue.Epoch.IsForced)
+            return diverged.Length > 0;
+        // A node that has restarted must assume that it stopped right after the promotion.
+        TimeSpan promotedAt = (reports.Uptime - leadership.TimeSincePromotion) ?? TimeSpan.Zero;
+        return diverged.Any(site => site.CreatedAt >= promotedAt + StaleConflictReportWindow) ? true : null;
     }
 }
