@@ -42,6 +42,8 @@ let private passAll (folder: string) () =
     let path = Path.Combine(scenarios, folder)
     let files = Directory.GetFiles path
     Expect.hasLength (traces (seeds 1 2 [ "--plans"; path ])) (2 * files.Length) "runs"
+    // Some plans fail only with the seed that found them.
+    Expect.hasLength (traces (simulate [ "--plans"; path; "--seeds"; "1" ])) files.Length "runs with the plans' own seeds"
 
 let private repairsTables () =
     let output = simulate ("--logs" :: plan "repairs/both-sources")
