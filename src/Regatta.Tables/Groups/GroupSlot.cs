@@ -1,4 +1,3 @@
-using System.Collections.Concurrent;
 using Regatta.Core;
 using Regatta.Security.Connections;
 using Regatta.Tables.Snapshots;
@@ -41,8 +40,8 @@ internal sealed class GroupSlot
     /// <summary>Whether a repair may have left a download on disk, also before the node's start. False while a repair runs.</summary>
     public bool MayHaveLeftoverDownload { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = true;
 
-    /// <summary>The table's revision when a download was first seen without a running fetch, by the download's directory.</summary>
-    public ConcurrentDictionary<string, long> RevisionByIdleDownload { get; } = new();
+    /// <summary>Null until the group is first maintained.</summary>
+    public WatchedDownload[]? WatchedDownloads { get; set; }
 
     /// <summary>Held while this node fetches a snapshot that a Raft entry will install later.</summary>
     public SemaphoreSlim SnapshotStagingLock { get; } = new(1);

@@ -8,13 +8,22 @@ namespace Regatta.Tables.Hosting;
 /// <summary>Deletes the files of interrupted snapshot downloads, unless a fetch is using them. Thread-safe.</summary>
 internal sealed class IdleDownloads(NodeDirectory directory, SnapshotCatchUp catchUp)
 {
-    /// <summary>Deletes the downloads that no fetch will resume. Call it whenever the group is maintained.</summary>
+    /// <summary>Deletes the downloads that no fetch will resume. Runs every second for each active group, so it rarely allocates.</summary>
     public void DeleteAbandoned(long groupId, GroupSlot slot)
     {
-        DeleteIfAdvanced(groupId, slot, slot.SnapshotFetchLock, SnapshotDownloadPaths.ForCatchUp(directory, groupId));
-        DeleteIfAdvanced(groupId, slot, slot.SnapshotStagingLock, SnapshotDownloadPaths.ForStaging(directory, groupId));
+        slot.WatchedDownloads ??=
+        [
+            new(SnapshotDownloadPaths.ForCatchUp(directory, groupId), slot.SnapshotFetchLock),
+            new(SnapshotDownloadPaths.ForStaging(directory, groupId), slot.SnapshotStagingLock),
+        ];
+        foreach (WatchedDownload download in slot.WatchedDownloads)
+        {
+            if (!Directory.Exists(download.Paths.Root) || !TryDeleteIfAdvanced(groupId, slot, download))
+                download.IdleAtRevision = null;
+        }
+
         if (slot.MayHaveLeftoverDownload)
-            TryRunWhileIdle(groupId, slot.SnapshotFetchLock, () => DeleteIfRepaired(groupId, slot));
+            DeleteIfRepaired(groupId, slot);
     }
 
     /// <summary>Returns false if a fetch is still running.</summary>
@@ -27,26 +36,21 @@ internal sealed class IdleDownloads(NodeDirectory directory, SnapshotCatchUp cat
     /// A table that needs a snapshot stays at its revision, so its download survives an outage of any length. If the revision changes, the
     /// table has caught up in another way, for example from the log of a new Raft leader.
     /// </remarks>
-    private void DeleteIfAdvanced(long groupId, GroupSlot slot, SemaphoreSlim fetchLock, SnapshotDownloadPaths paths)
-    {
-        if (!Directory.Exists(paths.Root) || !TryRunWhileIdle(groupId, fetchLock, CompareRevisions))
-            slot.RevisionByIdleDownload.TryRemove(paths.Root, out _);
-
-        void CompareRevisions()
+    private bool TryDeleteIfAdvanced(long groupId, GroupSlot slot, WatchedDownload download) =>
+        TryRunWhileIdle(groupId, download.FetchLock, () =>
         {
-            if (slot.Storage?.Store.Revision is { } revision && slot.RevisionByIdleDownload.GetOrAdd(paths.Root, revision) != revision)
-                paths.Remove();
-        }
-    }
+            if (slot.Storage?.Store.Revision is { } revision && (download.IdleAtRevision ??= revision) != revision)
+                download.Paths.Remove();
+        });
 
     /// <summary>A repair leaves its download behind if an ordinary snapshot replaces the damaged table first.</summary>
-    private void DeleteIfRepaired(long groupId, GroupSlot slot)
+    private void DeleteIfRepaired(long groupId, GroupSlot slot) => TryRunWhileIdle(groupId, slot.SnapshotFetchLock, () =>
     {
         if (slot is not { MayHaveLeftoverDownload: true, Damage: null })
             return;
         slot.MayHaveLeftoverDownload = false;
         SnapshotDownloadPaths.ForRepair(directory, groupId).Remove();
-    }
+    });
 
     private bool TryRunWhileIdle(long groupId, SemaphoreSlim fetchLock, Action action)
     {
