@@ -91,9 +91,10 @@ let private budgets =
             do! site.WaitUntilReady()
             let! scrape = measure http site id (fun () -> Task.CompletedTask)
 
+            // A scrape allocates about 6 MB, which varies by a few percent. In a short round, that would distort the result.
             let! idle =
                 measure http site (subtract 1.0 scrape >> fun cost -> divideBy cost.Seconds cost) (fun () ->
-                    Task.Delay(TimeSpan.FromSeconds 2.0))
+                    Task.Delay(TimeSpan.FromSeconds 5.0))
 
             // One caller, because the size of batches depends on the machine.
             let ofCall (count: int) (call: unit -> Task) =
