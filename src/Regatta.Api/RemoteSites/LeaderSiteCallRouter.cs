@@ -16,7 +16,6 @@ namespace Regatta.Api.RemoteSites;
 internal sealed class LeaderSiteCallRouter(
     ChannelSet relay, ChannelSet leaderSite, SiteLeadership? leadership, CallRelayOptions relayOptions, TimeProvider time)
 {
-    private readonly long _startedAt = time.GetTimestamp();
     private readonly bool _hadRelayAtStart = leadership?.Upstream.Relay is not null;
     private bool _isRelayed = leadership?.Upstream is { Relay: not null, ForwardsViaRelay: true };
 
@@ -25,6 +24,7 @@ internal sealed class LeaderSiteCallRouter(
     private readonly ChannelSet _directChannels = relay.Addresses.SequenceEqual(leaderSite.Addresses) ? relay : leaderSite;
     private bool _hasResponse;
     private int _failureCount;
+    private long _attemptStartedAt;
 
     private ChannelSet CurrentChannels => _isRelayed ? relay : _directChannels;
 
@@ -32,8 +32,11 @@ internal sealed class LeaderSiteCallRouter(
     /// Returns the route for the next attempt. Throws if there is no address, which happens when this site has just stopped being the
     /// leader site and does not yet know its successor's address.
     /// </summary>
-    public ChannelRoute NextRoute() =>
-        CurrentChannels.Count > 0 ? WithRelayHeader(CurrentChannels.Current) : throw ServerError.NotLeaderSite.ToException();
+    public ChannelRoute NextRoute()
+    {
+        _attemptStartedAt = time.GetTimestamp();
+        return CurrentChannels.Count > 0 ? WithRelayHeader(CurrentChannels.Current) : throw ServerError.NotLeaderSite.ToException();
+    }
 
     /// <summary>Returns the route to the next node of the same site, or null if the site has only one node.</summary>
     public ChannelRoute? RouteAfter(ChannelRoute route) => CurrentChannels.Count > 1 ? WithRelayHeader(CurrentChannels.After(route)) : null;
@@ -45,12 +48,14 @@ internal sealed class LeaderSiteCallRouter(
     public void SkipNode(ChannelRoute route) => CurrentChannels.Leave(route);
 
     /// <summary>
-    /// Records that the call has ended without an answer. If it had time enough, later calls go to another node. The channels of
+    /// Records that the call has ended without an answer. If the node had time enough, later calls go to another node. The channels of
     /// replication are exempt, because its reviews choose their node.
     /// </summary>
     public void RecordTimeout(ChannelRoute route)
     {
-        if (CurrentChannels == relay || time.GetElapsedTime(_startedAt) < EndpointSelector.MinLagGainToSwitch)
+        // A distant site's call can spend most of its time at another node, or on connecting. That is no fault of this node.
+        long silentSince = Math.Max(_attemptStartedAt, CurrentChannels.GetReadCounter(route.Address).LastHandshakeReadAt);
+        if (CurrentChannels == relay || time.GetElapsedTime(silentSince) < EndpointSelector.MinLagGainToSwitch)
             return;
         SkipNode(route);
         leadership?.DirectRouteCheckRequested.Raise();

@@ -42,6 +42,9 @@ internal sealed class ActivityTrackingStream(Socket socket, TimeSpan handshakeTi
     {
         using CancellationTokenSource timeout = new(handshakeTimeout, time);
         using CancellationTokenSource linkedCts = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, timeout.Token);
-        return await base.ReadAsync(buffer, linkedCts.Token).ConfigureAwait(false);
+        int count = await base.ReadAsync(buffer, linkedCts.Token).ConfigureAwait(false);
+        if (count > 0)
+            activity.RecordHandshakeRead(time.GetTimestamp());
+        return count;
     }
 }

@@ -36,8 +36,7 @@ internal sealed class Connection
         (_toServer, _toClient) = (new Pipe(network, client, server, Proxy), new Pipe(network, server, client, Proxy));
         ClientPort = ++network.LastClientPort;
         network.Connections.Add(this);
-        // TCP, TLS and the preface of HTTP/2.
-        _roundTripsLeft = _usesTls ? 3 : 2;
+        _roundTripsLeft = HandshakeRoundTrips;
         Handshake();
     }
 
@@ -56,6 +55,9 @@ internal sealed class Connection
     public AcceptedConnection? Server { get; private set; }
 
     public bool TakesCalls { get; private set; } = true;
+
+    // TCP, TLS and the preface of HTTP/2.
+    private int HandshakeRoundTrips => _usesTls ? 3 : 2;
 
     public static Status NeverSent(Exception cause) =>
         new(StatusCode.Unavailable, cause.Message, new HttpRequestException(HttpRequestError.ConnectionError, cause.Message, cause));
@@ -134,6 +136,9 @@ internal sealed class Connection
 
     private void Continue()
     {
+        // The answer to TCP's handshake is no read.
+        if (_roundTripsLeft < HandshakeRoundTrips)
+            _activity.RecordHandshakeRead(Settings.Clock.GetTimestamp());
         if (--_roundTripsLeft > 0)
         {
             Handshake();

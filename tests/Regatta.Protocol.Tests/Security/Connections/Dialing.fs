@@ -119,8 +119,8 @@ let private handshakeReads =
             use server = listen ()
             use client = new TcpClient("127.0.0.1", portOf server)
             use! socket = server.AcceptSocketAsync()
-            let clock = Clock()
-            use stream = new ActivityTrackingStream(client.Client, phaseTimeout, SocketReadCounter(), clock)
+            let clock, activity = Clock(), SocketReadCounter()
+            use stream = new ActivityTrackingStream(client.Client, phaseTimeout, activity, clock)
 
             for share in [ 0.9; 0.9; 1. ] do
                 let reading = stream.ReadAsync(Memory [| 0uy |], noCancel).AsTask()
@@ -128,6 +128,7 @@ let private handshakeReads =
                 if share < 1. then send socket "x"
                 let! _ = Task.WhenAny [| reading |]
                 Expect.equal reading.IsCanceled (share = 1.) "whether the read timed out"
+                Expect.equal (activity.LastHandshakeReadAt = clock.GetTimestamp()) (share < 1.) "whether it counts as an answer"
         })
 
 let tests = testList "dialing" (addresses @ stalls @ [ slowLookup; handshakeReads ])
