@@ -24,7 +24,7 @@ internal static class SitePromoteCommand
                 + "checks that no one else is writing there. With --dry-run, only runs the comparison.");
         ValueOption<string> giveUpTables = new(
             "--give-up-tables", "NAMES",
-            "Comma-separated list of tables to abandon. With --force, they are removed if no reachable site has a complete copy. With "
+            "Comma-separated list of tables to abandon. With --force, they are removed if this site cannot get a complete copy. With "
                 + "--from-go-regatta, use this to skip tables whose names are not valid in Regatta.",
             defaultValue: "");
         ValueOption<string> skipSites = new(
@@ -168,8 +168,8 @@ internal static class SitePromoteCommand
             (string problem, string hint) = request.FromGoRegatta
                 ? ("cannot promote: these Go Regatta tables have names that are not valid in Regatta:",
                     "at the leader site, copy any data that you need to tables with valid names; then skip the old tables")
-                : ("cannot promote: no reachable site has a complete copy of these tables:",
-                    "start a site that has the data, or remove these tables and lose their data");
+                : ("cannot promote: this site cannot get a complete copy of these tables:",
+                    "start or promote a site that has the data, or remove these tables and lose their data");
             throw new CommandException(
                 ExitCode.Failed, $"{problem} {string.Join(", ", missingTables)}; nothing was changed",
                 $"{hint} with --give-up-tables {string.Join(',', missingTables)}");

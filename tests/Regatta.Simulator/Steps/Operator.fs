@@ -83,9 +83,12 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
                 let options = optionsOf addition @ optionsOf advice.Command |> List.distinctBy fst |> List.sort
                 { advice with Command = "site promote" + String.concat "" (List.map snd options) }
 
+            // Nobody gives up a table while the plan names a good copy.
+            let hasCopy = outcome.Errors.Contains "to keep that copy"
+
             let next =
                 [ for found in extraOption.Matches outcome.Errors do
-                      amend (" " + found.Groups["option"].Value)
+                      if not hasCopy then amend (" " + found.Groups["option"].Value)
                   for other in adviceIn leaders advice.At outcome.Errors do
                       if advice.IsLastResort || not other.IsLastResort then (if other.At = advice.At then amend other.Command else other) ]
 

@@ -85,6 +85,12 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
             copy.Position.CompareTo(Newest(copy.State).Position) > 0 || (copy.State.HasArrived && MinCompleteRevision(copy.State) is null);
     }
 
+    /// <summary>A promotion repairs no table, but another site's copy is better than none.</summary>
+    private string DescribeFault(InventoryTable table, ServerError fault) =>
+        $"{fault.Message}; another node of this site may have it" + (NewestRemote((long)table.Incarnation) is { Node.Site: var site } copy
+            ? $". Site {site} has revision {copy.State.Revision}; to keep that copy, run `regatta site promote --force` at site {site}"
+            : "");
+
     private PlannedTable CreateRow(InventoryTable table, IReadOnlyDictionary<string, ServerError> faults)
     {
         TableCopyInfo best = Newest(table);
@@ -100,7 +106,7 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
             GivesUpOwn = localCopy is { State.Revision: > 0 } && localCopy.Position.Epoch < best.Position.Epoch,
             FormerLeaderRevision = sameEpoch.Max(static state => Math.Max(state.Revision, state.LeaderRevision)),
             Missing = localCopy is not null && faults.TryGetValue(table.Name, out ServerError? fault)
-                ? $"{fault.Message}; another node of this site may have it"
+                ? DescribeFault(table, fault)
                 : MinCompleteRevision(table) is null ? "neither this site nor any reachable trusted site has a complete copy" : "",
         };
         if (sameEpoch.Where(static state => state.HasStalenessMs).Min(static state => (ulong?)state.StalenessMs) is { } staleness)
