@@ -23,7 +23,8 @@ internal sealed class HealthAdvisor(SuggestedConnectionFlags hints)
             return (
                 "If the leader site has lost its disks, stop it and promote another site. "
                     + "If it was rebuilt from a backup, empty this site's data directories except for join/. "
-                    + "If it was restored from older copies, promote this site to keep its newer writes. To give them up, run this there",
+                    + "If it was restored from older copies, promote this site to keep its newer writes. "
+                    + "To give them up, run this there, and name in --skip-sites each site that its plan fetches from",
                 $"regatta site promote --force --dry-run{leaderOptions}");
         }
 

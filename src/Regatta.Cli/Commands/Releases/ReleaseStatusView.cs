@@ -182,7 +182,7 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
             yield return step;
 
         if (_latestRelease is { State: State.Aborted, RollbackTo: 0 })
-            yield return ("The draft keeps the aborted change until you fix it. To reset the draft instead", table.ResetDraftCommandLine);
+            yield return ("If the draft still has the aborted change, fix it. To reset the draft instead", table.ResetDraftCommandLine);
         else if (_latestRelease is { State: not State.Aborted, RollbackTo: > 0 })
             yield return ("The draft keeps what you rolled back. To reset it once the rollback is complete", table.ResetDraftCommandLine);
         else if (status.Phase == ReleasePhase.Idle)
