@@ -13,7 +13,7 @@ namespace Regatta.Server.Releases.Guards;
 /// JsonSchema.Net has no limits of its own. So each keyword that can recurse or backtrack is replaced by a <see cref="WorkLimiter"/>, which
 /// counts the work and then runs the original. Other inputs can still end the process, so only a <see cref="SchemaWorker"/> uses this.
 /// </remarks>
-internal sealed class BoundedJsonSchema
+internal sealed partial class BoundedJsonSchema
 {
     // Limits the number of $refs, because JsonSchema.Net resolves them recursively while parsing, before our work limits apply.
     private const int MaxReferences = 256;
@@ -143,7 +143,13 @@ internal sealed class BoundedJsonSchema
         return failed.InstanceLocation.SegmentCount == 0 ? reason : $"at {failed.InstanceLocation}: {reason}";
     }
 
-    private static Regex WithTimeout(Regex pattern) => new(pattern.ToString(), pattern.Options & ~RegexOptions.Compiled, RegexTimeout);
+    /// <summary>Adds a timeout. Also keeps <c>$</c> from matching before a final newline, as ECMA-262 demands and .NET does not.</summary>
+    private static Regex PreparePattern(Regex pattern) => new(
+        EscapeOrClassOrEndAnchor().Replace(pattern.ToString(), static token => token.Value == "$" ? @"(?!\n\z)$" : token.Value),
+        pattern.Options & ~RegexOptions.Compiled, RegexTimeout);
+
+    [GeneratedRegex(@"\\.|\[\^?\]?(?>\\.|[^\]\\])*\]|\$", RegexOptions.Singleline)]
+    private static partial Regex EscapeOrClassOrEndAnchor();
 
     private void AddLimiters()
     {
@@ -167,7 +173,7 @@ internal sealed class BoundedJsonSchema
         }
     }
 
-    /// <summary>Sets a timeout on a schema keyword's regular expressions, and throws if the keyword is an unsupported reference.</summary>
+    /// <summary>Prepares a schema keyword's regular expressions, and throws if the keyword is an unsupported reference.</summary>
     /// <returns>True if the keyword can recurse or backtrack, and so needs a <c>WorkLimiter</c>.</returns>
     private static bool PrepareAndCheckNeedsLimiter(KeywordData keyword)
     {
@@ -184,11 +190,11 @@ internal sealed class BoundedJsonSchema
             case "$ref":
                 return true;
             case "pattern":
-                keyword.Value = WithTimeout((Regex)keyword.Value!);
+                keyword.Value = PreparePattern((Regex)keyword.Value!);
                 return true;
             case "patternProperties":
                 keyword.Value = ((Dictionary<string, Regex>)keyword.Value!)
-                    .ToDictionary(static entry => entry.Key, static entry => WithTimeout(entry.Value));
+                    .ToDictionary(static entry => entry.Key, static entry => PreparePattern(entry.Value));
                 return true;
             default:
                 return false;

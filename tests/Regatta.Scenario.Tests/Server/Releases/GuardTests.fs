@@ -68,6 +68,8 @@ let private schemas =
       "refuses a very deep value", "true", String.replicate 100_000 "[", "not valid JSON"
       "accepts a matching pattern", closed, """{"x1": "aa"}""", ""
       "refuses a mismatched pattern", closed, """{"x1": "b"}""", "at /x1: "
+      "refuses a newline after the end of a pattern", closed, """{"x1": "aa\n"}""", "at /x1: "
+      "accepts dollar signs that are no anchors", """{"items": {"pattern": "^\\$[^$]$"}}""", """["$!"]""", ""
       "refuses an unknown field", closed, """{"y": 1}""", "at /y: the schema does not allow this"
       "counts referenced fields as evaluated", extended, """{"a": 1}""", ""
       "follows its declared draft", draft7, """{"a": 1}""", "does not match"
