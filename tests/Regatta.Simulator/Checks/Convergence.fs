@@ -11,6 +11,9 @@ open Regatta.Testing.Simulation
 /// In seconds.
 let private convergenceTimeout = 60.0
 
+/// The bound of G12, in seconds.
+let progressBound = 15.0
+
 /// Why a node does not follow the leader site, whose tables were at these positions a moment ago.
 let private lag (positions: (string * AppliedState) list) (node: Node) =
     let own = node.Tables |> Seq.map (fun (struct (_, store)) -> store) |> List.ofSeq
@@ -160,10 +163,23 @@ let settle (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) (operator: Operato
             return unfinished |> Option.map (fun message -> oracle.Leader, $"`status` still says: {message}") |> Option.orElse problem
         }
 
+    /// The operator can use up the time at distant sites. They then get one more check, when G12 applies after the last command.
+    let converge () =
+        task {
+            let lastCheckAt = ref 0.0
+            use _ = operator.Followed.Subscribe(fun _ -> lastCheckAt.Value <- journal.Seconds + progressBound)
+
+            match! fleet.Await(convergenceTimeout + timeForSnapshots fleet oracle.Leader + timeForFirstStarts fleet, attempt) with
+            | Some _ when journal.Seconds < lastCheckAt.Value ->
+                do! fleet.Sleep(lastCheckAt.Value - journal.Seconds)
+                return! attempt ()
+            | problem -> return problem
+        }
+
     task {
         do! nemesis.Heal()
 
-        match! fleet.Await(convergenceTimeout + timeForSnapshots fleet oracle.Leader + timeForFirstStarts fleet, attempt) with
+        match! converge () with
         | None ->
             journal.Log "AGREED"
             journal.Steps.ForEach(fun step -> step.Until <- min step.Until journal.Seconds)

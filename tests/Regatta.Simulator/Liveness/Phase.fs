@@ -7,7 +7,7 @@ open Regatta.Simulator
 open Regatta.Testing.Simulation
 
 /// The bounds of G12 and G13, in seconds.
-let private progressBound, healthBound = 15.0, 30.0
+let private progressBound, healthBound = Convergence.progressBound, 30.0
 
 /// Every call that began after the bound must have succeeded, with current data.
 let private checkProgress (fleet: Fleet) (core: HealthyCore) (probes: Probes) (since: float) =
