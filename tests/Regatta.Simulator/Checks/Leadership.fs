@@ -55,6 +55,11 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
         let missed = lineage.Promotions |> Seq.filter (fun other -> other <> commit && other.Epoch.CompareTo commit.ParentEpoch > 0)
         let outranks (other: Commit) = commit.Epoch.CompareTo other.Epoch > 0
 
+        // Either of two forced promotions in the same second may win: no epoch fits between them.
+        let mustWin (other: Commit) =
+            not other.Epoch.IsForced
+            || (ordered.Contains other && not (commit.ParentEpoch.IsForced && commit.ParentEpoch.Number = other.Epoch.Number))
+
         if had ForcedPromotion then
             if not (had SiteRecovered) then
                 ordered.Add commit |> ignore
@@ -65,7 +70,7 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
                         journal.Fail("forced promotion", $"that of {site.Name} ranks below the earlier one of {other.Origin.Name}")
         elif not (had SiteRecovered) then
             journal.Fail("takeover", $"{site.Name} begins a forced epoch, although nobody has promoted or recovered it")
-        elif missed |> Seq.exists (fun other -> (ordered.Contains other || not other.Epoch.IsForced) && outranks other) then
+        elif missed |> Seq.exists (fun other -> mustWin other && outranks other) then
             journal.Fail("takeover", $"the automatic recovery of {site.Name} outranks an operator's promotion")
         elif commit.ParentEpoch.Site = site.Id then
             journal.Fail("takeover", $"{site.Name} recovers a second time")
