@@ -100,6 +100,7 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
     member _.Tokens = tokens
     member _.EtcdPort(table: string) = (Map etcdPorts)[table]
     member _.PlanOf(site: Site) = plans[site]
+    member _.IsTrusted(site: Site) = plans[site].MayLead || not site.UsesTls
     member _.EndpointOf(node: Node) = endpoints |> List.find (fun one -> one.Name = node.Name)
 
     /// By table and the start of the call.

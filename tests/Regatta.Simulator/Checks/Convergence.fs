@@ -59,7 +59,7 @@ let private unregistered (fleet: Fleet) (leader: Site) =
         view.TryGetHeader(ReadOnlySpan key, &header)
 
     fleet.Nodes
-    |> Seq.filter (fun node -> node.Site <> leader && fleet.PlanOf(node.Site).MayLead && node.Site.HasAddress)
+    |> Seq.filter (fun node -> node.Site <> leader && fleet.IsTrusted node.Site && node.Site.HasAddress)
     |> Seq.tryFind (fun node -> not (fleet.Table(leader.Nodes[0], Catalogue.name) |> Option.exists (isListed node)))
     |> Option.map (fun node -> node.Site, $"{leader.Name} has not registered {node.Name}")
 

@@ -34,14 +34,12 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
     /// Commits that a promotion with witnesses could have fetched after it had stopped their site.
     let fetchable = HashSet<Commit>()
 
-    let mayLead (site: Site) = fleet.PlanOf(site).MayLead || not site.UsesTls
-
     let canAsk (site: Site) (node: Node) =
         let other = node.Site
 
         not node.IsPaused
         && other.HasAddress
-        && mayLead other
+        && fleet.IsTrusted other
         && not (oracle.IsRefused other)
         && oracle.LinkedSince(site, other) < infinity
 
@@ -79,7 +77,7 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
             recovery.IsDiscarding <- outcome.Errors.Contains "follower sites give up the writes"
 
             for other in fleet.Sites do
-                let isTrusted = List.contains other sources && (mayLead other || List.contains other (fleet.UpstreamsOf site))
+                let isTrusted = List.contains other sources && (fleet.IsTrusted other || List.contains other (fleet.UpstreamsOf site))
 
                 if not isTrusted && Regex.IsMatch(outcome.Errors, $@"fetches up to \d+ from site {other.Name}") then
                     journal.Fail("trust", $"a promotion at {site.Name} takes data from {other.Name}"))
