@@ -31,22 +31,27 @@ internal sealed class PromotionChecks(
 
     private bool IsWorkingLeaderSite => AcceptsAllWrites(new ChangeWaiter()) && !renewal.IsSuperseded;
 
+    // After a start, the other sites must reconnect and compare their histories before they can report a conflict.
+    private bool AwaitsFirstReports => reports.Uptime < StaleConflictReportWindow && leadership.TimeSincePromotion is null
+        && catalogue.AllSiteNodes().Any(node => node.Site != leadership.SiteId);
+
     /// <summary>Returns the recovery that an operator's request needs, or null if it needs none.</summary>
     /// <exception cref="ServerException">This site cannot be promoted.</exception>
     public async Task<RecoveryCause?> FindCauseAsync(bool isFromGo, ulong bump, CallDeadline deadline)
     {
         await catchUp.ReadBarrierOnAllTablesAsync(deadline);
         // A wrong guess would either break all histories a second time, or leave a site stuck.
-        while (!isFromGo && IsWorkingLeaderSite && HasConflict() is null)
+        while (!isFromGo && CauseIf(hasConflict: false) is null && HasConflict() is null)
             await Task.Delay(ReportPollInterval, time, deadline.Token);
         RecoveryCause? cause = isFromGo
             ? leadership.IsLeaderSite ? null : RecoveryCause.GoTakeover
-            : RecoveryState.CauseOfRequest(
-                IsWorkingLeaderSite, HasConflict() is true, (long)bump,
-                lastBump: catalogue.Epoch.IsForced ? catalogue.LastRevisionBump : 0);
+            : CauseIf(HasConflict() is true);
         if (cause is not null)
             ThrowUnlessEligible(cause);
         return cause;
+
+        RecoveryCause? CauseIf(bool hasConflict) => RecoveryState.CauseOfRequest(
+            IsWorkingLeaderSite, hasConflict, (long)bump, lastBump: catalogue.Epoch.IsForced ? catalogue.LastRevisionBump : 0);
     }
 
     /// <param name="cause">Null for a planned handover.</param>
@@ -99,15 +104,17 @@ internal sealed class PromotionChecks(
         return [.. PromotedTableRows.List(catalogue.Epoch, served.Snapshot.Tables, before, deadline)];
     }
 
-    /// <summary>Whether a site cannot follow this one. Null while all reports of that are so early that they might be outdated.</summary>
+    /// <summary>Whether a site cannot follow this one. Null while reports of that might be outdated, or have yet to arrive.</summary>
     private bool? HasConflict()
     {
         if (conflicts.Message is not null)
             return true;
         TimestampedReport[] diverged = [.. reports.Recent.Where(static site =>
             site.Report.Findings.Any(static finding => finding is { Kind: HealthFinding.Types.Kind.Diverged, Table: "" }))];
-        if (diverged.Length == 0 || !catalogue.Epoch.IsForced)
-            return diverged.Length > 0;
+        if (diverged.Length == 0)
+            return AwaitsFirstReports ? null : false;
+        if (!catalogue.Epoch.IsForced)
+            return true;
         // A node that has restarted must assume that it stopped right after the promotion.
         TimeSpan promotedAt = (reports.Uptime - leadership.TimeSincePromotion) ?? TimeSpan.Zero;
         return diverged.Any(site => site.CreatedAt >= promotedAt + StaleConflictReportWindow) ? true : null;

@@ -381,6 +381,25 @@ let private secondIncident (options: string) =
                 do! untilPrints "old" (fun () -> standby.Run "kv get key")
         })
 
+let private conflictAtStart =
+    onlySimulated "a forced promotion right after a start ends a conflict that no site has reported yet" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+
+            // The second time, the site is in a forced epoch.
+            for round in 1..2 do
+                let! _ = rollBack home standby true [ "table create lost"; "kv put key 1 -t lost --wait-for standby" ]
+                do! standby.Stop()
+                do! home.Head.Start()
+                do! runAll home.Head.Run [ for table in 1..3 -> $"table create other-{round}-{table}" ]
+                standby.Launch()
+                do! untilPrints "site promote --force --dry-run" (fun () -> home.Head.Run "status")
+                do! home.Head.Stop()
+                do! home.Head.Start()
+                do! home.Head.Run promote |> succeeds
+                do! untilPrints "old" (fun () -> standby.Run "kv get key")
+        })
+
 let private fenced =
     onlySimulated "a plain restart holds no writes for a site that an earlier restore has fenced" (fun fleet ->
         task {
@@ -442,6 +461,7 @@ let tests =
       ownPlannedPromotion
       rebuilt
       untrusted
+      conflictAtStart
       secondIncident ""
       secondIncident " --bump-revision 1"
       fenced
