@@ -14,7 +14,9 @@ namespace Regatta.Client;
 /// <remarks>
 /// It asks with gRPC's health check. A trial read or watch would count as a reader of a staged release, and then as a crashed one.
 /// </remarks>
-internal sealed class EndpointHealthChecker(ChannelSet endpoints, Func<Metadata?> getHeaders, TimeProvider time)
+/// <param name="getHeaders">Takes a session token, or null.</param>
+internal sealed class EndpointHealthChecker(
+    ChannelSet endpoints, Func<ByteString, Session?> getSession, Func<string?, Metadata?> getHeaders, TimeProvider time)
 {
     private const int ServingStatus = 1;
 
@@ -35,9 +37,11 @@ internal sealed class EndpointHealthChecker(ChannelSet endpoints, Func<Metadata?
     /// <summary>Completes when a waiting call should move to another endpoint. Sends nothing if there is only one.</summary>
     public async Task WaitForFailoverAsync(ChannelRoute node, ByteString table, CancellationToken token)
     {
+        // Any healthy node has this revision by the first review. It need not have the session's later ones yet.
+        string? sessionToken = getSession(table)?.Token;
         do
             await Task.Delay(endpoints.Count > 1 ? CheckInterval : Timeout.InfiniteTimeSpan, time, token);
-        while (!await GetOrStartCheckAsync(node, table, out _).WaitAsync(token));
+        while (!await GetOrStartCheckAsync(node, table, out _, sessionToken).WaitAsync(token));
     }
 
     /// <summary>
@@ -88,37 +92,40 @@ internal sealed class EndpointHealthChecker(ChannelSet endpoints, Func<Metadata?
     }
 
     /// <param name="table">Empty to compare the nodes by their readiness.</param>
-    private Task<bool> GetOrStartCheckAsync(ChannelRoute node, ByteString table, out bool isFirst)
+    /// <param name="sessionToken">A node that lacks its revision counts as stale.</param>
+    private Task<bool> GetOrStartCheckAsync(ChannelRoute node, ByteString table, out bool isFirst, string? sessionToken = null)
     {
         lock (_checksByNodeAndTable)
         {
             isFirst = !_checksByNodeAndTable.TryGetValue((node.Address, table), out (Task<bool> Result, long StartedAt) last);
             if (!isFirst && (!last.Result.IsCompleted || time.GetElapsedTime(last.StartedAt) < CheckInterval / 2))
                 return last.Result;
-            Task<bool> check = Task.Run(() => TryFailOverAsync(node, table));
+            Task<bool> check = Task.Run(() => TryFailOverAsync(node, table, sessionToken));
             _checksByNodeAndTable[(node.Address, table)] = (check, time.GetTimestamp());
             return check;
         }
     }
 
-    private async Task<bool> TryFailOverAsync(ChannelRoute node, ByteString table)
+    private async Task<bool> TryFailOverAsync(ChannelRoute node, ByteString table, string? sessionToken)
     {
         // A review is shared, so it does not belong to the trace of the call that started it.
         Activity.Current = null;
         bool hasFailedOver = await _selector.TrySwitchAsync(
-            node, (target, token) => ProbeLagAsync(target, table, isCurrent: target == node, token), CancellationToken.None);
+            node, (target, token) => ProbeLagAsync(target, table, sessionToken, isCurrent: target == node, token), CancellationToken.None);
         if (hasFailedOver)
             ClientTelemetry.RecordFailover(node, new RpcException(new Status(StatusCode.Unavailable, "the node is stale or silent")));
         return hasFailedOver;
     }
 
-    private async Task<TimeSpan?> ProbeLagAsync(ChannelRoute node, ByteString table, bool isCurrent, CancellationToken token)
+    private async Task<TimeSpan?> ProbeLagAsync(
+        ChannelRoute node, ByteString table, string? sessionToken, bool isCurrent, CancellationToken token)
     {
         SocketReadCounter activity = endpoints.GetReadCounter(node.Address);
         long readCount = activity.ReadCount;
         using AsyncUnaryCall<Int32Value> call =
             node.Invoker.AsyncUnaryCall(
-                HealthCheckMethod, host: null, new CallOptions(getHeaders(), cancellationToken: token), new() { Value = table });
+                HealthCheckMethod, host: null, new CallOptions(getHeaders(sessionToken), cancellationToken: token),
+                new() { Value = table });
         Task response = call.ResponseAsync;
         await response.WaitAsync(EndpointSelector.MinLagGainToSwitch, time, token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         // On a thin link the answer can be queued after a large message. Leaving would only start that message again.

@@ -48,7 +48,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
     public TimeProvider Clock => options.Clock;
 
     // A race can create two instances, which costs at most one extra review.
-    private EndpointHealthChecker HealthChecker => field ??= new(_channels, () => GetHeaders(sessionToken: null), options.Clock);
+    private EndpointHealthChecker HealthChecker => field ??= new(_channels, GetSession, GetHeaders, options.Clock);
 
     /// <summary>Returns the session for a table's KV calls, or null if sessions are turned off.</summary>
     public Session? GetSession(ByteString table) => options.Session switch

@@ -1,3 +1,4 @@
+using Google.Protobuf;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
@@ -6,6 +7,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Releases;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Reports;
+using Regatta.Server.Sites.Routing;
 using Regatta.Server.Sites.Staleness;
 using Regatta.Tables;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
@@ -18,7 +20,8 @@ namespace Regatta.Server.Operations.Health;
 /// </summary>
 internal sealed class HealthRequestHandler(
     Authorizer access, SiteWideHealthCheck check, SiteHealthQueries reports, HealthReportCache latest, NodeStatusHandler status,
-    ServedTables served, SiteLeadership leadership, NodeStallDetector progress, RingAlias alias, ReleaseHealthSummarizer releases)
+    ServedTables served, SiteLeadership leadership, NodeStallDetector progress, RingAlias alias, ReleaseHealthSummarizer releases,
+    SessionConsistency sessions)
 {
     /// <param name="sites">Name patterns that select the other sites to include in the verdict. If empty, all sites are included.</param>
     public async Task<HealthResponse> RunAsync(Call call, IList<string> sites)
@@ -59,7 +62,9 @@ internal sealed class HealthRequestHandler(
     /// <summary>Null if the <see cref="NodeStallDetector.GetLagScore">lag</see> is unknown, or the caller may not list tables.</summary>
     public TimeSpan? GetLagScore(Call call, string table) =>
         served.Snapshot.Find(table) is { } servedTable && access.AllowsListing(call)
-            ? progress.GetLagScore(alias.GetReadSource(servedTable))
+            ? progress.GetLagScore(
+                alias.GetReadSource(servedTable),
+                isBehindClient: alias.LatestHeader(servedTable).Revision < sessions.GetTokenRevision(call, ByteString.CopyFromUtf8(table)))
             : null;
 
     private IEnumerable<TableHealth> DescribeTables(Call call, FollowingResponse replication)

@@ -108,10 +108,14 @@ internal sealed class NodeStallDetector(
     /// Returns the figure by which clients compare nodes: the table's staleness, plus a penalty if this node is impaired. Null if the
     /// staleness is not known yet.
     /// </summary>
-    public TimeSpan? GetLagScore(ServedTable table)
+    /// <param name="isBehindClient">
+    /// Whether the client has seen a later revision. That counts as impaired, because a replaced leader site can believe itself current.
+    /// </param>
+    public TimeSpan? GetLagScore(ServedTable table, bool isBehindClient)
     {
         TimeSpan? staleness = freshness.Staleness(table) ?? (IsStale(table) ? LagWhenStalenessUnknown : null);
-        return HasHealthierPeer || GetStallError(table.Group) is not null ? staleness.GetValueOrDefault() + ImpairedLagPenalty : staleness;
+        bool isImpaired = isBehindClient || HasHealthierPeer || GetStallError(table.Group) is not null;
+        return isImpaired ? staleness.GetValueOrDefault() + ImpairedLagPenalty : staleness;
     }
 
     /// <summary>Returns why this node applies no more changes of a Raft group, or null if it does.</summary>

@@ -63,7 +63,7 @@ let private expectValue (expected: string) (nodes: Node list) =
     }
 
 /// Runs `kv watch` during the steps, and returns the values and the warnings that it printed.
-let private watchDuringWith (options: string list) (nodes: Node list) (steps: unit -> Task<unit>) =
+let private watchFrom (revision: int64) (options: string list) (nodes: Node list) (steps: unit -> Task<unit>) =
     task {
         use printed = new MemoryStream()
         use warnings = new OutputBuffer()
@@ -71,7 +71,7 @@ let private watchDuringWith (options: string list) (nodes: Node list) (steps: un
 
         let watch =
             start
-                ([ "kv"; "watch"; "k"; "--from-revision"; "1"; "--endpoints"; endpoints nodes ] @ options)
+                ([ "kv"; "watch"; "k"; "--from-revision"; string revision; "--endpoints"; endpoints nodes ] @ options)
                 printed
                 warnings
                 interrupt.Token
@@ -85,7 +85,7 @@ let private watchDuringWith (options: string list) (nodes: Node list) (steps: un
         return [ for line in lines -> line.TrimEnd().Split('\t')[3] ], string warnings
     }
 
-let private watchDuring = watchDuringWith []
+let private watchDuring = watchFrom 1L []
 
 let private faults: (string * (Node -> unit)) list =
     [ "is cut off from its peers", _.Isolate()
@@ -146,7 +146,7 @@ let private failovers =
                   let! app = asRoot eu.Tail "access token create app" |> output
                   do! runAll (asRoot eu) [ "kv get -t new k"; "kv get -t new --prefix k" ]
                   do! runAt eu $"kv put k 2 --token {app.Trim()}" |> succeeds
-                  let! values, _ = watchDuringWith [ "-t"; "new"; "--token"; root.Trim() ] eu (fun () -> Task.FromResult())
+                  let! values, _ = watchFrom 1L [ "-t"; "new"; "--token"; root.Trim() ] eu (fun () -> Task.FromResult())
                   Expect.equal values [ "1" ] "the watch"
               })
 
@@ -251,6 +251,28 @@ let private distantFailover =
 
             // G12 allows 15 s, and the new connection takes four round trips.
             Expect.all waits (fun wait -> wait < TimeSpan.FromSeconds 11.) "the waits"
+        })
+
+let private replacedSite =
+    onlySimulated "a watch leaves a replaced leader site that lacks a revision which it has seen" (fun fleet ->
+        task {
+            let! eu = fleet.Leader()
+            let! us = fleet.Follower eu
+            [ eu; us ] |> List.iter _.Link.Close()
+            do! us.Run "site promote --force --yes" |> succeeds
+            let! revision = us.Put("k", "old")
+
+            let! values, _ =
+                watchFrom revision [] [ us; eu ] (fun () ->
+                    task {
+                        us.Freeze()
+                        do! sleepSeconds 30
+                        us.Unfreeze()
+                        do! writeNew us
+                        do! sleepSeconds 15
+                    })
+
+            Expect.equal values [ "old"; "new" ] "the values"
         })
 
 let private staleSite =
@@ -370,6 +392,7 @@ let tests =
         [ yield! failovers @ hungSnapshot @ lostLink
           hungDownload
           distantFailover
+          replacedSite
           staleSite
           hungDisk
           lastNode
