@@ -229,7 +229,7 @@ func (m *mirror) call(method, node, route string, query url.Values, session stri
 		return nil, err
 	}
 	request.Header.Set("regatta-application", url.PathEscape(m.application))
-	request.Header.Set("regatta-session", session)
+	request.Header.Set("regatta-session", url.PathEscape(session))
 	if path := os.Getenv("REGATTA_TOKEN_FILE"); path != "" {
 		token, err := os.ReadFile(path) // Read it each time, because tokens are rotated.
 		if err != nil {

@@ -130,7 +130,7 @@ async function load() {
 /** Does not use fetch, which has no options for a CA or an idle timeout. */
 async function call(method, node, route, query, session = '') {
   const url = new URL(`${node}/v1/${route}/${table}?${new URLSearchParams(query)}`)
-  const headers = { 'regatta-application': encodeURIComponent(application), 'regatta-session': session }
+  const headers = { 'regatta-application': encodeURIComponent(application), 'regatta-session': encodeURIComponent(session) }
   // Read it each time, because tokens are rotated.
   if (env.REGATTA_TOKEN_FILE) headers.authorization = `Bearer ${(await readFile(env.REGATTA_TOKEN_FILE, 'utf8')).trim()}`
   const response = await new Promise((resolve, reject) => {

@@ -141,7 +141,7 @@ class Mirror:
             log.warning("ignoring %s: %s", FILE, error)
 
     def call(self, method, node, route, query, session=""):
-        headers = {"regatta-application": quote(APPLICATION), "regatta-session": session}
+        headers = {"regatta-application": quote(APPLICATION), "regatta-session": quote(str(session))}
         request = Request(f"{node}/v1/{route}/{self.table}?{urlencode(query)}", headers=headers, method=method)
         if token_file := os.getenv("REGATTA_TOKEN_FILE"):  # Read it each time, because tokens are rotated.
             request.add_unredirected_header("Authorization", f"Bearer {Path(token_file).read_text().strip()}")

@@ -205,7 +205,7 @@ let private damagedSession =
             mirrors.All |> List.map _.File
 
         for file in files do
-            File.WriteAllText(file, """{"source": "default/", "session": "AAAA", "values": {"a": "0"}}""")
+            File.WriteAllText(file, """{"source": "default/", "session": "AA\nAA", "values": {"a": "0"}}""")
 
         use mirrors = new Mirrors(fleet, [ node.Rest ])
         mirrors.ExpectNext [ "a", "0" ]
