@@ -215,7 +215,7 @@ internal sealed partial class PromotionCatchUp(
         if (state != PullState.Fenced)
             return;
         string remedy = node.Response is { Leads: true } && table != LeaderSiteTables.CatalogueTableName
-            ? $"run `regatta table adopt {UntrustedText.ShellArgument(table)}` here"
+            ? $"run `regatta table adopt {UntrustedText.ShellArgument(table)}` here, or promote {node.Site} if that is refused"
             : $"promote {node.Site}";
         // The suggested --skip-sites also lists the other sites, because they usually have the same conflicting writes.
         throw ServerError.FailedPrecondition(
