@@ -163,17 +163,23 @@ let settle (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) (operator: Operato
             return unfinished |> Option.map (fun message -> oracle.Leader, $"`status` still says: {message}") |> Option.orElse problem
         }
 
-    /// The operator can use up the time at distant sites. They then get one more check, when G12 applies after the last command.
+    /// The operator can use up the time, at distant sites or with many tables. So G12's bound also counts from each new repair.
     let converge () =
         task {
-            let lastCheckAt = ref 0.0
-            use _ = operator.Followed.Subscribe(fun _ -> lastCheckAt.Value <- journal.Seconds + progressBound)
+            let repairedAt = Collections.Generic.Dictionary<string * string, float>()
 
-            match! fleet.Await(convergenceTimeout + timeForSnapshots fleet oracle.Leader + timeForFirstStarts fleet, attempt) with
-            | Some _ when journal.Seconds < lastCheckAt.Value ->
-                do! fleet.Sleep(lastCheckAt.Value - journal.Seconds)
-                return! attempt ()
-            | problem -> return problem
+            use _ =
+                operator.Followed.Subscribe(fun (advice: Advice, outcome: CommandOutcome) ->
+                    if outcome.Code = 0 then repairedAt.TryAdd((advice.At, advice.Command), journal.Seconds) |> ignore)
+
+            let! first = fleet.Await(convergenceTimeout + timeForSnapshots fleet oracle.Leader + timeForFirstStarts fleet, attempt)
+            let mutable problem = first
+
+            while problem.IsSome && repairedAt.Values |> Seq.exists (fun time -> journal.Seconds < time + progressBound) do
+                let! next = fleet.Await(Seq.max repairedAt.Values + progressBound - journal.Seconds, attempt)
+                problem <- next
+
+            return problem
         }
 
     task {
