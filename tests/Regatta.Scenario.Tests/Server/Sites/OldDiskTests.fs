@@ -391,7 +391,10 @@ let private conflictAtStart =
                 let! _ = rollBack home standby true [ "table create lost"; "kv put key 1 -t lost --wait-for standby" ]
                 do! standby.Stop()
                 do! home.Head.Start()
-                do! runAll home.Head.Run [ for table in 1..3 -> $"table create other-{round}-{table}" ]
+
+                for number in 1..3 do
+                    do! runAll home.Head.Run [ $"table create other-{round}-{number}"; "kv put other 1" ]
+
                 standby.Launch()
                 do! untilPrints "site promote --force --dry-run" (fun () -> home.Head.Run "status")
                 do! home.Head.Stop()
