@@ -208,7 +208,10 @@ internal sealed class SessionConsistency(
         bool IsRecovered(ChangeWaiter next)
         {
             next.Register(tables.TablesPublished);
-            return tables.Find(name) is { } table && !HasMissedRecovery(table, seen);
+            if (tables.Find(name) is not { } table)
+                return false;
+            next.Register(table.Group);
+            return !HasMissedRecovery(table, seen);
         }
 
         using CallDeadline deadline = deadlines.Start(call);
