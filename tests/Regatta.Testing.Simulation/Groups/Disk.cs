@@ -9,6 +9,9 @@ internal sealed record StoredTable(MemoryState Flushed, MemoryState Logged)
 {
     /// <summary>A repair has installed an older state, which the node must not serve without a Raft leader.</summary>
     public bool HasGoneBack { get; init; }
+
+    /// <summary>The log keeps its later entries while a node applies the earlier ones again.</summary>
+    public MemoryState LoggedAfter(MemoryState applied) => Logged.Position.Index > applied.Position.Index ? Logged : applied;
 }
 
 /// <summary>The tables that survive the crash of a node. Its few small files are in a real directory.</summary>

@@ -42,7 +42,8 @@ internal sealed class Replica : ICommandResultSink
 
     public ViewWithChainHash OpenView() => new(((ITableReader)Store).OpenView(), Applied.Chain);
 
-    public void Flush() => _host.Disk.Tables[Spec.GroupId] = new StoredTable(Store.State, Store.State);
+    public void Flush() => _host.Disk.Tables[Spec.GroupId] =
+        new StoredTable(Store.State, _host.Disk.Tables.GetValueOrDefault(Spec.GroupId)?.LoggedAfter(Store.State) ?? Store.State);
 
     public CommandResult? Apply(LogEntry entry, bool wantsResult)
     {
@@ -54,7 +55,8 @@ internal sealed class Replica : ICommandResultSink
         else
             _machine.Apply(
                 [new CommittedEntry(before.Index + 1, entry.Term, install is null ? entry.Payload : default, wantsResult ? this : null)]);
-        _host.Disk.Tables[Spec.GroupId] = _host.Disk.Tables[Spec.GroupId] with { Logged = Store.State };
+        StoredTable stored = _host.Disk.Tables[Spec.GroupId];
+        _host.Disk.Tables[Spec.GroupId] = stored with { Logged = stored.LoggedAfter(Store.State) };
         _host.Scheduler.Trace(_host.Machine.Name, Spec.Name, Applied.Revision);
         _host.Applied(new AppliedEntry(Spec, before, Store, installs, entry.Proposed));
         ScheduleMaintenance();

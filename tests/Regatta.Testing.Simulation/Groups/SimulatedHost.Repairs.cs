@@ -137,10 +137,10 @@ internal sealed partial class SimulatedHost : IGroupRepairs
             throw new IOException("the table has changed during the repair");
         if (!isContained)
             Disk.Quarantine(spec.GroupId, CopyOf(spec.GroupId), new(spec.Name, 1, 0, 0, machine.GetUtcNow()));
-        MemoryState logged = Disk.Tables[spec.GroupId].Logged;
+        MemoryState logged = Disk.Tables[spec.GroupId].LoggedAfter(snapshot);
         Disk.Damage.Remove(spec.GroupId);
         _groups.GetValueOrDefault(spec.GroupId)?.Restart(snapshot, isContained);
-        Disk.Tables[spec.GroupId] = new StoredTable(snapshot, logged.Position.Index > snapshot.Position.Index ? logged : snapshot)
+        Disk.Tables[spec.GroupId] = new StoredTable(snapshot, logged)
         {
             HasGoneBack = snapshot.Position.Index < own.Index,
         };
