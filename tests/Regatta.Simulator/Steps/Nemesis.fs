@@ -18,6 +18,8 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
     let damaged, disks, triggers = DamagedTables(fleet, oracle), Disks(fleet, oracle, lostWrites), Triggers(fleet, oracle)
     let revocations = List<string * Answer>()
     let mutable refusedInCopy: Site list = []
+    /// An armed fault can crash a starting site before it has read the other sites' answers.
+    let mutable mayLoseAnswers = false
     let run site line : Task = fleet.Run(site, line)
     let isIdle () = pending.TrueForAll _.IsCompleted
 
@@ -80,7 +82,7 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
     /// Older disks bring back the revocations that the operator has undone since.
     let restoreDisks (kind: CopyKind) =
         List.iter recordRefusal refusedInCopy
-        disks.Restore(kind, isIdle ())
+        disks.Restore(kind, isIdle () && not mayLoseAnswers)
 
     let nameWitnesses (choice: int) =
         let others = fleet.Sites |> List.filter (fun site -> site <> oracle.Leader && fleet.PlanOf(site).MayLead)
@@ -224,6 +226,7 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
         | Rehearse target -> at target (Visitors.rehearse fleet)
         | Team(target, own) -> at target (fun site -> team.Value.Perform(site, own))
         | When(moment, skips, fault) ->
+            if moment = InventoryAnswered && fault.IsCrashSite then mayLoseAnswers <- true
             at Leader (atOnce (fun _ -> triggers.Arm(moment, skips, fun sites -> pending.Add(perform sites fault))))
         | Settle -> at Leader (atOnce ignore)
 
@@ -276,6 +279,7 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
         task {
             do! Task.WhenAll pending
             triggers.Disarm()
+            mayLoseAnswers <- false
             do! fleet.Sleep 0.01
             do! Task.WhenAll pending
             journal.Log "HEAL"
