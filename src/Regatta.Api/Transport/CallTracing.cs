@@ -4,6 +4,7 @@ using Google.Protobuf.Reflection;
 using Grpc.Core;
 using Microsoft.AspNetCore.Http;
 using Regatta.Protocol.V1;
+using Regatta.Server;
 
 namespace Regatta.Api.Transport;
 
@@ -34,7 +35,7 @@ internal static class CallTracing
             return span;
         span.SetTag("rpc.system", "grpc").SetTag("rpc.method", call.Method[1..]).SetTag("server.port", http.Connection.LocalPort);
         if (GetProtobufField(request, "table") is ByteString table)
-            span.SetTag("regatta.table", table.ToStringUtf8());
+            span.SetTag("regatta.table", table.DecodeName());
         return span;
     }
 

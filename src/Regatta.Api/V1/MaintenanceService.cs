@@ -34,7 +34,7 @@ internal sealed class MaintenanceService(
             try
             {
                 await restores.RestoreGoBackupAsync(
-                    IncomingGrpcCall.Of(context), info.Table.ToStringUtf8(), ReadChunksAsync(requestStream, token), token);
+                    IncomingGrpcCall.Of(context), info.Table.DecodeName(), ReadChunksAsync(requestStream, token), token);
             }
             catch (ServerException e) when (e.Error.GeneralKind is ErrorKind.InvalidArgument or ErrorKind.FailedPrecondition
                 or ErrorKind.Unauthenticated or ErrorKind.PermissionDenied)

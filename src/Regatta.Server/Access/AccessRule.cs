@@ -78,8 +78,8 @@ internal sealed record AccessRule(string Principal, string TablePattern, ByteStr
         return Rights.HasFlag(AccessRights.Admin) && !KeyPrefix.IsEmpty ? "admin applies to whole tables: leave the prefix out" : null;
     }
 
-    public override string ToString() => $"{Principal} {TablePattern} {FormatRights(Rights)}"
-        + (KeyPrefix.IsEmpty ? "" : $" with the prefix {KeyPrefix.ToStringUtf8()}");
+    public override string ToString() => $"{Principal.Abbreviate()} {TablePattern.Abbreviate()} {FormatRights(Rights)}"
+        + (KeyPrefix.IsEmpty ? "" : $" with the prefix {KeyPrefix.DecodeName()}");
 
     private bool CoversTable(string table) => TablePattern.EndsWith('*')
         ? table.AsSpan().StartsWith(TablePattern.AsSpan(0, TablePattern.Length - 1))

@@ -68,14 +68,14 @@ internal sealed partial class Authorizer(AccessPolicyCache policies, AuditLog? a
     public void Authorize(Call call, ByteString table, TableCommand command)
     {
         if (!CanSkipChecks && !call.IsPreauthorized)
-            Authorize(call, RequiredAccess.For(table.ToStringUtf8(), command));
+            Authorize(call, RequiredAccess.For(table.DecodeName(), command));
     }
 
     /// <summary>Authorizes a read. Allocates nothing while there are neither rules nor an audit log.</summary>
     public void Authorize(Call call, ByteString table, Query query)
     {
         if (!CanSkipChecks && !call.IsPreauthorized)
-            Authorize(call, RequiredAccess.For(table.ToStringUtf8(), query));
+            Authorize(call, RequiredAccess.For(table.DecodeName(), query));
     }
 
     /// <param name="required">

@@ -51,6 +51,7 @@ internal sealed record Placement(string SitePattern, ImmutableArray<string> Tabl
 
     public override string ToString() => IsSiteForgotten
         ? $"site '{SitePattern}' was forgotten (removed with `regatta site forget`)"
-        : $"site '{SitePattern}' is limited to the tables "
-            + $"{string.Join(',', TablePatterns.Take(MaxPatternsShown))}{(TablePatterns.Length > MaxPatternsShown ? ",..." : "")}";
+        : $"site '{SitePattern.Abbreviate()}' is limited to the tables "
+            + string.Join(',', TablePatterns.Take(MaxPatternsShown).Select(RequestText.Abbreviate))
+            + (TablePatterns.Length > MaxPatternsShown ? ",..." : "");
 }

@@ -83,7 +83,7 @@ internal sealed class ServedTables
                     $"table '{table.Name}' is temporarily unavailable on this node: {reason}; try again, or use another node").ToException()
                 : table;
         throw (_closeError ?? (name.IsEmpty ? ServerError.TableMustBeSet : null) ?? _snapshot.FindFault(name.Span)
-            ?? ServerError.TableNotFound(name.ToStringUtf8())).ToException();
+            ?? ServerError.TableNotFound(name.DecodeName())).ToException();
     }
 
     /// <summary>

@@ -135,7 +135,7 @@ internal sealed class HotKeyTracker(TimeProvider time)
             HotKeysResponse rates = new();
             rates.Keys.AddRange(_keys.Select(entry => new HotKey
             {
-                Table = entry.Key.Table.ToStringUtf8(),
+                Table = entry.Key.Table.DecodeName(),
                 Key = entry.Key.Key,
                 ReadsPerSecond = entry.Value.Reads * factor,
                 WritesPerSecond = entry.Value.Writes * factor,

@@ -52,12 +52,12 @@ internal sealed class PeerRequestHandler(
             following.StartAdoptingLeaderSiteCopy(tables.GetEvenIfSyncing(adopt.Table), isDryRun: request.Adopt is null) is { } error
                 ? throw error.ToException()
                 : new() { Adopt = new() },
-        { Reach: { } reach } => new() { Reach = new() { Reaches = await CanPullAsync(reach.Table.ToStringUtf8(), token) } },
+        { Reach: { } reach } => new() { Reach = new() { Reaches = await CanPullAsync(reach.Table.DecodeName(), token) } },
         { Trace: { } trace } => new() { Trace = await cycles.ForwardUpstreamAsync(trace, token) },
         { TableLimit: not null } => new() { TableLimit = new() { Most = options.OpenFiles.MaxTables } },
         { RevisionAt: { } at } => new() { RevisionAt = new() { Revision = (ulong)RevisionAt(at) } },
         { Probe: not null } => new() { Probe = await probes.GetWatermarksForPeersAsync() },
-        { EtcdUrl: { } url } => new() { EtcdUrl = new() { Url = addresses.EtcdUrlOf(url.Table.ToStringUtf8()) } },
+        { EtcdUrl: { } url } => new() { EtcdUrl = new() { Url = addresses.EtcdUrlOf(url.Table.DecodeName()) } },
         { ReplicationUrl: not null } => new() { ReplicationUrl = nodes.ReplicationUrl },
         { LeaseTime: { } leases } => new() { LeaseTime = await GetLeaseTimeAsync(leases, token) },
         { Reports: { } query } => new() { Reports = peerReports.Handle(query) },

@@ -31,7 +31,7 @@ internal sealed class KeyReverts(
         if (state is DiffTarget.OtherTable)
             throw ServerError.Invalid("a single key cannot be reverted to match another table; give a revision or a time").ToException();
         // The values stay in memory during the later steps. Authorize first, so that an unauthorized caller cannot reserve memory.
-        access.Authorize(call, new RequiredAccess(AccessRights.Read, table.ToStringUtf8(), KeyRange.Single(key)));
+        access.Authorize(call, new RequiredAccess(AccessRights.Read, table.DecodeName(), KeyRange.Single(key)));
         await call.ReplyMemory.ReserveForReadAsync(call.Cancellation);
         // Use a session, so that the later steps fail if the table is recreated in between and its revisions are no longer comparable.
         call.Session ??= SessionToken.Empty;
@@ -72,7 +72,7 @@ internal sealed class KeyReverts(
     public async Task<(ReplyHeader Header, TableDifference Reverted)> RevertAsync(
         Call call, ByteString table, ReadOnlyMemory<byte> key, DiffTarget? state, long? previewRevision)
     {
-        access.Authorize(call, new RequiredAccess(AccessRights.Write, table.ToStringUtf8(), KeyRange.Single(key)));
+        access.Authorize(call, new RequiredAccess(AccessRights.Write, table.DecodeName(), KeyRange.Single(key)));
         (ReplyHeader Header, TableDifference Difference) plan;
         try
         {

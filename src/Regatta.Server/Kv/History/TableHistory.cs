@@ -87,7 +87,7 @@ internal sealed class TableHistory(
     {
         access.Authorize(
             call,
-            [.. RequiredReadAccess(name, state), new RequiredAccess(AccessRights.Write, name.ToStringUtf8(), RequiredAccess.AllKeys)]);
+            [.. RequiredReadAccess(name, state), new RequiredAccess(AccessRights.Write, name.DecodeName(), RequiredAccess.AllKeys)]);
         if (!gate.IsLeaderSite)
             throw NotLeaderSiteError.ToException();
         ServedTable table = gate.GetWritable(tables.Get(name));
@@ -139,7 +139,7 @@ internal sealed class TableHistory(
     public async IAsyncEnumerable<(KeyChange Change, DateTimeOffset? Time)[]> ReadKeyHistoryAsync(
         Call call, ByteString name, ReadOnlyMemory<byte> key)
     {
-        Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, name.ToStringUtf8(), KeyRange.Single(key)));
+        Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, name.DecodeName(), KeyRange.Single(key)));
         ITableReader reader = (await GetFreshSourceAsync(call, tables.Get(name))).Group.Reader;
         await call.ReplyMemory.ReserveForReadAsync(call.Cancellation);
         KeyHistorySearch history = new(reader, key, from: 1);
@@ -172,7 +172,7 @@ internal sealed class TableHistory(
     public async Task<TableLogResponse> ReadLogAsync(Call call, TableLogRequest request)
     {
         KeyRange keys = KeyRange.WithPrefix(request.Prefix.Memory);
-        access.Authorize(call, new RequiredAccess(AccessRights.Read, request.Table.ToStringUtf8(), keys));
+        access.Authorize(call, new RequiredAccess(AccessRights.Read, request.Table.DecodeName(), keys));
         return await log.ReadAsync(call, (await GetFreshSourceAsync(call, tables.Get(request.Table))).Group.Reader, request);
     }
 
@@ -204,8 +204,8 @@ internal sealed class TableHistory(
         table.Get(key.Span, withValue: false) is { Found: true } read ? read.Header.ModRevision : 0;
 
     private static RequiredAccess[] RequiredReadAccess(ByteString table, DiffTarget? state) => state is DiffTarget.OtherTable other
-        ? [RequiredAccess.ReadAll(table.ToStringUtf8()), RequiredAccess.ReadAll(other.Name)]
-        : [RequiredAccess.ReadAll(table.ToStringUtf8())];
+        ? [RequiredAccess.ReadAll(table.DecodeName()), RequiredAccess.ReadAll(other.Name)]
+        : [RequiredAccess.ReadAll(table.DecodeName())];
 
     /// <summary>Runs a read barrier. For a staged table, returns this site's ring table.</summary>
     private async Task<ServedTable> GetFreshSourceAsync(Call call, ServedTable table)

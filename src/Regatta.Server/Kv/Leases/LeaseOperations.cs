@@ -71,7 +71,7 @@ internal sealed class LeaseOperations(
         access.Authorize(call, table, withoutLease);
         RequestValidation.ThrowIfMalformed(table, withoutLease);
         if (!router.MustForward(call))
-            RequestValidation.ThrowIfOverLimits(withoutLease, options.LimitsOf(table.ToStringUtf8()));
+            RequestValidation.ThrowIfOverLimits(withoutLease, options.LimitsOf(table.DecodeName()));
         (_, long lease, _) = await GrantAsync(call, table, id: 0, ttl);
         TxnOp.Put leased = put with { LeaseId = lease };
         return await writes.ExecuteAsync(
@@ -85,7 +85,7 @@ internal sealed class LeaseOperations(
     {
         long startedAt = time.GetTimestamp();
         LeaseRenewals renewals = await RunAsync(
-            call, table, RequiredAccess.OnAnyKey(AccessRights.Write, table.ToStringUtf8()),
+            call, table, RequiredAccess.OnAnyKey(AccessRights.Write, table.DecodeName()),
             async (served, deadline) =>
             {
                 IReadOnlyList<long> allowed = await leaseAccess.GetRenewableAsync(call, served, ids, deadline);
@@ -135,7 +135,7 @@ internal sealed class LeaseOperations(
     }
 
     public Task<LeaseTtlResult> GetAsync(Call call, ByteString table, long id, bool withKeys) => RunAsync(
-        call, table, RequiredAccess.OnAnyKey(AccessRights.Read, table.ToStringUtf8()),
+        call, table, RequiredAccess.OnAnyKey(AccessRights.Read, table.DecodeName()),
         async (served, deadline) =>
         {
             await leaseAccess.AuthorizeAsync(call, served, AccessRights.Read, [id], deadline);
@@ -153,7 +153,7 @@ internal sealed class LeaseOperations(
 
     /// <summary>The ids of a table's leases, in the order in which they were granted.</summary>
     public Task<LeaseList> ListAsync(Call call, ByteString table) => RunAsync(
-        call, table, RequiredAccess.ReadAll(table.ToStringUtf8()),
+        call, table, RequiredAccess.ReadAll(table.DecodeName()),
         async (served, deadline) =>
         {
             await served.Group.ReadBarrierOrThrowAsync(deadline);

@@ -42,7 +42,7 @@ internal sealed class LockAndElectionQueue(
     public async Task<(ReplyHeader Header, LockQueueEntry Entry)> AcquireAsync(
         Call call, ByteString table, ByteString name, long lease, ReadOnlyMemory<byte> value, bool leavesOnFailure)
     {
-        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.Write(table.ToStringUtf8(), KeysOf(name), alsoReads: true));
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.Write(table.DecodeName(), KeysOf(name), alsoReads: true));
         // Authorize the call as a whole, not each of its reads and writes. Otherwise we could not remove the caller's key from the queue if
         // its auth token expired during the wait.
         call.PreauthorizedCaller = access.GetCaller(call);
@@ -108,7 +108,7 @@ internal sealed class LockAndElectionQueue(
     /// <summary>Yields the holder's key, and yields again whenever the holder or its value changes, until the call ends.</summary>
     public async IAsyncEnumerable<(ReplyHeader Header, KeyRecord First)> ObserveAsync(Call call, ByteString table, ByteString name)
     {
-        Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, table.ToStringUtf8(), KeysOf(name)));
+        Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, table.DecodeName(), KeysOf(name)));
         call.PreauthorizedCaller = access.GetCaller(call);
         KeyRecord? last = null;
         while (true)

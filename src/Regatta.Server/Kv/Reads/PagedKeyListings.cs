@@ -43,7 +43,7 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
                 "the listing cannot continue: its earlier pages came from another ring, "
                 + "and this site may serve a different release; start again at the first page");
         // The next key is normally LastKey plus a zero byte. If that would exceed the key size limit, increment LastKey instead.
-        ReadOnlyMemory<byte> successor = cursor.LastKey.Length == options.LimitsOf(table.ToStringUtf8()).MaxKeyBytes
+        ReadOnlyMemory<byte> successor = cursor.LastKey.Length == options.LimitsOf(table.DecodeName()).MaxKeyBytes
             ? KeyRange.WithPrefix(cursor.LastKey).End
             : (byte[])[.. cursor.LastKey.Span, 0];
         return (keys.StartingAt(successor), requirement with
@@ -57,7 +57,7 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
     public WatchResumePoint GetWatchOrigin(ByteString table, in ReplyHeader page, ListCursor? cursor)
     {
         Incarnation incarnation = sessions.IncarnationOf(table, page)
-            ?? throw ServerError.TableNotFound(table.ToStringUtf8()).ToException();
+            ?? throw ServerError.TableNotFound(table.DecodeName()).ToException();
         WatchResumePoint origin = cursor?.WatchOrigin ?? new(incarnation, new WatchStart(page.Revision + 1, EventsToSkip: 0, Chain: null));
         return origin.Incarnation == incarnation ? origin : throw HistoryChangedError.ToException();
     }

@@ -89,7 +89,7 @@ internal sealed class ReadPipeline(
     public async Task<ReadOrigin> IterateAsync(
         Call call, ByteString table, Query query, FreshnessRequirement requirement, Func<ReadResult, CancellationToken, Task> send)
     {
-        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.For(table.ToStringUtf8(), query));
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.For(table.DecodeName(), query));
         if (query is Query.Sorted { EtcdRange: { IsInKeyOrder: false } or { HasFilters: true } })
             throw NotStreamableError.ToException();
         RecordRead(table, query);

@@ -64,7 +64,7 @@ internal sealed class WatchHub(
     public OpenWatch Open(Call call, WatchCommand.Create request, Action<OpenWatch> onReady)
     {
         RequestValidation.ThrowIfMalformed(request.Table, new RangeQuery(request.Keys.Range, 0, KeysOnly: false, CountOnly: false));
-        RequestValidation.ThrowIfOverLimits(request.Keys.Range, options.LimitsOf(request.Table.ToStringUtf8()));
+        RequestValidation.ThrowIfOverLimits(request.Keys.Range, options.LimitsOf(request.Table.DecodeName()));
         access.Authorize(call, GetRequiredAccess(request));
         if (MayArriveLater(request))
             throw ServerError.Unavailable(
@@ -195,7 +195,7 @@ internal sealed class WatchHub(
     }
 
     private static RequiredAccess GetRequiredAccess(WatchCommand.Create watch) =>
-        new(AccessRights.Read, watch.Table.ToStringUtf8(), watch.Keys.Range);
+        new(AccessRights.Read, watch.Table.DecodeName(), watch.Keys.Range);
 
     /// <summary>Whether the client resumes a watch on a table that replication might still bring to this node.</summary>
     private bool MayArriveLater(WatchCommand.Create request)
@@ -203,10 +203,10 @@ internal sealed class WatchHub(
         ServedTableSet snapshot = tables.Snapshot;
         if (snapshot.TryGet(request.Table.Span, out _) || snapshot.FindFault(request.Table.Span) is not null)
             return false;
-        if (!leadership.IsLeaderSite && catalogue.IsRecreatedSinceDeletion(request.Table.ToStringUtf8(), request.Start.Revision))
+        if (!leadership.IsLeaderSite && catalogue.IsRecreatedSinceDeletion(request.Table.DecodeName(), request.Start.Revision))
             return true;
         if (request.ExpectedIncarnation is not { } expected)
-            return request.Start.Revision > 0 && !leadership.IsLeaderSite && !catalogue.WasDeleted(request.Table.ToStringUtf8());
+            return request.Start.Revision > 0 && !leadership.IsLeaderSite && !catalogue.WasDeleted(request.Table.DecodeName());
         return expected.History == catalogue.HistoryId
             && expected.Number > CatalogueKeys.IncarnationNumber(catalogue.Epoch.Number, snapshot.CatalogueRevision);
     }

@@ -42,7 +42,7 @@ internal sealed class TableMaintenance(
     public Task<ReplyHeader> AuthorizeAndGetHeaderAsync(Call call, ByteString name, bool needsAdmin)
     {
         if (needsAdmin)
-            access.Authorize(call, RequiredAccess.Admin(name.ToStringUtf8()));
+            access.Authorize(call, RequiredAccess.Admin(name.DecodeName()));
         else
             access.AuthorizeListing(call);
         return GetHeaderAsync(call, name);
@@ -61,7 +61,7 @@ internal sealed class TableMaintenance(
     /// <param name="revision">The revision to hash, or 0 or less for the newest.</param>
     public async Task<(ReplyHeader Header, ChainHashLookup Chain)> GetChainHashAsync(Call call, ByteString name, long revision)
     {
-        access.Authorize(call, RequiredAccess.ReadAll(name.ToStringUtf8()));
+        access.Authorize(call, RequiredAccess.ReadAll(name.DecodeName()));
         ServedTable table = await GetInitializedTableAsync(call, name);
         ReplyHeader newest = alias.LatestHeader(table);
         ITableReader reader = alias.GetReadSource(table).Group.Reader;
@@ -78,7 +78,7 @@ internal sealed class TableMaintenance(
     /// <param name="revision">The revision to hash, or 0 for the newest.</param>
     public async Task<(ReplyHeader Header, ReplicaHashes[] Nodes)> HashAsync(Call call, ByteString name, ulong revision)
     {
-        access.Authorize(call, RequiredAccess.ReadAll(name.ToStringUtf8()));
+        access.Authorize(call, RequiredAccess.ReadAll(name.DecodeName()));
         ServedTable table = GetTable(name);
         if (revision > long.MaxValue)
             throw ServerError.Invalid("revision must be at most 2^63-1").ToException();
@@ -96,7 +96,7 @@ internal sealed class TableMaintenance(
 
     public async Task<ReplyHeader> MoveLeaderAsync(Call call, ByteString name, ulong nodeId)
     {
-        access.Authorize(call, RequiredAccess.Admin(name.ToStringUtf8()));
+        access.Authorize(call, RequiredAccess.Admin(name.DecodeName()));
         ServedTable table = GetTable(name);
         if (!site.Members.Contains((long)nodeId))
         {
@@ -137,7 +137,7 @@ internal sealed class TableMaintenance(
     /// <returns>A header with the table's revision before the replacement.</returns>
     public async Task<ReplyHeader> AdoptLeaderSiteCopyAsync(Call call, ByteString name, bool waitForCompletion)
     {
-        access.Authorize(call, RequiredAccess.Admin(name.ToStringUtf8()));
+        access.Authorize(call, RequiredAccess.Admin(name.DecodeName()));
         access.CheckTablesToken(call);
         ServedTable table = GetTable(name);
         using CallDeadline deadline = deadlines.Start(call);

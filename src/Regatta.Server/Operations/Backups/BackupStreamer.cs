@@ -75,7 +75,7 @@ internal sealed class BackupStreamer(
     /// </param>
     public async Task ArchiveAsync(Call call, ByteString name, Func<ReplyHeader, ReadOnlyMemory<byte>, long, CancellationToken, Task> send)
     {
-        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.ReadAll(name.ToStringUtf8()));
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.ReadAll(name.DecodeName()));
         await _concurrencyLimiter.RunAsync(GetClientId(call), () => SendArchiveAsync(call, name, reauthorize, send));
     }
 
@@ -89,7 +89,7 @@ internal sealed class BackupStreamer(
         try
         {
             await using BackupTarWriter archive = await BackupTarWriter.OpenAsync(
-                source, name.ToStringUtf8(), time.GetUtcNow(), call.Cancellation)
+                source, name.DecodeName(), time.GetUtcNow(), call.Cancellation)
                 ?? throw ServerError.NotFound("the table was deleted during its backup").ToException();
             using IncrementalHash hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
             long remaining = archive.ArchiveBytes + SHA256.HashSizeInBytes;

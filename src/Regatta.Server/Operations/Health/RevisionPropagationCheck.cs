@@ -31,7 +31,7 @@ internal sealed class RevisionPropagationCheck(
     /// <exception cref="ServerException">The revision is not part of the table's history here, or a pattern matches no site.</exception>
     public async Task<RevisionSitesResponse> WaitForSitesAsync(Call call, RevisionSitesRequest request)
     {
-        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.OnAnyKey(AccessRights.Read, request.Table.ToStringUtf8()));
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.OnAnyKey(AccessRights.Read, request.Table.DecodeName()));
         long startedAt = time.GetTimestamp();
         ulong revision = request.Revision == 0 ? (ulong)alias.LatestHeader(served.Get(request.Table)).Revision : request.Revision;
         while (true)

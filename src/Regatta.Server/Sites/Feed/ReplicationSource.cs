@@ -144,7 +144,7 @@ internal sealed class ReplicationSource(
     public async Task SendBackupAsync(
         Call call, ByteString name, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send, CancellationToken cancellationToken)
     {
-        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.ReadAll(name.ToStringUtf8()));
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.ReadAll(name.DecodeName()));
         access.CheckTablesToken(call);
         ServedTable table = tables.Get(name);
         using (CallDeadline deadline = deadlines.Start(call))
@@ -154,7 +154,7 @@ internal sealed class ReplicationSource(
 
     /// <summary>The catalogue requires no rights, because every site gets it.</summary>
     private static RequiredAccess[] RequiredRights(ByteString name) =>
-        name == CatalogueName ? [] : [RequiredAccess.Replicate(name.ToStringUtf8())];
+        name == CatalogueName ? [] : [RequiredAccess.Replicate(name.DecodeName())];
 
     private async Task SendGoSnapshotAsync(
         ServedTable table, bool isBackup, Action reauthorize, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send,
@@ -246,7 +246,7 @@ internal sealed class ReplicationSource(
     {
         // A relay reports an unknown table as not yet replicated, because only the leader site can know that it does not exist.
         if (!leadership.IsLeaderSite && name != CatalogueName && name.Length <= TableName.MaxLength && tables.Find(name) is null)
-            throw gate.ToError(RelayRefusal.InitialSyncPending, name.ToStringUtf8()).ToException();
+            throw gate.ToError(RelayRefusal.InitialSyncPending, name.DecodeName()).ToException();
         ServedTable table = name == CatalogueName && tables.CloseError is null ? Catalogue : tables.Get(name);
         return GetServeError(table, followedEpoch) is { } refusal ? throw refusal.ToException() : table;
     }

@@ -20,7 +20,7 @@ internal sealed partial class SiteAdmin
     /// <param name="name">The site's name, or its id.</param>
     /// <param name="isForced">Whether to forget the site even if it is unknown or still sends health reports.</param>
     public Task<SiteChange> ForgetAsync(Call call, string name, bool isForced, bool isDryRun) =>
-        ChangeAsync(call, $"forget '{name}'", isDryRun, (policy, sites, change) =>
+        ChangeAsync(call, $"forget '{name.Abbreviate()}'", isDryRun, (policy, sites, change) =>
         {
             SiteReport[] matches = [.. sites.Where(site => site.Name == name || IdOf(site) == name)];
             ILookup<bool, SiteNodeRecord> byIsForgotten =

@@ -48,7 +48,7 @@ internal sealed partial class SiteAdmin(
         });
 
     public Task<SiteChange> UnsetPlacementAsync(Call call, string pattern, bool isDryRun) =>
-        ChangeAsync(call, $"unset '{pattern}'", isDryRun, (policy, sites, change) =>
+        ChangeAsync(call, $"unset '{pattern.Abbreviate()}'", isDryRun, (policy, sites, change) =>
         {
             if (!policy.PlacementsBySitePattern.ContainsKey(pattern))
                 throw ServerError.NotFound(
@@ -62,7 +62,7 @@ internal sealed partial class SiteAdmin(
 
     /// <summary>Accepts the keys that a restore has brought back for the matching sites. The plan names every one of these sites.</summary>
     public Task<SiteChange> AdmitRestoredKeysAsync(Call call, string pattern, bool isDryRun) =>
-        ChangeAsync(call, $"admit '{pattern}'", isDryRun, (policy, _, change) =>
+        ChangeAsync(call, $"admit '{pattern.Abbreviate()}'", isDryRun, (policy, _, change) =>
         {
             if (pattern != "*" && !policy.Invitations.Sites.Any(site => Placement.Matches(pattern, site)))
                 throw ServerError.NotFound(

@@ -37,7 +37,7 @@ internal sealed class SiteInviter(
     /// <returns>One join token for each node listed in the request.</returns>
     public async Task<string[]> InviteAsync(Call call, InviteRequest request)
     {
-        access.AuthorizeAccessChange(call, $"{request.Site} with {request.Nodes.Count} nodes");
+        access.AuthorizeAccessChange(call, $"{request.Site.Abbreviate()} with {request.Nodes.Count} nodes");
         access.CheckTablesToken(call);
         access.ThrowIfOutlivesCaller(call, expiresAt: null, "the certificate of an invited site");
         if (Validate(request) is { } problem)

@@ -41,7 +41,7 @@ internal sealed class SiteRequestHandler(
     public async Task AdmitForwardedCallAsync(Call call, ByteString table)
     {
         // Authorize first, because checking the session token could reveal the table's history to an unauthorized caller.
-        access.Authorize(call, RequiredAccess.Replicate(table.ToStringUtf8()));
+        access.Authorize(call, RequiredAccess.Replicate(table.DecodeName()));
         await sessions.WaitForSessionTableAsync(call, table);
     }
 
@@ -65,7 +65,7 @@ internal sealed class SiteRequestHandler(
     public async Task<ProbeResponse> ProbeWatermarksAsync(Call call, ProbeRequest request)
     {
         served.ThrowIfClosed();
-        access.Authorize(call, RequiredAccess.Replicate(request.Table.ToStringUtf8()));
+        access.Authorize(call, RequiredAccess.Replicate(request.Table.DecodeName()));
         ServedTable table = served.Get(request.Table);
         using CallDeadline deadline = deadlines.Start(call);
         long receivedAt = time.GetTimestamp();
@@ -133,7 +133,7 @@ internal sealed class SiteRequestHandler(
 
     public async Task<AppointResponse> HandOverAsync(Call call, AppointRequest request)
     {
-        access.AuthorizeChangeByRemoteSite(call, AccessRights.Promote, $"the site '{request.Node?.SiteName}' is to lead");
+        access.AuthorizeChangeByRemoteSite(call, AccessRights.Promote, $"the site '{request.Node?.SiteName.Abbreviate()}' is to lead");
         using CallDeadline deadline = deadlines.Start(call);
         return await MapInvalidDataAsync(async () =>
         {
@@ -147,8 +147,8 @@ internal sealed class SiteRequestHandler(
 
     public async Task<BreakResponse> BreakHistoryAsync(Call call, BreakRequest request)
     {
-        access.Authorize(call, RequiredAccess.Replicate(request.Table.ToStringUtf8()));
-        access.AuthorizeChangeByRemoteSite(call, AccessRights.Follow, $"a history break in {request.Table.ToStringUtf8()}");
+        access.Authorize(call, RequiredAccess.Replicate(request.Table.DecodeName()));
+        access.AuthorizeChangeByRemoteSite(call, AccessRights.Follow, $"a history break in {request.Table.DecodeName()}");
         using CallDeadline deadline = deadlines.Start(call);
         return await MapInvalidDataAsync(async () =>
         {

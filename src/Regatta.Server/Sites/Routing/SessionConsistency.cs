@@ -139,7 +139,7 @@ internal sealed class SessionConsistency(
                 await WaitForRecoveryAsync(call, name, seen);
             // Do not throw here if the table was deleted or cannot be served. The read or write that follows reports that error.
             if (await FindAsync(call, name, seen.Number) is not { } table)
-                return catalogue.IsRecreatedSinceDeletion(name.ToStringUtf8(), seen.Revision) ? seen.Revision : 0;
+                return catalogue.IsRecreatedSinceDeletion(name.DecodeName(), seen.Revision) ? seen.Revision : 0;
             ThrowIfReplaced(call, name, table);
             ThrowIfDiscarded(call, name, table, seen.Revision);
             if (session.FindLowest(_historyId, name.Span) is { } lowest)

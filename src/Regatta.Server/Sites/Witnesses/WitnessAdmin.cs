@@ -30,7 +30,8 @@ internal sealed class WitnessAdmin(
         bool isChange = names.Length > 0 || request.Off;
         if (isChange)
         {
-            access.AuthorizeAccessChange(call, $"witnesses [{string.Join(", ", names)}]{(request.DryRun ? " (dry run)" : "")}");
+            access.AuthorizeAccessChange(
+                call, $"witnesses [{string.Join(", ", names).Abbreviate()}]{(request.DryRun ? " (dry run)" : "")}");
             access.CheckTablesToken(call);
         }
         else

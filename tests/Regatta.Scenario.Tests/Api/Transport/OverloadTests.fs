@@ -1,6 +1,7 @@
 /// Memory that no call has reserved.
 module Regatta.Scenario.Tests.OverloadTests
 
+open System.Text.RegularExpressions
 open System.Threading
 open System.Threading.Tasks
 open Expecto
@@ -62,8 +63,19 @@ let private malformed (name: string) (node: Node) =
             channels |> List.iter _.Dispose()
     }
 
+let private hugeName (node: Node) =
+    task {
+        let allocated (metrics: string) = float (Regex.Match(metrics, @"\nregatta_allocated_bytes_total (\S+)").Groups[1].Value)
+        let request = V1.RangeRequest(Table = ByteString.CopyFrom(Array.create 3_000_000 0xFFuy), Key = bytes "a")
+        let! before = node.Metrics()
+        do! V1.KV.KVClient(node.V1).RangeAsync(request, withTestTimeout ()).ResponseAsync |> expectStatus StatusCode.NotFound "the read"
+        let! after = node.Metrics()
+        Expect.isLessThan (allocated after - allocated before) 50e6 "the allocated bytes"
+    }
+
 let tests =
     [ smallNodeTest "a node whose heap is nearly full closes its busiest connection" shedding
+      smallNodeTest "a table name of megabytes is refused without being decoded" hugeName
       for name in [ "Put"; "Watch" ] do
           smallNodeTest $"a request for {name} that cannot be parsed does not stay in memory" (malformed name) ]
     |> List.map Tier.medium
