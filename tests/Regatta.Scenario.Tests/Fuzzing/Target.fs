@@ -64,7 +64,9 @@ type Target(fleet: Fleet) =
 
     let options =
         [ for option, name in [ "tls.cert", "127.0.0.1.crt"; "tls.key", "127.0.0.1.key"; "tls.ca", "ca.crt"; "audit.file", "audit" ] do
-              yield! [ $"--{option}"; file name ] ]
+              yield! [ $"--{option}"; file name ]
+          // A key's history reads the whole changelog. Its cost must not depend on how much earlier attacks have written.
+          yield! [ "--changelog.max-bytes"; string (32 <<< 20) ] ]
 
     let node = fleet.LeaderSite(1, named "home" @ options @ [ "--tls.client-auth"; "false" ]).Head
     let asRoot line = node.Run $"""%s{line} --cacert {file "ca.crt"} --cert {file "root.crt"} --key {file "root.key"}"""
