@@ -32,7 +32,7 @@ internal sealed class PromotionChecks(
     private bool IsWorkingLeaderSite => AcceptsAllWrites(new ChangeWaiter()) && !renewal.IsSuperseded;
 
     // After a start, the other sites must reconnect and compare their histories before they can report a conflict.
-    private bool AwaitsFirstReports => reports.Uptime < StaleConflictReportWindow && leadership.TimeSincePromotion is null
+    private bool AwaitsFirstReports => reports.Uptime < StaleConflictReportWindow
         && catalogue.AllSiteNodes().Any(node => node.Site != leadership.SiteId);
 
     /// <summary>Returns the recovery that an operator's request needs, or null if it needs none.</summary>

@@ -366,8 +366,10 @@ let private untrusted =
             do! ca.RunAsRoot home "kv put tea 4" |> succeeds
         })
 
-let private secondIncident (options: string) =
-    onlySimulated $"`{promote}{options}` also repairs a second incident, and does nothing when repeated" (fun fleet ->
+let private secondIncident (options: string) (restarts: bool) =
+    let moment = if restarts then " right after a start" else ""
+
+    onlySimulated $"`{promote}{options}`{moment} also repairs a second incident, and does nothing when repeated" (fun fleet ->
         task {
             let! home, standby = twoSites fleet 1
 
@@ -375,31 +377,15 @@ let private secondIncident (options: string) =
                 let! _ = rollBack home standby false [ "table create lost"; "kv put key 1 -t lost --wait-for standby" ]
                 do! home.Head.StartUnawareOf [ standby ]
                 do! untilPrints "site promote --force --dry-run" (fun () -> home.Head.Run "status")
+
+                // The node then has no report of the conflict yet.
+                if restarts then
+                    do! stopAll home
+                    do! Fleet.Start home
+
                 do! home.Head.Run(promote + options) |> succeeds
                 let! repeated = home.Head.Run(promote + options)
                 Expect.stringContains repeated.Errors "nothing was changed" "a second run"
-                do! untilPrints "old" (fun () -> standby.Run "kv get key")
-        })
-
-let private conflictAtStart =
-    onlySimulated "a forced promotion right after a start ends a conflict that no site has reported yet" (fun fleet ->
-        task {
-            let! home, standby = twoSites fleet 1
-
-            // The second time, the site is in a forced epoch.
-            for round in 1..2 do
-                let! _ = rollBack home standby true [ "table create lost"; "kv put key 1 -t lost --wait-for standby" ]
-                do! standby.Stop()
-                do! home.Head.Start()
-
-                for number in 1..3 do
-                    do! runAll home.Head.Run [ $"table create other-{round}-{number}"; "kv put other 1" ]
-
-                standby.Launch()
-                do! untilPrints "site promote --force --dry-run" (fun () -> home.Head.Run "status")
-                do! home.Head.Stop()
-                do! home.Head.Start()
-                do! home.Head.Run promote |> succeeds
                 do! untilPrints "old" (fun () -> standby.Run "kv get key")
         })
 
@@ -464,9 +450,9 @@ let tests =
       ownPlannedPromotion
       rebuilt
       untrusted
-      conflictAtStart
-      secondIncident ""
-      secondIncident " --bump-revision 1"
+      secondIncident "" false
+      secondIncident "" true
+      secondIncident " --bump-revision 1" false
       fenced
       rivals true
       rivals false ]
