@@ -63,8 +63,11 @@ public sealed partial class NodeDirectory : IDisposable
     /// <summary>Whether the directory was newly initialized when this instance opened it.</summary>
     public bool IsNew { get; }
 
-    /// <summary>Whether the directory is a copy, and so might lack writes that the node acknowledged after the copy was made.</summary>
-    public bool IsCopy { get; }
+    /// <summary>
+    /// Whether the directory is a copy, and so might lack writes that the node acknowledged after the copy was made. False once
+    /// <c>WipeForRecovery</c> has deleted the copied data.
+    /// </summary>
+    public bool IsCopy { get; private set; }
 
     /// <summary>
     /// False if the directory is a copy, such as a restored backup, and the node has not yet accepted its data with
@@ -238,6 +241,7 @@ public sealed partial class NodeDirectory : IDisposable
 
         Prepare();
         AcceptCopiedDirectory();
+        IsCopy = false;
     }
 
     /// <summary>Close everything in the directory first.</summary>

@@ -257,6 +257,22 @@ let private majority =
             Expect.all nodes (fun node -> not (Directory.Exists(path node "quarantine"))) "nothing is in quarantine"
         })
 
+let private restoredPeer =
+    onRealNodes "a peer that has replaced its copied directory counts for a repair" (fun fleet ->
+        task {
+            let nodes = fleet.LeaderSite(3, [])
+            do! Fleet.Start nodes
+            do! nodes[0].Run "kv put key kept" |> succeeds
+            do! nodes[0].Stop()
+            let restore = nodes[0].CopyDisk()
+            restore ()
+            do! nodes[0].Start()
+            do! nodes[1].Stop()
+            loseLog nodes[1]
+            do! nodes[1].Start()
+            do! waitForOutput "kept" (fun () -> nodes[1].Run "kv get key")
+        })
+
 let private dyingDisk =
     onRealNodes "repeated repairs show in status and metrics, keep one log, and back off" (fun fleet ->
         task {
@@ -284,4 +300,4 @@ let private dyingDisk =
         })
 
 let tests =
-    Tier.medium (testList "damaged files" [ each; testList "lost log" [ lostTail; fence; onlyCopy; majority; dyingDisk ] ])
+    Tier.medium (testList "damaged files" [ each; testList "lost log" [ lostTail; fence; onlyCopy; majority; restoredPeer; dyingDisk ] ])
