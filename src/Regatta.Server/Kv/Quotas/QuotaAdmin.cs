@@ -28,7 +28,7 @@ internal sealed class QuotaAdmin(
 
     public async Task<QuotaChanged> SetAsync(Call call, SizeQuota quota)
     {
-        AdmitChange(call, $"the quota of {quota.Table}: {quota.MaxBytes} bytes");
+        AdmitChange(call, $"the quota of {quota.Table.Abbreviate()}: {quota.MaxBytes} bytes");
         if (quota.MaxBytes < 0)
             throw NegativeLimitError.ToException();
         if (StagedTableNames.IsDraftOrRing(quota.Table))
@@ -45,7 +45,7 @@ internal sealed class QuotaAdmin(
 
     public async Task<QuotaChanged> SetAsync(Call call, WriteRate rate)
     {
-        AdmitChange(call, $"the rate of {rate.Who}: {rate.WritesPerSecond} writes and {rate.BytesPerSecond} bytes per second");
+        AdmitChange(call, $"the rate of {rate.Who.Abbreviate()}: {rate.WritesPerSecond} writes and {rate.BytesPerSecond} bytes per second");
         if (rate.WritesPerSecond < 0 || rate.BytesPerSecond < 0)
             throw NegativeLimitError.ToException();
         if (rate.Who.Length is 0 or > MaxIdentityLength || rate.Who.Any(char.IsControl))

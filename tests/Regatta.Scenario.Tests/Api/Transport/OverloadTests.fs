@@ -68,7 +68,11 @@ let private hugeName (node: Node) =
         let allocated (metrics: string) = float (Regex.Match(metrics, @"\nregatta_allocated_bytes_total (\S+)").Groups[1].Value)
         let request = V1.RangeRequest(Table = ByteString.CopyFrom(Array.create 3_000_000 0xFFuy), Key = bytes "a")
         let! before = node.Metrics()
-        do! V1.KV.KVClient(node.V1).RangeAsync(request, withTestTimeout ()).ResponseAsync |> expectStatus StatusCode.NotFound "the read"
+
+        do!
+            V1.KV.KVClient(node.V1).RangeAsync(request, withTestTimeout ()).ResponseAsync
+            |> expectStatus StatusCode.NotFound "the read"
+
         let! after = node.Metrics()
         Expect.isLessThan (allocated after - allocated before) 50e6 "the allocated bytes"
     }
