@@ -137,13 +137,13 @@ internal sealed partial class SimulatedHost : IGroupRepairs
             throw new IOException("the table has changed during the repair");
         if (!isContained)
             Disk.Quarantine(spec.GroupId, CopyOf(spec.GroupId), new(spec.Name, 1, 0, 0, machine.GetUtcNow()));
-        MemoryState logged = Disk.Tables[spec.GroupId].LoggedAfter(snapshot);
+        StoredTable before = Disk.Tables[spec.GroupId];
         Disk.Damage.Remove(spec.GroupId);
         _groups.GetValueOrDefault(spec.GroupId)?.Restart(snapshot, isContained);
-        Disk.Tables[spec.GroupId] = new StoredTable(snapshot, logged)
+        Disk.Tables[spec.GroupId] = new StoredTable(snapshot, before.LoggedAfter(snapshot))
         {
             HasGoneBack = snapshot.Position.Index < own.Index,
         };
-        applied(new AppliedEntry(spec, logged.Position, Open(snapshot), IsSnapshot: true, decided) { IsRepair = true });
+        applied(new AppliedEntry(spec, before.Logged.Position, Open(snapshot), IsSnapshot: true, decided) { IsRepair = true });
     }
 }
