@@ -83,6 +83,9 @@ internal sealed class RaftLogStore : IDisposable
         RaftLogStore? store = null;
         try
         {
+            // An empty file has no block yet, and the write-ahead log's advance allocation can take all that are free.
+            if (syncCountFile.Count == 0)
+                syncCountFile.Advance(0);
             LogDatabase database = new(directory, options.BlockCacheBytes, BuildSettings(options));
             store = new RaftLogStore(database, syncCountFile, directory, options, failStop, beforeWrite, trace);
             long groupCommits = store.VerifyGroupCommitCount(newestWal);

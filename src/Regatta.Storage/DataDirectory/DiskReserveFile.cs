@@ -22,6 +22,8 @@ public static class DiskReserveFile
         {
             using SafeFileHandle handle = File.OpenHandle(file.FullName, FileMode.Create, FileAccess.Write, preallocationSize: targetBytes);
             RandomAccess.SetLength(handle, targetBytes);
+            DurableFile.Sync(handle, file.FullName);
+            DurableFile.SyncDirectory(root);
         }
         else if (reservedBytes >= targetBytes && freeBytes < targetBytes / 4)
         {
