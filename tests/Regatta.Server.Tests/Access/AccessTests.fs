@@ -200,5 +200,13 @@ let private reservedNames =
         Expect.equal (List.map isAccepted [ "CN=oidc.example.com"; "CN=oidc.ci:bob" ]) [ true; false ] "with a named issuer's prefix"
     }
 
+// These texts are built for the audit log, before the call is authorized.
+let private hugeNames =
+    testCase "the text of a rule or placement stays short if its names have megabytes" (fun () ->
+        let huge = String('x', 4 <<< 20)
+
+        for text in [ string (ruleAt huge huge huge Right.Read); string (Placement(huge, array [ huge ])) ] do
+            Expect.isLessThan text.Length 4096 "characters")
+
 let tests =
-    testList "access" [ reservedNames; decisions; strangers; lockOut; advice; placements; limits; commands; validity; prefixes ]
+    testList "access" [ hugeNames; reservedNames; decisions; strangers; lockOut; advice; placements; limits; commands; validity; prefixes ]
