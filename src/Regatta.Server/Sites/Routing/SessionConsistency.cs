@@ -22,6 +22,9 @@ internal sealed class SessionConsistency(
     ServedTables tables, TableReconciler reconciler, TableCatalogue catalogue, RingAlias alias, CallDeadlinePool deadlines,
     TimeProvider time)
 {
+    private const string MissedRecoveryMessage =
+        "the client has seen the table after a recovery or forced promotion that has not reached this node yet";
+
     private readonly Guid _historyId = catalogue.HistoryId;
 
     /// <summary>
@@ -216,8 +219,7 @@ internal sealed class SessionConsistency(
 
         using CallDeadline deadline = deadlines.Start(call);
         if (!await ChangeWaiter.TryWaitUntilAsync(IsRecovered, time, deadline.Token))
-            throw deadline.NotArrivedError(
-                "the session has seen the table after a recovery or forced promotion that has not reached this node yet");
+            throw deadline.NotArrivedError(MissedRecoveryMessage);
     }
 
     private async ValueTask<ServedTable?> FindAsync(Call call, ByteString name, long number)
@@ -251,6 +253,9 @@ internal sealed class SessionConsistency(
         // lacks that data, or cannot tell which ring the client uses.
         if (choice is not null && (call.IsFromSite || choice.IsAwaitingRing(revision)))
             return;
+        // After a reset, the client would accept the data of a leader site that does not know of its successor.
+        if (choice?.IsFromOtherRing(revision) == true && alias.HasMissedBreak(table, revision))
+            throw ServerError.Unavailable($"{MissedRecoveryMessage}; try again, or read at another site").ToException();
         ITableReader reader = (choice?.Source ?? table).Group.Reader;
         string? reason = reader.MayHaveDiscarded(revision)
             ? $"revision {revision} may have been discarded in a history break (for example, a forced promotion): "

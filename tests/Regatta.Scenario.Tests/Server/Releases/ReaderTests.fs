@@ -66,6 +66,26 @@ let private afterRemoval =
             do! session.ExpectRead(edge, "2")
         })
 
+let private replacedLeader =
+    onlySimulated "a replaced leader site of another ring does not reset a session that has seen its successor" (fun fleet ->
+        task {
+            let! lab, edge = twoSites fleet
+            do! lab.Init(twoRings ())
+            do! edge.WaitForContent("default@world", "a=1")
+            [ lab; edge ] |> List.iter _.Link.Close()
+            do! edge.Run "site promote --force --yes" |> succeeds
+            let session = Session()
+            do! session.ExpectRead(edge, "1")
+
+            for _ in 1..2 do
+                do! expectRefused "has not reached this node" (session.ExpectRead(lab, "1"))
+
+            [ lab; edge ] |> List.iter _.Reconnect()
+            do! untilPrints "Healthy" (fun () -> lab.Run "status")
+            do! expectRefused "another ring" (session.ExpectRead(lab, "1"))
+            do! session.ExpectRead(lab, "1")
+        })
+
 let private otherRing =
     simulated "a revision of another ring is refused in sessions, reads and watches, and the client can start again" (fun fleet ->
         task {
@@ -288,5 +308,5 @@ let private etcdctl =
 let tests =
     testList
         "readers"
-        ([ inUse; contained ]
+        ([ inUse; contained; replacedLeader ]
          @ List.map Tier.medium ([ afterRemoval; otherRing; resumed; underLoad; plainHttp; etcdctl ] @ endings))
