@@ -65,6 +65,7 @@ type item struct{ Key, Value string }
 
 type event struct {
 	Kind, Detail string
+	Code         string
 	Item         item
 	Revision     int64
 	More         bool
@@ -77,9 +78,11 @@ func (m *mirror) run(nodes []string) {
 	if err := m.load(); err != nil && !errors.Is(err, os.ErrNotExist) {
 		log.Printf("ignoring %s: %v", m.file, err)
 	}
-	for i := 0; ; i = (i + 1) % len(nodes) {
-		err := m.follow(nodes[i])
-		log.Printf("leaving %s: %v", nodes[i], err)
+	for i := 0; ; {
+		if err := m.follow(nodes[i]); err != nil {
+			log.Printf("leaving %s: %v", nodes[i], err)
+			i = (i + 1) % len(nodes)
+		}
 		time.Sleep(time.Duration(rand.Int63n(int64(m.backoff))))
 		if m.backoff *= 2; m.backoff > m.timeout {
 			m.backoff = m.timeout
@@ -87,7 +90,7 @@ func (m *mirror) run(nodes []string) {
 	}
 }
 
-// follow lists the keys, and watches them until the node fails.
+// follow lists the keys, and watches them until the node fails. It returns nil if they must be listed again, as after a promotion.
 func (m *mirror) follow(node string) error {
 	latest, eventID, err := m.listKeys(node)
 	if err != nil {
@@ -106,6 +109,8 @@ func (m *mirror) follow(node string) error {
 		switch {
 		case err != nil:
 			return err
+		case e.Kind == "error" && e.Code == "history_gone":
+			return nil
 		case e.Kind == "error":
 			return errors.New(e.Detail)
 		case e.Kind == "put":

@@ -37,18 +37,24 @@ function use(settings) {
 
 async function run(nodes) {
   await load()
-  for (let i = 0; ; i = (i + 1) % nodes.length) {
-    await follow(nodes[i]).catch(error => console.error(`leaving ${nodes[i]}: ${error.message || error.code}`))
+  for (let i = 0; ; ) {
+    try {
+      await follow(nodes[i])
+    } catch (error) {
+      console.error(`leaving ${nodes[i]}: ${error.message || error.code}`)
+      i = (i + 1) % nodes.length
+    }
     await sleep(Math.random() * backoff)
     backoff = Math.min(2 * backoff, timeout)
   }
 }
 
-/** Lists the keys, and watches them until the node fails. */
+/** Lists the keys, and watches them until the node fails. Returns if they must be listed again, as after a promotion. */
 async function follow(node) {
   const { values, page, session } = await listKeys(node)
   let revision, rejection, mustAnswer
   for await (const [kind, event] of readEvents(await call('GET', node, 'watch', { prefix, after: page.event_id }))) {
+    if (kind === 'error' && event.code === 'history_gone') return
     if (kind === 'error') throw new Error(event.detail)
     if (kind === 'put') put(values, event.item)
     if (kind === 'delete') values.delete(event.item.key)

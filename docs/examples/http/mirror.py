@@ -52,18 +52,25 @@ class Mirror:
         self.load()
         for node in itertools.cycle(nodes):
             try:
-                self.follow(node)
+                while True:
+                    self.follow(node)
+                    self.pause()
             except Exception as error:
                 log.warning("leaving %s: %s", node, error)
-            time.sleep(random.uniform(0, self.backoff))
-            self.backoff = min(2 * self.backoff, TIMEOUT)
+            self.pause()
+
+    def pause(self):
+        time.sleep(random.uniform(0, self.backoff))
+        self.backoff = min(2 * self.backoff, TIMEOUT)
 
     def follow(self, node):
-        """Lists the keys, and watches them until the node fails."""
+        """Lists the keys, and watches them until the node fails. Returns if they must be listed again, as after a promotion."""
         values, page, session = self.list_keys(node)
         revision = None
         with self.call("GET", node, "watch", {"prefix": self.prefix, "after": page["event_id"]}) as stream:
             for kind, event in read_events(stream):
+                if kind == "error" and event["code"] == "history_gone":
+                    return
                 if kind == "error":
                     raise ConnectionError(event["detail"])
                 if kind == "put":

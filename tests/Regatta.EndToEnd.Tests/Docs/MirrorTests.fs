@@ -250,6 +250,16 @@ let private promotion =
         toNew.ForwardTo(Some follower.Ports.Rest)
         mirrors.ExpectNext [ "a", "3" ])
 
+let private promotedSite =
+    case "stay at a site that is promoted by force, although the old leader site answers" InProcess (fun fleet ->
+        let leader, follower = twoSites fleet
+        use mirrors = new Mirrors(fleet, [ follower.Rest; leader.Rest ], [ "MIRROR_TIMEOUT=600" ])
+        mirrors.ExpectNext [ "a", "1" ]
+        [ leader; follower ] |> List.iter _.Link.Close()
+        run leader "kv put a 2"
+        List.iter (run follower) [ "site promote --force --yes"; "kv put a 3" ]
+        mirrors.ExpectNext [ "a", "3" ])
+
 let private rings =
     case "repeat their answer to a restarted node, and move to another ring only if it is up to date" InProcess (fun fleet ->
         let leader, follower = twoSites fleet
@@ -318,4 +328,4 @@ let tests =
     testList
         "mirrors in Python, Node.js and Go"
         [ changes
-          testList "faults" [ pages; frozen; stale; lastGoodCopy; damagedSession; restore; promotion; rings; releases ] ]
+          testList "faults" [ pages; frozen; stale; lastGoodCopy; damagedSession; restore; promotion; promotedSite; rings; releases ] ]
