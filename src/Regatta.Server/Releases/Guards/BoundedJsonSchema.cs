@@ -13,7 +13,7 @@ namespace Regatta.Server.Releases.Guards;
 /// JsonSchema.Net has no limits of its own. So each keyword that can recurse or backtrack is replaced by a <see cref="WorkLimiter"/>, which
 /// counts the work and then runs the original. Other inputs can still end the process, so only a <see cref="SchemaWorker"/> uses this.
 /// </remarks>
-internal sealed partial class BoundedJsonSchema
+internal sealed class BoundedJsonSchema
 {
     // Limits the number of $refs, because JsonSchema.Net resolves them recursively while parsing, before our work limits apply.
     private const int MaxReferences = 256;
@@ -53,7 +53,7 @@ internal sealed partial class BoundedJsonSchema
             if (CountReferences(root) > MaxReferences)
                 throw new FormatException($"it uses $ref more than {MaxReferences} times; use fewer references");
             _schema = JsonSchema.Build(root, CreateIsolatedOptions(DialectOf(root)));
-            AddLimiters();
+            ReplaceKeywords();
         }
         catch (Exception e) when (IsBadInput(e))
         {
@@ -143,17 +143,13 @@ internal sealed partial class BoundedJsonSchema
         return failed.InstanceLocation.SegmentCount == 0 ? reason : $"at {failed.InstanceLocation}: {reason}";
     }
 
-    /// <summary>Adds a timeout. Also keeps <c>$</c> from matching before a final newline, as ECMA-262 demands and .NET does not.</summary>
-    private static Regex PreparePattern(Regex pattern) => new(
-        EscapeOrClassOrEndAnchor().Replace(pattern.ToString(), static token => token.Value == "$" ? @"(?!\n\z)$" : token.Value),
-        pattern.Options & ~RegexOptions.Compiled, RegexTimeout);
+    private static Regex PreparePattern(Regex pattern) =>
+        new(EcmaScriptPattern.Translate(pattern.ToString()), pattern.Options & ~RegexOptions.Compiled, RegexTimeout);
 
-    [GeneratedRegex(@"\\.|\[\^?\]?(?>\\.|[^\]\\])*\]|\$", RegexOptions.Singleline)]
-    private static partial Regex EscapeOrClassOrEndAnchor();
-
-    private void AddLimiters()
+    private void ReplaceKeywords()
     {
-        BuildOptions options = CreateIsolatedOptions(new Dialect(_limiter));
+        StringLengthKeyword length = new();
+        BuildOptions options = CreateIsolatedOptions(new Dialect(_limiter, length));
         HashSet<JsonSchemaNode> seen = [];
         Stack<JsonSchemaNode> pending = new([_schema.Root]);
         while (pending.TryPop(out JsonSchemaNode? node))
@@ -164,10 +160,13 @@ internal sealed partial class BoundedJsonSchema
             {
                 KeywordData keyword = node.Keywords[i];
                 Array.ForEach(keyword.Subschemas, pending.Push);
-                if (!PrepareAndCheckNeedsLimiter(keyword))
+                string? replacement = keyword.Handler.Name is "minLength" or "maxLength" ? length.Name
+                    : PrepareAndCheckNeedsLimiter(keyword) ? _limiter.Name
+                    : null;
+                if (replacement is null)
                     continue;
                 // Only JsonSchema.Net can construct a KeywordData, so get one by parsing a one-keyword schema.
-                node.Keywords[i] = JsonSchema.FromText($$"""{"{{_limiter.Name}}": true}""", options).Root.Keywords[0];
+                node.Keywords[i] = JsonSchema.FromText($$"""{"{{replacement}}": true}""", options).Root.Keywords[0];
                 node.Keywords[i].Value = keyword;
             }
         }
