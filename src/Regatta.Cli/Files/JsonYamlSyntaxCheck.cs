@@ -1,4 +1,5 @@
 using System.Text.RegularExpressions;
+using System.Text.Unicode;
 using Google.Protobuf;
 using Regatta.Cli.Running;
 using Regatta.Cli.Settings;
@@ -9,14 +10,18 @@ namespace Regatta.Cli.Files;
 /// <summary>Checks that a JSON or YAML file parses. The web console's syntax.js accepts and rejects the same files.</summary>
 internal static partial class JsonYamlSyntaxCheck
 {
+    private const string FixHint = "fix the file, or add --no-validate";
+
     /// <summary>Checks a file according to its extension. Other kinds of files pass.</summary>
     /// <param name="lenientJson">Whether to treat .json like .jsonc.</param>
     /// <returns>False if the file is a template that is not valid YAML yet.</returns>
     /// <exception cref="CommandException">The file has a syntax error.</exception>
     public static bool Validate(string path, ByteString content, bool lenientJson)
     {
+        if (ConfigParser.IsYaml(path) && FindForbiddenYamlCharacter(path, content) is { } character)
+            throw SyntaxError(character, FixHint);
         if (FindError(path, content) is { } problem)
-            return IsTemplate(path, content) ? false : throw SyntaxError(problem, "fix the file, or add --no-validate");
+            return IsTemplate(path, content) ? false : throw SyntaxError(problem, FixHint);
         bool isStrictJson = ConfigParser.IsJson(path) && !StrictJson.IsLenientName(path) && !lenientJson;
         if (isStrictJson && StrictJson.FindViolation(content.Span) is { } violation)
         {
@@ -47,11 +52,25 @@ internal static partial class JsonYamlSyntaxCheck
         }
     }
 
+    /// <summary>YamlDotNet accepts any character, but the parsers of Python and Go refuse these.</summary>
+    private static string? FindForbiddenYamlCharacter(string path, ByteString content)
+    {
+        if (!Utf8.IsValid(content.Span))
+            return $"{path}: invalid YAML: invalid UTF-8";
+        string text = DecodeText(content);
+        return NonPrintableRegex().Match(text) is { Success: true, Index: var index }
+            ? $"{path}, line {text.AsSpan(0, index).Count('\n') + 1}: invalid YAML: control character U+{(int)text[index]:X4}"
+            : null;
+    }
+
     /// <summary>Whether a YAML file looks like an unrendered Helm, Jinja or ERB template.</summary>
     private static bool IsTemplate(string path, ByteString content) =>
         ConfigParser.IsYaml(path) && TemplateTagRegex().IsMatch(YamlBlockScalarRegex().Replace(DecodeText(content), ""));
 
     private static string DecodeText(ByteString content) => content.ToStringUtf8().TrimStart('\uFEFF');
+
+    [GeneratedRegex(@"[^\t\n\r -~\x85\xA0-\uFFFD]")]
+    private static partial Regex NonPrintableRegex();
 
     /// <summary>
     /// Matches template tags, such as <c>{{</c>, in the places where they break YAML: at the start of a line or value, or inside a quoted

@@ -102,6 +102,10 @@ internal static partial class ConfigParser
             // For some unclosed brackets, YamlDotNet throws InvalidOperationException, which does not include a position.
             throw new FormatException($"{path}, line {parser.Current?.End.Line ?? 1}: invalid YAML; check for a missing ] or }}", e);
         }
+        catch (ArgumentOutOfRangeException e)
+        {
+            throw new FormatException($@"{path}, line {parser.Current?.End.Line ?? 1}: invalid YAML; check for a \U above 0010FFFF", e);
+        }
     }
 
     /// <param name="start">The position to report in errors. For a value in a map, this is the position of its key.</param>

@@ -4,6 +4,7 @@ import * as cm from './vendor/codemirror.js'
 /** @import { Diagnostic } from '@codemirror/lint' */
 
 const templateTag = /^[ \t-]*([^\s:#]+:[ \t]+)?(\{\{|\{%|<%|"[^"\n]*\{\{[^}"\\\n]*")/m
+const nonPrintable = /[^\t\n\r -~\x85\xA0-\uFFFD]/
 const blockScalar = /^( *)[\w.-]+: [|>][-+]?\r?\n(\1 [^\n]*\n?|\r?\n)*/gm
 
 /** @param {string} text @param {number} from @param {number} to @param {string} message @returns {Diagnostic} */
@@ -67,6 +68,8 @@ export function indented(json) {
 
 /** @param {string} text */
 export function yamlProblems(text) {
+  const at = text.search(nonPrintable)
+  if (at >= 0) return [problem(text, at, at + 1, 'control character')]
   for (;;) {
     const documents = cm.parseAllDocuments(text, { prettyErrors: false })
     const errors = documents.flatMap(parsed => parsed.errors)
@@ -80,7 +83,7 @@ export function yamlProblems(text) {
  * Whether Helm, Jinja or ERB still have to turn the text into YAML.
  * @param {string} text
  */
-export const isTemplate = text => templateTag.test(text.replace(blockScalar, '')) && yamlProblems(text).length > 0
+export const isTemplate = text => !nonPrintable.test(text) && templateTag.test(text.replace(blockScalar, '')) && yamlProblems(text).length > 0
 
 /**
  * Kubernetes accepts any indentation inside quotes. This joins the lines of the first value that the parser has cut short.

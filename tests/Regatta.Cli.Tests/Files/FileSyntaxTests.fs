@@ -35,6 +35,9 @@ let private yaml =
     [ "a:\n  b: \"one\n  two\"\n  c: \"three\r\nfour\"\n  d: 'five\n  six'\n", "valid"
       "a:\n  b: \"one\n  two\"\n  c: d: e\n", "invalid"
       "a: \"open\nb: 1\n", "invalid"
+      "a: \"\\UFFFFFFFF\"\n", "invalid"
+      "a: 1\n\000\000", "invalid"
+      "a: \"\027[0m\"\n", "invalid"
       "a: \"open\nb: \"closed\"\n", "invalid"
       "a: \"{{ $labels.pod }} is down\"\nb: Pod {{ $labels.pod }}\n", "valid"
       "a: \"{{ $labels.pod }} is down\"\nb: Pod {{ $labels.pod }}\nc: [\n", "invalid"
@@ -73,6 +76,12 @@ let private optIn =
         shell.Write [ "in/a.json", "{} {}" ]
         shell.ExpectFailure(ExitCode.Usage, "apply ~/in -y", "text after the end")
         File.WriteAllBytes(shell.Path "in/a.json", [| 0x22uy; 0xFCuy; 0x22uy |])
+        shell.ExpectFailure(ExitCode.Usage, "apply ~/in -y", "invalid UTF-8"))
+
+let private encoding =
+    oneSite "apply refuses YAML that is not UTF-8" (fun shell ->
+        shell.Write [ "in/a.yaml", "" ]
+        File.WriteAllBytes(shell.Path "in/a.yaml", Array.append "a: "B [| 0xFCuy |])
         shell.ExpectFailure(ExitCode.Usage, "apply ~/in -y", "invalid UTF-8"))
 
 let private guard =
@@ -115,4 +124,4 @@ let private console =
 
         Expect.equal (each (List.map fst formats) "syntax.indented(text)") formats "formatting")
 
-let all = testList "file syntax" [ commands; optIn; Tier.medium guard; Tier.medium console ]
+let all = testList "file syntax" [ commands; optIn; encoding; Tier.medium guard; Tier.medium console ]

@@ -4,7 +4,6 @@ using Regatta.Cli.Commands.Releases;
 using Regatta.Cli.Files;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
-using Regatta.Cli.Settings;
 using Regatta.Client;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.V1;
@@ -140,7 +139,7 @@ internal static class ApplyFilesCommand
     {
         if (!Directory.Exists(path))
         {
-            if (changes.Length > 0 && ConfigParser.IsJson(path))
+            if (changes.Length > 0)
                 JsonYamlSyntaxCheck.Validate(path, ByteString.CopyFromUtf8(FileArgumentReader.ReadText(path)), lenientJson);
             return;
         }
