@@ -255,7 +255,7 @@ public static partial class OptionCatalog
         Option("etcd.reads", OptionKinds.Text, o => o.Etcd.UsesSiteLocalReads ? "site" : "global", (o, v) =>
             o with { Etcd = o.Etcd with { UsesSiteLocalReads = v == "site" } },
             "What etcd clients read unless they request a serializable read: global (everything the leader site has committed) or site "
-                + "(this site's copy). Follower sites only.",
+                + "(this site's copy, which can be stale even at a leader site, if that is cut off and has been replaced).",
             ValidateGlobalOrSite),
         Option("etcd.has-leader", OptionKinds.Text, o => o.Etcd.RequireLeaderIncludesLeaderSite ? "global" : "site", (o, v) =>
             o with { Etcd = o.Etcd with { RequireLeaderIncludesLeaderSite = v == "global" } },
