@@ -7,12 +7,15 @@ open System.Runtime.InteropServices
 open Microsoft.Win32.SafeHandles
 open Expecto
 
-module private Ioctl =
+module private Libc =
     [<DllImport("libc", SetLastError = true)>]
     extern int ioctl(SafeFileHandle file, unativeint request, int& argument)
 
     [<DllImport("libc", SetLastError = true)>]
     extern nativeint ``open``(string path, int flags)
+
+    [<DllImport("libc")>]
+    extern int fallocate(SafeFileHandle file, int mode, int64 offset, int64 length)
 
     /// The kernel's EXT4_IOC_SHUTDOWN / FS_IOC_SHUTDOWN.
     let shutdown = 0x8004587dun
@@ -48,13 +51,13 @@ type Ext4Disk(megabytes: int) =
 
     /// From here on nothing reaches the disk, and every write and sync of it fails.
     member _.CutPower() =
-        use directory = new SafeFileHandle(Ioctl.``open`` (mount, 0), true)
+        use directory = new SafeFileHandle(Libc.``open`` (mount, 0), true)
 
         if directory.IsInvalid then raise (Win32Exception(Marshal.GetLastPInvokeError()))
 
-        let mutable argument = Ioctl.withoutFlush
+        let mutable argument = Libc.withoutFlush
 
-        if Ioctl.ioctl (directory, Ioctl.shutdown, &argument) <> 0 then raise (Win32Exception(Marshal.GetLastPInvokeError()))
+        if Libc.ioctl (directory, Libc.shutdown, &argument) <> 0 then raise (Win32Exception(Marshal.GetLastPInvokeError()))
 
     /// Power is back: the file system replays its journal. Nothing may have files open in it.
     member _.Restore() =
@@ -73,14 +76,19 @@ type Ballast(directory: string) =
 
     /// Takes space until no more than so many bytes are left.
     member ballast.FillLeaving(freeBytes: int64) =
-        let toFill = ballast.FreeBytes - freeBytes
-        let currentSize = if File.Exists file then FileInfo(file).Length else 0L
-
-        if toFill > 0L then
-            // Blocks that are promised to a file are gone for all others, without a byte's being written. What the file system does not promise, writes take.
-            Machine.run (TimeSpan.FromMinutes 1.0) "fallocate" [ "-o"; string currentSize; "-l"; string toFill; file ] |> ignore
-
         use file = new FileStream(file, FileMode.Append, FileAccess.Write, FileShare.None, 1)
+
+        // A node can allocate a file after a measurement. So the large step leaves a margin, and small steps take the rest.
+        let allocateMore () =
+            let excess = ballast.FreeBytes - freeBytes
+            let step = max (excess - (64L <<< 20)) (min excess (1L <<< 20))
+            step > 0L && Libc.fallocate (file.SafeFileHandle, 0, file.Length, step) = 0
+
+        while allocateMore () do
+            ()
+
+        // Writes take what the file system does not allocate in advance.
+        file.Position <- file.Length
         let block = Array.zeroCreate<byte> 65536
         let mutable full = false
 
