@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using Regatta.Raft.Loop;
 using Regatta.Storage;
+using Regatta.Storage.Files;
 using Regatta.Storage.Rocks;
 
 namespace Regatta.RaftLog.Log;
@@ -16,6 +17,7 @@ internal sealed class RaftLogStore : IDisposable
             + "Otherwise promote another site, or restore a backup.";
 
     private const int VerifyStepBytes = 1 << 20;
+    private const int MinWalAllocationBytes = 1 << 20;
 
     private static readonly byte[] MaxKey = LogKey.Of(long.MaxValue, long.MaxValue);
 
@@ -86,10 +88,12 @@ internal sealed class RaftLogStore : IDisposable
             // An empty file has no block yet, and the write-ahead log's advance allocation can take all that are free.
             if (syncCountFile.Count == 0)
                 syncCountFile.Advance(0);
-            LogDatabase database = new(directory, options.BlockCacheBytes, BuildSettings(options));
+            LogDatabase database = new(directory, options.BlockCacheBytes, BuildSettings(options, FreeSpace.BytesAvailable(directory)));
             store = new RaftLogStore(database, syncCountFile, directory, options, failStop, beforeWrite, trace);
             long groupCommits = store.VerifyGroupCommitCount(newestWal);
             ManifestSeal.Write(directory);
+            // This empty write allocates the write-ahead log. Later, that could take the space of a table that is being opened.
+            database.Write();
             trace?.RecordStarted(groupCommits);
             store._writer.Start(groupCommits);
             return store;
@@ -241,11 +245,13 @@ internal sealed class RaftLogStore : IDisposable
         _syncCountFile.Dispose();
     }
 
-    private static string[] BuildSettings(RaftLogOptions options) =>
+    private static string[] BuildSettings(RaftLogOptions options, long freeBytes) =>
     [
         "create_if_missing=true", "paranoid_checks=true", "compression=kNoCompression",
         $"write_buffer_size={options.WriteBufferBytes}", $"max_write_buffer_number={options.MaxWriteBuffers}",
-        $"max_total_wal_size={options.MaxTotalWalBytes}", $"max_open_files={options.MaxOpenFiles}",
+        // RocksDB allocates up to this much of its write-ahead log in advance. If that does not fit, ext4 gives it every free block.
+        $"max_total_wal_size={Math.Min(options.MaxTotalWalBytes, Math.Max(freeBytes / 4, MinWalAllocationBytes))}",
+        $"max_open_files={options.MaxOpenFiles}",
         // A compaction allocates each file in advance, also on a nearly full disk.
         "target_file_size_base=16M", "block_based_table_factory.block_size=32K",
         // Each group appends to its own key range. This hint lets RocksDB search for the insert position from the group's last inserted

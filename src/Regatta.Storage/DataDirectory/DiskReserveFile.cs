@@ -33,7 +33,7 @@ public static class DiskReserveFile
     }
 
     /// <summary>Deletes the file if a start might need its space.</summary>
-    internal static void ReleaseForStart(string root)
+    public static void ReleaseForStart(string root)
     {
         if (!File.Exists(PathIn(root)) || FreeSpace.BytesAvailable(root) >= MaxBytes)
             return;

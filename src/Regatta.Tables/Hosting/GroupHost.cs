@@ -152,6 +152,8 @@ public sealed class GroupHost : IGroupHost
             RaftLogStore log = await Task
                 .Run(() => logRepair.OpenAsync(failStop, trace, environment, cancellationToken), CancellationToken.None)
                 .ConfigureAwait(false);
+            // The log has allocated its files, and another program may have filled the disk meanwhile.
+            DiskReserveFile.ReleaseForStart(dir.Root);
             DiskSpaceMonitor disk = new(options.LowWaterBytes, () => FreeSpace.BytesAvailable(dir.Root));
             disk.RefreshLevel();
             SiteNetwork? network =

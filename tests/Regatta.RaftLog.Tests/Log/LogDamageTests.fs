@@ -142,6 +142,15 @@ let private damage =
                       Expect.isTrue refused $"byte {position}"
               }
 
+          taskCase "the counter of synced group commits has its disk space before the first write"
+          <| fun () ->
+              task {
+                  use directory = new TemporaryDirectory()
+                  let path = directory.Sub "log"
+                  let! length = withStore path (fun _ -> Task.FromResult(FileInfo(Path.Combine(path, "SYNCED")).Length))
+                  Expect.equal length 16L "bytes"
+              }
+
           taskCase "a truncated write-ahead log is refused"
           <| fun () ->
               task {

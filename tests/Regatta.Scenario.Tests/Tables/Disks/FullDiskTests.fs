@@ -211,6 +211,29 @@ let private filledLeader =
             do! expectRevocation fleet leader leader
         }
 
+let private startWithoutReserve =
+    onDisks "a node without a reserve file starts with less space than a write-ahead log usually takes" [ 600 ]
+    <| fun fleet disks ->
+        task {
+            let! leader = leaderWithTable fleet (dataDirOn disks.Head)
+            do! leader.Stop()
+            File.Delete(Path.Combine(disks.Head.Path, "data", "reserve"))
+            Ballast(disks.Head.Path).FillLeaving(15L * megabyte)
+            leader.Launch(dataDirOn disks.Head)
+            do! waitForValue leader "big" "kept --consistency site" "before"
+            Expect.isGreaterThan (Ballast(disks.Head.Path).FreeBytes) megabyte "free bytes"
+        }
+
+let private reserveAfterPowerLoss =
+    onDisks "the reserve file survives a power loss" [ 600 ]
+    <| fun _ disks ->
+        task {
+            Regatta.Storage.DataDirectory.DiskReserveFile.Adjust(disks.Head.Path, 500L * megabyte, 256L * megabyte)
+            disks.Head.CutPower()
+            disks.Head.Restore()
+            Expect.equal (FileInfo(Path.Combine(disks.Head.Path, "reserve")).Length) (128L * megabyte) "its length"
+        }
+
 let private largeCompaction valueBytes =
     onDisks $"a compaction of {valueBytes}-byte values that does not fit is aborted, and the node goes on" [ 450 ]
     <| fun fleet disks ->
@@ -265,7 +288,9 @@ let private real =
       largeSnapshot
       filledFollower 1
       filledFollower 3
-      filledLeader ]
+      filledLeader
+      startWithoutReserve
+      reserveAfterPowerLoss ]
     @ List.map largeCompaction [ 10_000; 1_000_000 ]
 
 let tests = testList "full disks" [ simulatedSites; Tier.medium (testSequenced (testList "real" real)) ]
