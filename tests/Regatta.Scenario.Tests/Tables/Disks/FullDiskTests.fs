@@ -219,7 +219,7 @@ let private startWithoutReserve =
             do! leader.Stop()
             File.Delete(Path.Combine(disks.Head.Path, "data", "reserve"))
             Ballast(disks.Head.Path).FillLeaving(15L * megabyte)
-            leader.Launch(dataDirOn disks.Head)
+            leader.Launch()
             do! waitForValue leader "big" "kept --consistency site" "before"
             Expect.isGreaterThan (Ballast(disks.Head.Path).FreeBytes) megabyte "free bytes"
         }
