@@ -95,8 +95,10 @@ let private follow (clients: EtcdClient array) (observations: Observations) (ran
                             if events |> List.exists (fun event -> event.Kv.Key = endKey) then
                                 isOver <- true
                                 isRunning <- false
-            with :? RpcException as error when isNodeLossError error ->
-                ()
+            with
+            | :? RpcException as error when isNodeLossError error -> ()
+            // If the connection breaks during WriteAsync, gRPC does not wrap the error.
+            | :? IO.IOException -> ()
     }
 
 /// How often an object was written since it was created.
