@@ -53,6 +53,13 @@ public readonly record struct HistoryBreak(long Revision, long RevisionBeforeBre
         return Math.Max(clockRevision, knownRevision + (followsClock ? SmallRevisionJump : RevisionJump));
     }
 
+    /// <summary>Chooses the revision for a break that skips no lost writes, so that <c>highestRevision</c> is known for certain.</summary>
+    /// <remarks>
+    /// It ignores the clock. Otherwise, a leader site that does not know of its successor would jump above the successor's revisions.
+    /// </remarks>
+    public static long ChooseNearestRevision(long highestRevision) =>
+        highestRevision + (highestRevision >= MinTargetRevision ? SmallRevisionJump : RevisionJump);
+
     /// <summary>
     /// Whether <c>revision</c> is far enough above <c>knownRevision</c> to indicate a history break between them, rather than ordinary
     /// writes.

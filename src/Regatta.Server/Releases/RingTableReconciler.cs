@@ -129,7 +129,7 @@ internal sealed partial class RingTableReconciler(
         // the highest ring revision first, so that no number is used twice. Add RevisionStride, because a ring table might still apply one
         // more command.
         long highestRevision = staged.GetRingTables(table).Select(static ring => ring.Group.Reader.Revision).Append(decision.Mark).Max();
-        await breaks.EnsureBreakAboveAsync(table, (ulong)(highestRevision + StagedRevisionScheme.RevisionStride), mayBreak: true, deadline);
+        await breaks.EnsureBreakAboveRingsAsync(table, highestRevision + StagedRevisionScheme.RevisionStride, deadline);
         using StagedView view = StagedTables.OpenView(table);
         if (view.ReadDecision()?.Mark == decision.Mark)
             ThrowIfFailed(await table.Group.ProposeAsync(RingCommands.Unstage(view), deadline.Token), deadline);

@@ -75,30 +75,13 @@ internal sealed partial class HistoryBreakProposer(
     /// Whether a new break is allowed. False if the requesting site is untrusted, because a break ends all locks and watches of the table.
     /// </param>
     /// <exception cref="ServerException">The break was refused, or timed out.</exception>
-    public async Task EnsureBreakAboveAsync(ServedTable table, ulong revision, bool mayBreak, CallDeadline deadline)
-    {
-        // A watch that saw the last discarded write resumes at revision + 1. The history break must come after that, so that the watch runs
-        // into it.
-        long next = (long)Math.Min(revision, long.MaxValue - 1) + 1;
-        await table.Group.BarrierBeforeWriteAsync(deadline);
-        while (table.Group.Reader.Break.Revision is var lastBreak && lastBreak <= next)
-        {
-            gate.ThrowUnlessWritable(table);
-            if (!mayBreak)
-            {
-                conflicts.Record(
-                    $"a site without the right 'promote' asks for a history break; if you trust it, {EpochConflictTracker.Advice}");
-                throw UntrustedSiteError.ToException();
-            }
+    public Task EnsureBreakAboveAsync(ServedTable table, ulong revision, bool mayBreak, CallDeadline deadline) =>
+        EnsureBreakAsync(table, revision, known => mayBreak ? GetBreakRevision(known, bump: 0) : throw RefuseUntrustedSite(), deadline);
 
-            long target = GetBreakRevision(Math.Max(next, table.Group.Reader.Revision), bump: 0);
-            ProposalOutcome outcome = await ProposeAsync(
-                table.Name, table.Group, new BreakCommand(target, default, table.Incarnation) { PreviousBreakRevision = lastBreak },
-                deadline.Token);
-            if (outcome.Result is null)
-                throw RaftErrors.FromProposal(outcome, deadline);
-        }
-    }
+    /// <summary>Ensures that a staged table has a history break past the highest revision of its rings.</summary>
+    /// <exception cref="ServerException">The break was refused, or timed out.</exception>
+    public Task EnsureBreakAboveRingsAsync(ServedTable table, long revision, CallDeadline deadline) =>
+        EnsureBreakAsync(table, (ulong)revision, HistoryBreak.ChooseNearestRevision, deadline);
 
     public async Task<ProposalOutcome> ProposeAsync(
         string table, ITableGroup group, BreakCommand command, CancellationToken cancellationToken)
@@ -110,6 +93,31 @@ internal sealed partial class HistoryBreakProposer(
         if (outcome.Result is ReplicatedResult { IsApplied: true })
             LogBreak(table, command.TargetRevision);
         return outcome;
+    }
+
+    /// <param name="chooseTarget">Returns the revision to jump to, given the highest one that the break must skip.</param>
+    private async Task EnsureBreakAsync(ServedTable table, ulong revision, Func<long, long> chooseTarget, CallDeadline deadline)
+    {
+        // A watch that saw the last discarded write resumes at revision + 1. The history break must come after that, so that the watch runs
+        // into it.
+        long next = (long)Math.Min(revision, long.MaxValue - 1) + 1;
+        await table.Group.BarrierBeforeWriteAsync(deadline);
+        while (table.Group.Reader.Break.Revision is var lastBreak && lastBreak <= next)
+        {
+            gate.ThrowUnlessWritable(table);
+            long target = chooseTarget(Math.Max(next, table.Group.Reader.Revision));
+            ProposalOutcome outcome = await ProposeAsync(
+                table.Name, table.Group, new BreakCommand(target, default, table.Incarnation) { PreviousBreakRevision = lastBreak },
+                deadline.Token);
+            if (outcome.Result is null)
+                throw RaftErrors.FromProposal(outcome, deadline);
+        }
+    }
+
+    private ServerException RefuseUntrustedSite()
+    {
+        conflicts.Record($"a site without the right 'promote' asks for a history break; if you trust it, {EpochConflictTracker.Advice}");
+        return UntrustedSiteError.ToException();
     }
 
     [LoggerMessage(LogLevel.Information,

@@ -86,6 +86,28 @@ let private replacedLeader =
             do! session.ExpectRead(lab, "1")
         })
 
+let private removalAtReplacedLeader =
+    onlySimulated "release remove at a replaced leader site neither strands its sessions nor resets the successor's" (fun fleet ->
+        task {
+            let! lab, edge = twoSites fleet
+            do! lab.Init(twoRings ())
+            do! edge.WaitForContent("default@world", "a=1")
+            [ lab; edge ] |> List.iter _.Link.Close()
+            do! edge.Run "site promote --force --yes" |> succeeds
+            let fromLab, fromEdge = Session(), Session()
+            do! fromEdge.ExpectRead(edge, "1")
+            do! expectRefused "has not reached this node" (fromEdge.ExpectRead(lab, "1"))
+            do! lab.Run "release remove default --yes" |> succeeds
+            let! _ = lab.Put("a", "discarded")
+            do! fromLab.ExpectRead(lab, "discarded")
+
+            do! expectRefused "may have been discarded" (fromLab.ExpectRead(edge, "1"))
+            do! fromLab.ExpectRead(edge, "1")
+
+            for _ in 1..2 do
+                do! expectRefused "the session requires" (fromEdge.ExpectRead(lab, "1"))
+        })
+
 let private otherRing =
     simulated "a revision of another ring is refused in sessions, reads and watches, and the client can start again" (fun fleet ->
         task {
@@ -308,5 +330,5 @@ let private etcdctl =
 let tests =
     testList
         "readers"
-        ([ inUse; contained; replacedLeader ]
+        ([ inUse; contained; replacedLeader; removalAtReplacedLeader ]
          @ List.map Tier.medium ([ afterRemoval; otherRing; resumed; underLoad; plainHttp; etcdctl ] @ endings))
