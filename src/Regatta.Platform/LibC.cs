@@ -15,6 +15,7 @@ internal static partial class LibC
     internal const int LockExclusiveNonBlocking = 2 | 4;
     internal const short PollWritable = 4;
     internal const int SignalHangup = 1;
+    internal const int SignalBrokenPipe = 13;
     internal const nint DefaultSignalAction = 0;
 
     internal const int LinuxFadviseDontNeed = 4;

@@ -12,9 +12,9 @@ public static class Shell
     public static string DefaultEditor => OperatingSystem.IsWindows() ? "notepad" : "vi";
 
     /// <summary>Starts a command in the shell, with the file's path appended as its last argument.</summary>
-    public static Process Start(string command, string file) => OperatingSystem.IsWindows()
-        ? Process.Start("cmd", $"/s /c \"{command} \"{file}\"\"")
-        : Process.Start("/bin/sh", ["-c", $"{command} \"$1\"", "sh", file]);
+    public static Process Start(string command, string file) => ChildProcess.Start(OperatingSystem.IsWindows()
+        ? new("cmd", $"/s /c \"{command} \"{file}\"\"")
+        : new("/bin/sh", ["-c", $"{command} \"$1\"", "sh", file]));
 
     public static bool HasProgram(string directory, string name) =>
         File.Exists(Path.Combine(directory, OperatingSystem.IsWindows() ? name + ".exe" : name));

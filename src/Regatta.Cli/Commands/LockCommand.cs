@@ -7,6 +7,7 @@ using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 using Regatta.Client;
+using Regatta.Platform;
 
 namespace Regatta.Cli.Commands;
 
@@ -89,7 +90,7 @@ internal static class LockCommand
     {
         try
         {
-            return Process.Start(startInfo)!;
+            return ChildProcess.Start(startInfo);
         }
         catch (Win32Exception e)
         {

@@ -3,6 +3,7 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Runtime.Versioning;
 using Regatta.Cli.Running;
+using Regatta.Platform;
 
 namespace Regatta.Cli.Files;
 
@@ -65,7 +66,7 @@ internal sealed class SyncHook(string option, string command, TimeSpan timeout, 
             startInfo.Environment[name] = value;
         try
         {
-            return Process.Start(startInfo)!;
+            return ChildProcess.Start(startInfo);
         }
         catch (Win32Exception e)
         {

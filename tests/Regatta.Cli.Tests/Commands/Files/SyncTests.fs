@@ -167,6 +167,13 @@ let private lostDirectory =
         shell.Do "sync ~/emptied --once"
         Expect.equal (shell.Files "emptied") [ "a", "damaged" ] "the files after a restart")
 
+let private brokenPipe =
+    oneSite "SIGPIPE ends a command of sync or lock, as it does in a shell" (fun shell ->
+        shell.Write [ "hook", "kill -PIPE $$" ]
+        shell.Do "kv put a 1"
+        shell.ExpectFailure(ExitCode.Failed, "sync ~/out --once --exec sh<~/hook", "exited with code 141")
+        Expect.equal (shell.Run "lock a -- sh ~/hook").Code 141 "the exit code of lock")
+
 let private exec =
     oneSite "--exec runs once per change, and again after a failure even if no node answers" (fun shell ->
         let syncOnce = $"sync ~/out --once {hook shell}"
@@ -307,6 +314,7 @@ let all =
           ownership
           lostDirectory
           exec
+          brokenPipe
           check
           lagging
           Tier.medium withoutShell
