@@ -34,7 +34,7 @@ internal static class CommandLine
             ThrowIfValueIsOption(parsed);
             if (FindUnknownOption(parsed) is { } unknownOption)
                 return ReportUnknownOption(unknownOption, parsed, context);
-            if (parsed.Action is ParseErrorAction)
+            if (parsed.Action is ParseErrorAction || HasUnknownCommand(parsed))
                 return ReportParseError(parsed, context);
             using StreamWriter output = new(context.Output, leaveOpen: true);
             InvocationConfiguration configuration = new()
@@ -132,6 +132,10 @@ internal static class CommandLine
         [['-', ..], ..] => arguments.Contains(RunNodeCommand.LeaderCommandName) || arguments.Contains(RunNodeCommand.FollowerCommandName),
         [string first, ..] => first.StartsWith("[suggest", StringComparison.Ordinal),
     };
+
+    // The parser ignores errors if it sees --help, and would print the help of the parent command.
+    private static bool HasUnknownCommand(ParseResult parsed) =>
+        parsed.Action is HelpPage && parsed.UnmatchedTokens.Count > 0 && parsed.CommandResult.Command.Subcommands.Count > 0;
 
     private static int ReportParseError(ParseResult parsed, CommandContext context)
     {

@@ -34,6 +34,8 @@ let private wrong =
             use! site = FakeSite.start ()
             do! expectUsage site "`regatta kv` has no command gte; did you mean get?" [ "kv"; "gte"; "a" ]
             do! expectUsage site "`regatta` has no command kw; did you mean kv?" [ "kw" ]
+            do! expectUsage site "`regatta` has no command kw; did you mean kv?" [ "help"; "kw" ]
+            do! expectUsage site "`regatta kv` has no command gte; did you mean get?" [ "kv"; "gte"; "--help" ]
             do! expectUsage site "specify exactly one of `KEY`" [ "kv"; "get" ]
             do! expectUsage site "KEY is missing\n  see `regatta kv put --help`" [ "kv"; "put" ]
             do! expectUsage site "is not a duration from 1ms to 1d" [ "site"; "invite"; "shop"; "--ttl"; "48h" ]
