@@ -32,7 +32,12 @@ internal sealed class Http2PrefaceAwaitingStream(Stream inner) : NonSeekableStre
         }
         catch (IOException e) when (TlsFailure.Describe(e) is null)
         {
-            string hint = connection is SslStream { LocalCertificate: null } ? "; the server may require a client certificate" : "";
+            string hint = connection switch
+            {
+                SslStream { LocalCertificate: null } => "; the server may require a client certificate",
+                SslStream => "; the server may have refused the client certificate as revoked, expired or untrusted",
+                _ => "",
+            };
             throw new ConnectException(ConnectPhase.Http2Preface, $"HTTP/2 preface failed: connection closed{hint}", e);
         }
 

@@ -52,6 +52,8 @@ let private clients =
             Expect.stringContains revocation.Errors "still accept this key" "the warning"
             let! after = listAs opened.Current.Invoker
             Expect.equal (before, after = StatusCode.OK) (StatusCode.OK, false) "calls on an open connection"
+            let identity = $"--cacert {stolen.Authorities} --cert {stolen.Certificate} --key {stolen.Key}"
+            do! home.Run $"table list {identity}" |> expectFailure "refused the client certificate"
 
             for file, error in [ "root.crt", "would lock you out"; "127.0.0.1.crt", "the key of the node"; "ca.crt", "of a CA" ] do
                 do! tls.Run(home, $"access revoke --certificate {tls.File file} *") |> expectFailure error
