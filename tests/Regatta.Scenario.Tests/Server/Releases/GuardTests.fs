@@ -74,6 +74,8 @@ let private schemas =
       "accepts a newline for a dot with the flag s", """{"items": {"pattern": "^(?s:.+)$"}}""", """["a\nb"]""", ""
       "counts a no-break space as white space", """{"items": {"pattern": "^(\\S+|[^\\s]+|[\\S]+)$"}}""", """["a\u00a0b"]""", "at /0: "
       "accepts white space in classes", """{"items": {"pattern": "^\\s[\\s-a][\\S.]\\\\s[\\\\s]$"}}""", """["\ufeff-é\\ss"]""", ""
+      "refuses a Turkish letter as a word character", """{"items": {"pattern": "^(\\w|[\\w]|[^\\W])$"}}""", """["İ"]""", "at /0: "
+      "accepts word characters in classes", """{"items": {"pattern": "^\\w+\\W+[\\w-.][\\W]$"}}""", """["aZ_9İ^`[-/"]""", ""
       "counts combining marks for maxLength", """{"items": {"maxLength": 2}}""", """["e\u0301\u0301"]""", "at most 2"
       "counts code points for lengths", """{"items": {"minLength": 3, "maxLength": 3}}""", """["😀\r\n", 7]""", ""
       "refuses a short string", """{"items": {"minLength": 2}}""", """["😀"]""", "at least 2"
