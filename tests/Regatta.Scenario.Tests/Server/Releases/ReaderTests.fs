@@ -1,6 +1,7 @@
 /// What readers of a staged table see under its own name, through each API.
 module Regatta.Scenario.Tests.Releases.ReaderTests
 
+open System
 open System.Diagnostics
 open System.IO
 open System.Net
@@ -97,6 +98,8 @@ let private removalAtReplacedLeader =
             let fromLab, fromEdge = Session(), Session()
             do! fromEdge.ExpectRead(edge, "1")
             do! expectRefused "has not reached this node" (fromEdge.ExpectRead(lab, "1"))
+            // The clock must be well past the promotion's revision.
+            do! Task.Delay(TimeSpan.FromSeconds 5., clock ())
             do! lab.Run "release remove default --yes" |> succeeds
             let! _ = lab.Put("a", "discarded")
             do! fromLab.ExpectRead(lab, "discarded")
