@@ -67,14 +67,21 @@ let private afterRemoval =
             do! session.ExpectRead(edge, "2")
         })
 
+/// Two sites in different rings. The second has replaced the first, which does not know that.
+let private splitSites fleet =
+    task {
+        let! lab, edge = twoSites fleet
+        do! lab.Init(twoRings ())
+        do! edge.WaitForContent("default@world", "a=1")
+        [ lab; edge ] |> List.iter _.Link.Close()
+        do! edge.Run "site promote --force --yes" |> succeeds
+        return lab, edge
+    }
+
 let private replacedLeader =
     onlySimulated "a replaced leader site of another ring does not reset a session that has seen its successor" (fun fleet ->
         task {
-            let! lab, edge = twoSites fleet
-            do! lab.Init(twoRings ())
-            do! edge.WaitForContent("default@world", "a=1")
-            [ lab; edge ] |> List.iter _.Link.Close()
-            do! edge.Run "site promote --force --yes" |> succeeds
+            let! lab, edge = splitSites fleet
             let session = Session()
             do! session.ExpectRead(edge, "1")
 
@@ -90,11 +97,7 @@ let private replacedLeader =
 let private removalAtReplacedLeader =
     onlySimulated "release remove at a replaced leader site neither strands its sessions nor resets the successor's" (fun fleet ->
         task {
-            let! lab, edge = twoSites fleet
-            do! lab.Init(twoRings ())
-            do! edge.WaitForContent("default@world", "a=1")
-            [ lab; edge ] |> List.iter _.Link.Close()
-            do! edge.Run "site promote --force --yes" |> succeeds
+            let! lab, edge = splitSites fleet
             let fromLab, fromEdge = Session(), Session()
             do! fromEdge.ExpectRead(edge, "1")
             do! expectRefused "has not reached this node" (fromEdge.ExpectRead(lab, "1"))
