@@ -22,8 +22,8 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     public BackedUpCatalogue? Catalogue { get; init; }
 
     /// <summary>
-    /// Replaces <c>Catalogue</c> if damaged tables were left out. With a <c>Catalogue</c>, 1.0.0-rc.1 would take the backup for complete
-    /// and those tables for deleted, and would prune their last copies.
+    /// Replaces <c>Catalogue</c> if damaged tables were left out. A backup with a <c>Catalogue</c> counts as complete, so
+    /// pruning would take those tables for deleted, and delete their last copies.
     /// </summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public IncompleteSite? Incomplete { get; init; }
@@ -140,11 +140,11 @@ public sealed record BackedUpCatalogue(ulong Revision, ImmutableArray<string> Ru
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public string? Quotas { get; init; }
 
-    /// <summary>See <see cref="AccessCopy.Invitations"/>. Null if there are none, and in backups of version 1.0.0-rc.1.</summary>
+    /// <summary>See <see cref="AccessCopy.Invitations"/>. Null if there are none.</summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public IReadOnlyDictionary<string, string>? Invitations { get; init; }
 
-    /// <summary>See <see cref="AccessCopy.Placements"/>. Null if there are none, and in backups of version 1.0.0-rc.1.</summary>
+    /// <summary>See <see cref="AccessCopy.Placements"/>. Null if there are none.</summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public IReadOnlyList<string>? Placements { get; init; }
 

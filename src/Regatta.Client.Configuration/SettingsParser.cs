@@ -34,9 +34,6 @@ internal static class SettingsParser
             if (ParseJson(value, out string error) is { } document)
             {
                 Flatten(IsRootDocument(name) ? "" : FileStem(name) ?? name, document, settings);
-                // 1.0.0-rc.1 kept this extension in the section's name.
-                if (StrictJson.IsLenientName(name))
-                    Flatten(name, document, settings);
             }
             else if (name.EndsWith(JsonExtension, StringComparison.OrdinalIgnoreCase) || LooksLikeObject(value))
             {

@@ -1,4 +1,3 @@
-using Grpc.Core;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Client;
@@ -61,9 +60,7 @@ public sealed class AccessCalls
         CreateTokenRequest request = new() { Who = who, TtlMs = (ulong)ttl.TotalMilliseconds };
         CreateTokenResponse response =
             await _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).CreateTokenAsync(request, options), token);
-        return response.ExpiryMs != 0 ? response.Token : throw new RegattaException(
-            FailureKind.Refused, StatusCode.FailedPrecondition,
-            "the node runs an older version, and created a permanent token, which is not shown", "upgrade all nodes first");
+        return response.Token;
     }
 
     /// <summary>Makes all nodes refuse every certificate with the given key, for good.</summary>

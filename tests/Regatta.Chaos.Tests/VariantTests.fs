@@ -71,7 +71,7 @@ let private upgrade =
 
 let private names =
     testCase "the faults that an upgrade or a soak names exist" (fun () ->
-        let selected = Nemeses.select (Upgrade.faultsForNewNodes @ Soak.faultsForAllNodes @ Soak.faultsForUnmeasuredNodes)
+        let selected = Nemeses.select (Soak.faultsForAllNodes @ Soak.faultsForUnmeasuredNodes)
         Expect.isOk (Result.map ignore selected) "the names")
 
 let tests = testList "variants" (names :: soak @ upgrade)

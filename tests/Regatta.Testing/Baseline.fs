@@ -10,7 +10,7 @@ open Expecto
 /// A test's assembly is in tests/PROJECT/bin/CONFIGURATION/FRAMEWORK.
 let directory = Path.GetFullPath(Path.Combine(AppContext.BaseDirectory, "../../../../baselines"))
 
-/// The version of this build, such as 1.0.0-rc.1.
+/// The version of this build, such as 1.0.0-rc.2.
 let version =
     let attribute = Assembly.GetExecutingAssembly().GetCustomAttribute<AssemblyInformationalVersionAttribute>()
     (nonNull attribute).InformationalVersion.Split('+')[0]

@@ -70,7 +70,6 @@ type Host(nodeId: NodeId, storage: Storage, start: unit -> NodeStartInfo, clockI
 
     /// From its next start on, the node runs this program.
     member _.UpgradeTo(regatta: string) = upgrade <- Some regatta
-    member _.IsUpgraded = upgrade.IsSome
 
     /// Until its next start the process may exit if it prints one of these texts.
     member _.AllowExit(message: string) = expectedExit <- Some message

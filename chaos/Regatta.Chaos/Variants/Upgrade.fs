@@ -13,9 +13,6 @@ type Step =
 /// The versions that a node reported, and how many calls of clients it answered with each.
 type NodeUpgrade = { OldVersion: string; NewVersion: string; OldAnswers: int64; NewAnswers: int64 }
 
-/// 1.0.0-rc.1 repairs no damaged file, may stop if its disk is full, and empties its changelog if its clock jumps by years.
-let faultsForNewNodes = [ "damaged-log"; "truncated-log"; "bit-rot"; "follower-disks-full"; "clock-years" ]
-
 /// One follower site goes before the leader site and the others after it, so each version follows the other, and hands over to it.
 let steps (topology: Topology) =
     let upgrade site = List.map UpgradeNode (topology.NodesOf site)
@@ -124,7 +121,6 @@ type private Upgrader(run: RunContext, regatta: string, length: TimeSpan) =
 /// `previous` and `regatta` are the paths of the old program and the new one.
 let variant (previous: string) (regatta: string) (length: TimeSpan) =
     let start (run: RunContext) =
-        run.Journal.Log("left out for nodes of the old version: " + String.concat ", " faultsForNewNodes)
         let upgrader = Upgrader(run, regatta, length)
 
         Task.FromResult
@@ -135,5 +131,4 @@ let variant (previous: string) (regatta: string) (length: TimeSpan) =
 
     { Variant.plain with
         Configure = fun options -> { options with Regatta = previous }
-        Adapt = fun nemesis -> if List.contains nemesis.Name faultsForNewNodes then Nemesis.onlyAt _.IsUpgraded nemesis else nemesis
         Start = start }

@@ -125,13 +125,10 @@ internal static class AccessCommands
 
     private static IEnumerable<object?[]> GetCredentialRows(ListAccessResponse reply)
     {
-        // Version 1.0.0-rc.1 lists only the owners.
-        foreach (TokenInfo token in reply.TokenDetails.Count > 0 ? reply.TokenDetails : reply.Tokens.Select(WithoutExpiry))
+        foreach (TokenInfo token in reply.TokenDetails)
             yield return ["token", token.Who, token.ExpiryMs == 0 ? null : FormatTime(token.ExpiryMs)];
         foreach (string hash in reply.RevokedKeys)
             yield return ["revoked key", hash, null];
-
-        static TokenInfo WithoutExpiry(string identity) => new() { Who = identity };
 
         static string FormatTime(long milliseconds) => ResultPrinter.FormatTime(DateTimeOffset.FromUnixTimeMilliseconds(milliseconds));
     }

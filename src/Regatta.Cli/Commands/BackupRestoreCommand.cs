@@ -157,10 +157,6 @@ internal static class BackupRestoreCommand
         {
             return await run.Client.Backups.RestoreAccessAsync(new() { Access = copy, DryRun = isDryRun }, token);
         }
-        catch (RegattaException e) when (e.Status == StatusCode.InvalidArgument && copy.Rules.Count == 0 && isDryRun)
-        {
-            return new() { Notes = { "the node runs an older version, which does not restore joined sites and their table limits" } };
-        }
         catch (RegattaException e) when (e.Status == StatusCode.PermissionDenied)
         {
             // A site without rules allows everything, so this site already has rules and there is nothing to install. Continue, because the

@@ -20,7 +20,7 @@ internal static class CertificateKeyRevocation
         AccessChanged response = await run.Client.Access.RevokeKeyAsync(new() { KeyHash = hash }, token);
         await run.PrintFieldsAsync(("key", hash), ("revision", response.Revision));
         run.Warn(
-            "sites that are cut off, and nodes that run 1.0.0-rc.1, still accept this key",
+            "sites that are cut off still accept this key",
             "if it is a node's key, so do clients and nodes with an empty data directory; to protect them, replace the CA");
     }
 

@@ -5,7 +5,7 @@ namespace Regatta.Cli.Commands;
 
 internal static class DryRunCheck
 {
-    /// <summary>Lets the nodes make all checks of a request, without the change. Only warns if a node is too old for that.</summary>
+    /// <summary>Lets the nodes make all checks of a request, without the change. Only warns if Go Regatta would get the request.</summary>
     /// <param name="send">Sends the real request with the given client. The reply is empty.</param>
     /// <exception cref="RegattaException">The real request would fail in the same way.</exception>
     public static Task CheckAsync(this CommandInvocation run, Func<RegattaClient, Task> send) =>
@@ -22,7 +22,7 @@ internal static class DryRunCheck
         {
             run.Warn(
                 "not all checks were made, so the change may still be refused",
-                "a full check needs nodes newer than 1.0.0-rc.1, from this site to the leader site");
+                "a full check is impossible while this site or its leader site runs Go Regatta");
         }
     }
 }

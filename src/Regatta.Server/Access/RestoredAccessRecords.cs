@@ -31,10 +31,9 @@ internal sealed record RestoredAccessRecords(
         }
         catch (InvalidDataException e)
         {
-            // For a backup without rules, INVALID_ARGUMENT tells the command that the node runs 1.0.0-rc.1.
             string message = $"cannot restore the backup's access rules, because one is invalid: {e.Message.TrimEnd('.')}; "
                 + "to skip the rules, restore with --without-access-rules";
-            throw (copy.Rules.Count > 0 ? ServerError.Invalid(message) : ServerError.FailedPrecondition(message)).ToException();
+            throw ServerError.Invalid(message).ToException();
         }
     }
 

@@ -4,10 +4,7 @@ using Regatta.Server.Calls;
 namespace Regatta.Server.Access;
 
 /// <summary>A bearer token, as the catalogue and backups know it. Immutable.</summary>
-/// <remarks>
-/// The expiry is part of the id, so that no copy of a token can lose it. Version 1.0.0-rc.1 takes the whole id for a hash. It therefore
-/// never accepts an expiring token, but still deletes, backs up and restores it.
-/// </remarks>
+/// <remarks>The expiry is part of the id, so that no copy of a token can lose it.</remarks>
 /// <param name="Id">The token's hash. If the token expires, an @ and the time in Unix milliseconds follow.</param>
 internal sealed record StoredToken(string Id, string Hash, Caller Owner)
 {

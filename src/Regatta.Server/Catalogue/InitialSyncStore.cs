@@ -163,7 +163,7 @@ internal sealed class InitialSyncStore
 
 /// <summary>The content of <c>arrivals.json</c>, which tracks the initial sync of tables copied from another site.</summary>
 /// <param name="Groups">For each table, by Raft group id, the revision at which its initial sync is complete.</param>
-/// <param name="Names">The table names, by Raft group id. Null in the files of 1.0.0-rc.1.</param>
+/// <param name="Names">The table names, by Raft group id. Null counts as empty.</param>
 internal sealed record InitialSyncFile(
     bool IsNew, Dictionary<long, long> Groups, bool HadCatalogue = false, Dictionary<long, string>? Names = null);
 

@@ -7,7 +7,7 @@ namespace Regatta.Server.Catalogue;
 /// <param name="ClockOffset">The sum of all <c>--bump-revision</c> values so far. See <see cref="HistoryBreak.ChooseRevision"/>.</param>
 /// <param name="Bump">The <c>--bump-revision</c> of this recovery.</param>
 /// <param name="Floors">The history breaks that this recovery requires. Null if it began an epoch, which requires them itself.</param>
-/// <param name="Promotions">The latest forced promotions. 1.0.0-rc.1 records none.</param>
+/// <param name="Promotions">The latest forced promotions. Null if there were none.</param>
 internal sealed record RecoveryRecord(
     int Format, long ClockOffset, long Bump,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] BreakFloors? Floors = null,

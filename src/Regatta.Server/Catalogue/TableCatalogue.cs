@@ -318,9 +318,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     {
         byte[] key = CatalogueKeys.SiteNodeKey(node.Site, node.NodeId);
         byte[] record = CatalogueRecordCodec.Encode(node);
-        // Keep an equal record of 1.0.0-rc.1. Otherwise old and new nodes would overwrite each other's at every gossip call.
-        if (Group.Reader.Get(key, withValue: true) is not { Found: true, Value.Span: var stored }
-            || !(stored.SequenceEqual(record) || stored.SequenceEqual(CatalogueRecordCodec.Encode(node with { IsChecked = false }))))
+        if (Group.Reader.Get(key, withValue: true) is not { Found: true, Value.Span: var stored } || !stored.SequenceEqual(record))
             await Group.ProposeAsync(new PutCommand(key, record, WantPrevious: false), cancellationToken);
     }
 

@@ -173,7 +173,7 @@ internal sealed class ReleaseOperations(
             throw ServerError.FailedPrecondition(
                 "you must be authenticated to set a release plan that requires a second person's approval; "
                 + "set up access rules and use a certificate or token, or remove 'second-person' from the plan").ToException();
-        // Store the default, because a plan without the field counts as one of 1.0.0-rc.1.
+        // Store the default, because a plan without the field is lenient.
         if (plan.Guards is { Schemas.Count: > 0, HasLenientJson: false })
             plan.Guards.LenientJson = false;
         await _schemaGuard.ThrowIfInvalidAsync(plan, deadline.Token);

@@ -39,13 +39,9 @@ internal sealed partial class TableMarkerProposer(
         return mightMark ? ChangeWaiter.FallbackPollInterval : Timeout.InfiniteTimeSpan;
     }
 
-    // Any node proposes a plain break, because the table's Raft leader might run 1.0.0-rc.1, which knows no floors.
-    private TableMarker MarkerToPropose(SiteState site, ServedTable table) =>
-        gate.Recovery.MarkerFor(site, gate.EpochStateOf(table), !leadership.HasEnteredEpoch(table) && directory.MayLackWrites) switch
-        {
-            TableMarker.Break when table.Group.LeaderNodeId != 0 => TableMarker.Break,
-            var marker => table.Group.LeaderNodeId == options.RaftNodeId ? marker : TableMarker.None,
-        };
+    private TableMarker MarkerToPropose(SiteState site, ServedTable table) => table.Group.LeaderNodeId == options.RaftNodeId
+        ? gate.Recovery.MarkerFor(site, gate.EpochStateOf(table), !leadership.HasEnteredEpoch(table) && directory.MayLackWrites)
+        : TableMarker.None;
 
     private async ValueTask ProposeAsync(SiteState site, ServedTable table, CancellationToken cancellationToken)
     {

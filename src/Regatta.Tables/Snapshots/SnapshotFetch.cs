@@ -62,7 +62,7 @@ internal sealed partial class SnapshotFetch(
     }
 
     /// <summary>
-    /// Checks every block. The manifest's hashes show only that the files are the sender's, and 1.0.0-rc.1 sends them unchecked.
+    /// Checks every block. The manifest's hashes show only that the files are the sender's, which can be damaged after its own check.
     /// </summary>
     private void Verify(SnapshotManifest manifest)
     {

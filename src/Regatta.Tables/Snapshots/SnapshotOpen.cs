@@ -20,7 +20,7 @@ internal readonly record struct SnapshotOpenRequest(long MinIndex, long MinRevis
     private const int MinRevisionOffset = 1 + sizeof(long);
     private const int StagedHashOffset = MinRevisionOffset + sizeof(long);
 
-    /// <summary>Selects the table's current state without its history and deleted keys. 1.0.0-rc.1 refuses such a request.</summary>
+    /// <summary>Selects the table's current state without its history and deleted keys.</summary>
     public static UInt128 CompactedSentinelHash => UInt128.MaxValue - 1;
 
     public bool IsCompacted => StagedHash == CompactedSentinelHash;

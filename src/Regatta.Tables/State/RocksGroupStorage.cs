@@ -161,8 +161,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
         bool hasMore = _store.WithStore(store =>
         {
             store.CompactIfDue();
-            return store.MergeSmallFiles(FreeBytes) || (!_isDiskLow() && store.UpgradeNextFile(_directory.ScratchPath, FreeBytes))
-                || store.IsSweepingHistory;
+            return store.MergeSmallFiles(FreeBytes) || store.IsSweepingHistory;
         });
         RemoveObsolete();
         return hasMore;

@@ -23,7 +23,7 @@ internal static class LargeBenchmark
 
           --keys N            The largest table. [100000000; for imports, 1000000]
           --regatta PATH      The build to measure. [the package of the last commit]
-          --baseline PATH     For imports: a build that imports one record at a time, such as 1.0.0-rc.1.
+          --baseline PATH     For imports: a build that imports one record at a time, such as commit 828d5175.
           --etcd PATH         For reads: adds etcd.
           --go-regatta PATH   For reads: adds Go Regatta.
           --load-seconds S    How long each of these two may load. It also stops when its heap has half of the memory. [600]

@@ -135,7 +135,7 @@ let private apiserver =
                   $"shows '{expected}' kubectl get {objects} -o 'jsonpath={path}'" ])
 
 let private upgrade =
-    testCase "the Helm chart upgrades a release of 1.0.0-rc.1 with its values, or says what to set" (fun () ->
+    testCase "the Helm chart upgrades a release of 1.0.0-rc.2 with its values" (fun () ->
         use scratch = new TempDirectory()
         let install (name: string) (set: string) = $"helm install {name} {scratch.PathOf chart} --set '{set}'"
         let options = "kubectl get configmap/eu-regatta -o 'jsonpath={.data}'"
@@ -143,7 +143,7 @@ let private upgrade =
         inCluster
             scratch
             [ "start_apiserver"
-              $"git archive $(git log -1 --format=%%H -- tests/baselines/data/1.0.0-rc.1.zip) {chart} | tar -xC {scratch.Path}"
+              $"git archive $(git log -1 --format=%%H -- tests/baselines/data/1.0.0-rc.2.zip) {chart} | tar -xC {scratch.Path}"
               install "eu" "tls.certManager.issuer.name=a,serviceMonitor.enabled=true,podSpec.priorityClassName=high"
               $"before=$({options})"
               for flag in [ "--reuse-values"; "--reset-then-reuse-values" ] do
@@ -151,9 +151,10 @@ let private upgrade =
                   $"shows \"$before\" {options}"
                   "shows high kubectl get statefulset/eu-regatta -o 'jsonpath={.spec.template.spec.priorityClassName}'"
                   "kubectl get poddisruptionbudget/eu-regatta"
-              install "us" @"tls.secretName=a,role=follower,config.replication\.leader-address=https://a:8444"
-              $"helm upgrade us {chart} --reuse-values 2>&1 | grep 'UPGRADE FAILED.*set externalAccess.hosts'"
-              $"helm upgrade us {chart} --reuse-values --set 'externalAccess.hosts={{us.example.com}}'"
+              install
+                  "us"
+                  @"tls.secretName=a,role=follower,config.replication\.leader-address=https://a:8444,externalAccess.hosts={us.example.com}"
+              $"helm upgrade us {chart} --reuse-values"
               "shows 'LoadBalancer 8444' kubectl get service/us-regatta-external-0 -o 'jsonpath={.spec.type} {.spec.ports[0].port}'" ])
 
 /// The page's commands, for one busy machine. What it keeps in /tmp is in the scratch directory.

@@ -49,7 +49,7 @@ let private forwardedChanges (fleet: Fleet) =
 let private leaderSiteChanges =
     [ "table revert plain --to 1"; "limit set table-size plain 1MiB"; "limit set write-rate app 1/s" ]
 
-let private expectNoChange (fleet: Fleet) (leader: Node) (followers: Node list) (isChecked: bool) =
+let private expectNoChange (fleet: Fleet) (leader: Node) (followers: Node list) =
     task {
         let state () =
             [ "table log plain"; "limit list"; "release log default"; "kv get a -t default@draft" ]
@@ -65,7 +65,7 @@ let private expectNoChange (fleet: Fleet) (leader: Node) (followers: Node list) 
             for command in forwardedChanges fleet @ (if node = leader then leaderSiteChanges else []) do
                 let! outcome = node.Run $"{command} --dry-run"
                 Expect.equal outcome.Code ExitCode.Ok $"{command}: {outcome.Errors}"
-                Expect.equal (outcome.Errors.Contains "not all checks were made") (not isChecked) $"{command}: {outcome.Errors}"
+                Expect.isFalse (outcome.Errors.Contains "not all checks were made") $"{command}: {outcome.Errors}"
 
         do! leader.Run $"""backup restore {fleet.Path "backups"} --tables plain --replace --dry-run""" |> succeeds
         let! after = state ()
@@ -78,17 +78,7 @@ let private passes =
             let! leader = fleet.Leader(named "home")
             let! relay = Trees.startFollowerOf fleet "relay" [ leader ] []
             let! shop = Trees.startFollowerOf fleet "shop" [ relay ] (Trees.withoutRouteTo [ leader ])
-            do! expectNoChange fleet leader [ relay; shop ] true
-        })
-
-let private older =
-    onProcesses "change nothing at an older build, and warn that checks are missing" (fun fleet ->
-        task {
-            let leader = fleet.LeaderSite(1, named "home").Head
-            leader.Program <- UpgradeTests.olderBuild ()
-            do! leader.Start()
-            let! follower = fleet.Follower leader
-            do! expectNoChange fleet leader [ follower ] false
+            do! expectNoChange fleet leader [ relay; shop ]
         })
 
 let private refusals =
@@ -156,5 +146,4 @@ let private space =
             do! expectBothRefuse leader [ import, "disk" ]
         })
 
-let tests =
-    testList "dry runs" [ Tier.medium passes; Tier.medium refusals; Tier.medium rights; Tier.medium space; Tier.long older ]
+let tests = testList "dry runs" [ Tier.medium passes; Tier.medium refusals; Tier.medium rights; Tier.medium space ]

@@ -110,7 +110,7 @@ let private sites =
         })
 
 /// The program of an older build.
-let olderBuild () =
+let private olderBuild () =
     match Environment.GetEnvironmentVariable "REGATTA_TEST_PREVIOUS" with
     | null
     | "" -> skiptest "REGATTA_TEST_PREVIOUS does not name the program of an older build; use tests/run upgrade"

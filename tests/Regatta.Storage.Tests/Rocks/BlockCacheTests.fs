@@ -2,7 +2,6 @@
 module Regatta.Storage.Tests.BlockCacheTests
 
 open System
-open System.IO
 open Expecto
 open Regatta.Storage
 open Regatta.Storage.Rocks
@@ -11,7 +10,6 @@ open Regatta.Storage.Tests
 
 let private keys = 60_000
 let private key (number: int) = $"key-%08d{number}"
-let private unlimitedSpace () = Int64.MaxValue
 
 let private fill (store: TableStore) count =
     let random = Random 1
@@ -25,35 +23,10 @@ let private fill (store: TableStore) count =
     store.Flush()
     Store.compact store
 
-/// Makes the store write its files as 1.0.0-rc.1 did.
-let private useUnpartitionedFilters (store: TableStore) =
-    let mutable error = 0n
-    let names, values = [| "block_based_table_factory" |], [| "{index_type=kBinarySearch;partition_filters=false}" |]
-
-    LibRocksDb.rocksdb_set_options_cf (
-        store.Database.DangerousGetHandle(),
-        store.Database.FamilyHandle Family.Data,
-        1,
-        names,
-        values,
-        &error
-    )
-
-    Expect.equal error 0n "the option is set"
-
 let private opened (scratch: Scratch) body =
     use environment = Store.environment StorageOptions.Default
     use store = Store.openAt (scratch.Path "table") environment
     body store
-
-let private table prepare =
-    let scratch = new Scratch()
-
-    opened scratch (fun store ->
-        prepare store
-        fill store keys)
-
-    scratch
 
 /// The bytes that a get reads from the files when nothing is cached.
 let private coldReadBytes scratch =
@@ -68,35 +41,9 @@ let tests =
     testList
         "block cache"
         [ testCase "a get reads only a piece of a file's filter and index" (fun () ->
-              use scratch = table ignore
-              Expect.isLessThan (coldReadBytes scratch) maxColdReadBytes "bytes"
-              opened scratch (fun store -> Expect.isFalse (store.UpgradeNextFile(scratch.Root, unlimitedSpace)) "a new file is rewritten"))
-
-          testCase "a file of 1.0.0-rc.1 is rewritten once, when there is room" (fun () ->
-              use scratch = table useUnpartitionedFilters
-              Expect.isGreaterThan (coldReadBytes scratch) (4L * maxColdReadBytes) "bytes before"
-
-              opened scratch (fun store ->
-                  let before = Store.content store.LatestView
-
-                  let calls =
-                      [ for free in [ (fun () -> 1000L); unlimitedSpace; unlimitedSpace ] -> store.UpgradeNextFile(scratch.Root, free) ]
-
-                  Expect.equal calls [ false; true; false ] "which calls have rewritten a file"
-                  Expect.isTrue (Store.content store.LatestView = before) "the content is unchanged")
-
-              Expect.isLessThan (coldReadBytes scratch) maxColdReadBytes "bytes after")
-
-          testCase "a damaged file of 1.0.0-rc.1 is left to the repair, and the table goes on" (fun () ->
-              use scratch = table useUnpartitionedFilters
-              let file = Directory.GetFiles(scratch.Path "table", "*.sst") |> Array.maxBy (fun path -> FileInfo(path).Length)
-              File.WriteAllBytes(file, File.ReadAllBytes file |> Array.mapi (fun at old -> if at = 100 then ~~~old else old))
-
-              opened scratch (fun store ->
-                  Expect.isFalse (store.UpgradeNextFile(scratch.Root, unlimitedSpace)) "the file is rewritten"
-                  Expect.isNotNull store.Damage "the damage"
-                  Store.put store "later" "value"
-                  store.Flush()))
+              use scratch = new Scratch()
+              opened scratch (fun store -> fill store keys)
+              Expect.isLessThan (coldReadBytes scratch) maxColdReadBytes "bytes")
 
           testCase "the blocks of replaced files leave the cache" (fun () ->
               use scratch = new Scratch()

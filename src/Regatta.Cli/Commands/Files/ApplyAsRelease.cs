@@ -141,8 +141,7 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
         {
             // Someone else may have released the files, and a follower site's status can lag.
             ReleaseStatus status = await table.GetStatusAsync(token);
-            long lastStarted = (await table.PreflightAsync([], isDryRun: true, token)).LastStartedRevision
-                ?? status.Releases.Max(static release => release.DraftRevision);
+            long lastStarted = (await table.PreflightAsync([], isDryRun: true, token)).LastStartedRevision;
             // A restored value would look like a deliberate edit of a hotfix.
             if (lastStarted >= (long)revision
                 || status.Hotfixes.IntersectBy(DraftWrites.Select(static write => write.Key), static fix => fix.Key).Any())

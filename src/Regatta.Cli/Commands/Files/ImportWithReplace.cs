@@ -32,7 +32,7 @@ internal sealed class ImportWithReplace(WholeTableImport import, ReplaceResponse
         {
             throw new CommandException(
                 ExitCode.Failed, "this endpoint does not support import --replace; nothing was changed",
-                "use the API port of a node that is newer than 1.0.0-rc.1, or use --prune");
+                "use the API port of a node that does not run Go Regatta, or use --prune");
         }
     }
 

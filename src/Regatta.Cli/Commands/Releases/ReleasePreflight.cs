@@ -9,18 +9,12 @@ internal sealed class ReleasePreflight(ReleaseDiff answer, StartReleaseRequest r
 {
     private const string MissingRight = "starting the release needs the right `release`, which you lack";
 
-    /// <summary>Null if the leader site is too old to say.</summary>
-    public long? LastStartedRevision => answer.StartCheck?.LastStartedRevision;
+    public long LastStartedRevision => answer.StartCheck.LastStartedRevision;
 
     /// <summary>A missing right does not fail a dry run, so that a pull request can be checked without the power to release.</summary>
     public IEnumerable<string> UserNotices => answer.Violations
         .Select(static text => "guard violated: " + KeyFileTree.EscapeForDisplay(text))
-        .Concat((answer.StartCheck, isDryRun) switch
-        {
-            (null, true) => ["warning: the leader site runs 1.0.0-rc.1, so the real run makes checks that this dry run cannot"],
-            ({ CanRelease: false }, true) => [$"warning: {MissingRight}"],
-            _ => [],
-        });
+        .Concat(isDryRun && !answer.StartCheck.CanRelease ? [$"warning: {MissingRight}"] : []);
 
     /// <summary>Returns why the release would be refused, or null.</summary>
     /// <param name="adviseOption">Tells the user how to start the release anyway, with the given option.</param>

@@ -87,8 +87,7 @@ internal sealed class TableReleaseClient(CommandInvocation run, string name)
         using RegattaClient client = LongRunningCall.CreateClient(run, DraftDiffTimeout);
         ReleaseDiffRequest request = new() { Table = name, Limit = 1, CheckStart = new(), DraftWrites = { writes.Select(ToWrite) } };
         ReleaseDiff answer = await client.Releases.DiffAsync(request, token);
-        // 1.0.0-rc.1 ignores the writes, so its answer is about other content.
-        return new ReleasePreflight(answer.StartCheck is null ? new ReleaseDiff() : answer, request.CheckStart, isDryRun);
+        return new ReleasePreflight(answer, request.CheckStart, isDryRun);
 
         static ValueChange ToWrite(KeyDiff write) =>
             write.NewValue is null ? new() { Key = write.Key } : new() { Key = write.Key, After = write.NewValue };

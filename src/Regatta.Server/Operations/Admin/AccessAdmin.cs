@@ -13,9 +13,6 @@ internal sealed partial class AccessAdmin(
     TableCatalogue catalogue, AccessWriter writer, Authorizer access, SiteLeadership leadership, CallDeadlinePool deadlines,
     TimeProvider time)
 {
-    private const string ReregistrationNote =
-        "the nodes of this rule that version 1.0.0-rc.1 has registered are unlisted until they reach the leader site again";
-
     private static readonly ServerError RuleNotFound = ServerError.NotFound(
         "no access rule has exactly this identity or group, table pattern and key prefix; `regatta access list` shows all rules");
 
@@ -32,12 +29,11 @@ internal sealed partial class AccessAdmin(
             {
                 writer.ThrowIfLockedOut([.. policy.Rules.Where(other => !HasSameScope(other, rule)), rule], call);
                 AccessRule[] followerRules = RulesForFollowers(policy, [AccessRecords.PutOp(rule)]);
-                TxnOp[] unlisted = UnregisterUnverifiedOps(policy, rule);
-                notes = [.. DescribeFollowerGrants(followerRules), .. unlisted.Length > 0 ? [ReregistrationNote] : Array.Empty<string>()];
+                notes = [.. DescribeFollowerGrants(followerRules)];
                 // When adding the first rule, delete the existing tokens. While there were no rules, anybody could create a token for any
                 // name.
                 TxnOp[] deletions = policy.IsUnrestricted ? DeleteTokenOps(policy, static _ => true, call) : [];
-                return [AccessRecords.PutOp(rule), .. deletions, .. unlisted, .. followerRules.Select(AccessRecords.PutOp)];
+                return [AccessRecords.PutOp(rule), .. deletions, .. followerRules.Select(AccessRecords.PutOp)];
             },
             call);
         return new AccessChanged { Revision = (ulong)revision, Notes = { notes } };
@@ -64,18 +60,6 @@ internal sealed partial class AccessAdmin(
         await catalogue.Group.ReadBarrierOrThrowAsync(deadline);
         return writer.ReadPolicy();
     }
-
-    /// <summary>
-    /// Returns operations that delete the node records of 1.0.0-rc.1 to which a rule would give the right <c>promote</c>. A relay may have
-    /// invented them. Real nodes register again.
-    /// </summary>
-    private TxnOp[] UnregisterUnverifiedOps(AccessPolicy policy, AccessRule rule) =>
-        policy.IsUnrestricted || !rule.Rights.HasFlag(AccessRights.Promote)
-            ? []
-            : [.. catalogue.AllSiteNodes()
-                .Where(node => node is { IsChecked: false, Who: not null } && node.Site != leadership.SiteId
-                    && rule.AppliesTo(node.ProvenIdentity) && !policy.Grants(node.ProvenIdentity, AccessRights.Promote))
-                .Select(static node => TableCatalogue.Delete(CatalogueKeys.SiteNodeKey(node.Site, node.NodeId)))];
 
     private static bool HasSameScope(AccessRule rule, AccessRule other) =>
         (rule.Principal, rule.TablePattern, rule.KeyPrefix) == (other.Principal, other.TablePattern, other.KeyPrefix);

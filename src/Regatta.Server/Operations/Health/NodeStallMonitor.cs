@@ -23,7 +23,7 @@ internal sealed partial class NodeStallMonitor(
     private static readonly TimeSpan CheckInterval = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan LeaderTransferTimeout = TimeSpan.FromSeconds(3);
 
-    // An upstream that does not pace its transfers (1.0.0-rc.1) makes any node that pulls look slow. Each node must get time to finish.
+    // A link that all nodes share can make any node that pulls look slow. Each node must get time to finish.
     private readonly RetryGate _leaderTransferBackoff = new(new Backoff(TimeSpan.FromSeconds(2), TimeSpan.FromMinutes(30), Random.Shared));
     private bool _hadHealthierPeer;
 

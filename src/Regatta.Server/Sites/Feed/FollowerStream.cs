@@ -39,7 +39,7 @@ internal sealed class FollowerStream(
     private volatile uint _maxMessageBytes = uint.MaxValue;
     private bool _acceptsZstd;
 
-    // Null if the follower sends no acknowledgements, as in version 1.0.0-rc.1.
+    // Null if the follower sends no acknowledgements.
     private volatile StreamPacer? _pacer;
 
     public bool HasQueuedTables => _sendQueue.Count > 0;

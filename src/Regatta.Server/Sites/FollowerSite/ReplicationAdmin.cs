@@ -130,9 +130,7 @@ internal sealed class ReplicationAdmin(
         {
             AdoptRequest adopt = new() { Table = ByteString.CopyFromUtf8(table.Name) };
             NodeRequest request = isDryRun ? new() { AdoptDryRun = adopt } : new() { Adopt = adopt };
-            ServerError? error = PeerRpcClient.ErrorOf(await rpc.CallAsync(puller, request, deadline));
-            // An older node calls an unknown request invalid.
-            return isDryRun && error is { Kind: ErrorKind.InvalidArgument } ? error with { Kind = ErrorKind.Unimplemented } : error;
+            return PeerRpcClient.ErrorOf(await rpc.CallAsync(puller, request, deadline));
         }
         catch (IOException e)
         {

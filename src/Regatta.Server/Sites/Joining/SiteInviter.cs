@@ -111,14 +111,11 @@ internal sealed class SiteInviter(
         string name = request.Site;
         InvitationRecord[] invitations = [.. policy.Invitations.ForSite(name)];
         if (request.Add)
-            return invitations.Length > 0 || IsKnownOnlyByRules(name, policy) ? null : ServerError.NotFound(
+            return invitations.Length > 0 ? null : ServerError.NotFound(
                 $"--add works only for invited sites, and '{name}' has not been invited; check the name, or omit --add for a new site");
         if (invitations.Any(static record => record.IsRestoredAndUnadmitted))
             return new ServerError(
                 ErrorKind.AlreadyExists, $"{SiteInvitations.NotAdmittedMessage(name)}. For a node without its key, use --add");
-        if (invitations.Length == 0 && IsKnownOnlyByRules(name, policy))
-            return new ServerError(ErrorKind.AlreadyExists,
-                $"the name '{name}' is taken by a rule for a site: use --add to invite nodes with that site's rights and tables");
         if (invitations.Any(static record => record.KeyHash.Length > 0))
             return new ServerError(ErrorKind.AlreadyExists,
                 $"the site '{name}' has already joined: use --add to add a node to it. "
@@ -128,21 +125,6 @@ internal sealed class SiteInviter(
                 $"the name '{name}' is taken (sites, identities and groups share one namespace): "
                     + $"choose another name. To reuse the name of a site that no longer exists, run `regatta site forget {name}` first")
             : null;
-    }
-
-    /// <summary>
-    /// Whether a name has the rights of a follower site, but no node or client is known to use it. This is what a backup of version
-    /// 1.0.0-rc.1 keeps of a joined site.
-    /// </summary>
-    private bool IsKnownOnlyByRules(string name, AccessPolicy policy)
-    {
-        AccessPolicy withoutSiteRules = policy with
-        {
-            Rules = policy.Rules.RemoveAll(rule =>
-                rule.Principal == AccessRule.GroupPrefix + name && (rule.Rights & ~AccessRights.Forward) == AccessRights.Follow),
-        };
-        return withoutSiteRules.Rules.Length < policy.Rules.Length && !policy.IsSiteForgotten(name)
-            && !NamesInUse(withoutSiteRules).Contains(name);
     }
 
     /// <summary>

@@ -220,7 +220,7 @@ internal sealed class WitnessVotePoller : IAsyncDisposable
             if (await requestVote(target.Address, request, limit.Token) is not { Node: not null, Voter.Set: not null } response)
                 return (null, "its answer is incomplete");
             if (target.NodeId != 0 && response.Node.NodeId != target.NodeId)
-                return (null, $"node {response.Node.NodeId} answers at its address; upgrade that node");
+                return (null, $"node {response.Node.NodeId} answers at its address");
             // Parse the ids now, so that a malformed one invalidates this answer instead of throwing in code that reads it later.
             _ = (CommandProtoMapper.Id(response.Node.Site), CommandProtoMapper.FromProto(response.Voter.Promised),
                 response.Voter.Set.IsOlderThan(new()));

@@ -97,7 +97,7 @@ let private leniency =
       "is refused with advice even if the key is long", Some false, "kill/" + String.replicate 500 "b", "to the guards"
       "is accepted in a .jsonc key", Some false, "kill/b.jsonc", ""
       "is accepted with lenient-json", Some true, "kill/b", ""
-      "is accepted by a plan that 1.0.0-rc.1 stored", None, "kill/b", "" ]
+      "is accepted by a stored plan without the setting", None, "kill/b", "" ]
     |> List.map (fun (name, setting, key, text) ->
         testCase $"a trailing comma {name}" (fun () ->
             let plan = PlanRuleTests.withSchema "true"

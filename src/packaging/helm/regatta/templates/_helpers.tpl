@@ -1,5 +1,5 @@
 {{/*
-`helm upgrade --reuse-values` replaces values.yaml with that of the installed chart. So every value that 1.0.0-rc.1 lacks may be
+`helm upgrade --reuse-values` replaces values.yaml with that of the installed chart. So every value that 1.0.0-rc.2 lacks may be
 missing: write (.Values.a).b, and repeat its default.
 */}}
 

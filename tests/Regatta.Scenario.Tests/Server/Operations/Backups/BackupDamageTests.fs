@@ -36,7 +36,7 @@ let private flipBitInFile (path: string) =
     file.Position <- 0L
     file.Write(flip bytes, 0, bytes.Length)
 
-/// Rewrites a backup with each damage in turn, as 1.0.0-rc.1 made it of a damaged table: all hashes match.
+/// Rewrites a backup with each damage in turn, as if a damaged table had been backed up unchecked: all hashes match.
 let private damagedAtSource (location: string) (id: string) =
     let manifest () = filesIn location $"{id}-*.json" |> Array.exactlyOne
     let original = File.ReadAllText(manifest ()).Replace("\"isChecked\": true", "\"isChecked\": false")
@@ -200,7 +200,11 @@ let private noGoodCopy =
                 "kept"
 
             Expect.isLessThanOrEqual retained.Length 4 "older incomplete backups are pruned"
-            Expect.stringContains (File.ReadAllText(largest location $"{newest}-*.json")) "\"catalogue\": null" "partial for 1.0.0-rc.1"
+
+            Expect.stringContains
+                (File.ReadAllText(largest location $"{newest}-*.json"))
+                "\"catalogue\": null"
+                "the backup is not complete"
 
             let! built = fleet.Leader()
             let! token = built.Run "access token create root" |> output

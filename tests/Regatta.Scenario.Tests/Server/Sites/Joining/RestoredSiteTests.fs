@@ -123,24 +123,4 @@ let private withoutRules =
             do! expectLimit "menus" home.Run
         })
 
-let private olderBackup =
-    onRealNodes "after a backup without invitations, as from 1.0.0-rc.1, one invitation brings a site back with its limit" (fun fleet ->
-        task {
-            let tls = SecuredFleet fleet
-            let! home = tls.Leader []
-            let run line = tls.Run(home, line)
-            // That version saved only these records of a joined site.
-            do! runAll run [ "access grant group:shop * follow"; "limit set site-tables shop default --yes" ]
-            do! runAll run [ "table create payroll"; backupCommand fleet ]
-            do! startEmpty home
-            do! run (restoreCommand fleet) |> succeeds
-            do! run "site invite shop" |> expectFailure "use --add"
-
-            for name in [ "root"; "home" ] do
-                do! run $"site invite {name} --add" |> expectFailure "has not been invited"
-
-            let! shop = tls.Join(home, "shop --add")
-            do! tls.Run(shop, "kv get a -t payroll") |> expectFailure "is limited to the tables default"
-        })
-
-let tests = testList "sites after a restore" (withoutRules :: List.map Tier.medium [ returns; openWindow; olderBackup ])
+let tests = testList "sites after a restore" (withoutRules :: List.map Tier.medium [ returns; openWindow ])

@@ -51,35 +51,6 @@ let private planted =
             Expect.equal tea "3" "the value"
         })
 
-let private inherited =
-    onProcesses "a record that a relay has planted at an older build does not gain 'promote' after the upgrade" (fun fleet ->
-        task {
-            let ca = Authority(fleet.Certificates "certificates")
-            let home = fleet.LeaderSite(1, named "home" @ ca.Tls "home").Head
-            let current = home.Program
-            home.Program <- UpgradeTests.olderBuild ()
-            do! home.Start()
-            do! runAll (ca.RunAsRoot home) ([ "access grant root * admin"; "access grant home * follow,forward,promote" ] @ forward)
-            let! standby = fleet.Follower(home, named "standby" @ ca.Tls "standby")
-            do! claim ca home [ "planted"; "asia" ] "https://127.0.0.1:2" id
-
-            for site in [ "planted"; "standby" ] do
-                do! untilPrints site (fun () -> ca.RunAsRoot home "site list")
-
-            do! home.Stop()
-            home.Program <- current
-            do! home.Start()
-
-            do!
-                runAll
-                    (ca.RunAsRoot home)
-                    [ for identity in [ "group:asia"; "standby" ] -> $"access grant {identity} * follow,forward,promote" ]
-
-            let! sites = ca.RunAsRoot home "site list" |> output
-            Expect.isNotMatch sites "planted" "the sites"
-            do! eventually "the real standby is promoted" (fun run -> run.Code = 0) (fun () -> ca.RunAsRoot standby "site promote --yes")
-        })
-
 let private proven =
     simulated "a relayed registration has its name only with the node's signature, and otherwise ends with the relay" (fun fleet ->
         task {
@@ -125,4 +96,4 @@ let private quota =
 
         Expect.equal [ admitted 1000 3L "relay"; admitted 1997 1L "relay"; admitted 2000 1L "other" ] [ 10; 3; 10 ] "of ten new sites")
 
-let tests = testList "registrations" (quota :: Tier.long inherited :: List.map Tier.medium [ planted; proven; invented ])
+let tests = testList "registrations" (quota :: List.map Tier.medium [ planted; proven; invented ])
