@@ -68,13 +68,12 @@ internal sealed class LockAndElectionQueue(
                 : WaitUntilFirstAsync());
             reauthorize();
 
-            // Check that the key still exists, because its lease can expire during the wait. Also reject a key created before a history
-            // break. Its create revision is its fencing token, and the lost writes might have given other holders higher tokens.
+            // Check that the key still exists, because its lease can expire during the wait.
             ReadResult finalRead = await reads.ExecuteAsync(call, table, new Query.Sorted(keySelection), _linearizable);
-            return finalRead.Page!.Records is [var record] && record.Header.CreateRevision == entry.CreateRevision
-                && entry.CreateRevision > tables.Get(table).Group.Reader.Break.Revision
-                ? (finalRead.Header, entry)
-                : throw new ServerException(ErrorKind.LeaseEndedInQueue, ServerError.LeaseNotFound.Message);
+            if (finalRead.Page!.Records is not [var record] || record.Header.CreateRevision != entry.CreateRevision)
+                throw LeaseEndedError();
+            ThrowIfBeforeBreak(table, entry);
+            return (finalRead.Header, entry);
         }
         catch (Exception) when (leavesOnFailure && !mayHaveBeenFirst)
         {
@@ -92,6 +91,7 @@ internal sealed class LockAndElectionQueue(
                 call, table, new Query.Sorted(earlier), _linearizable) is { Page.Records: [var predecessor] } read)
             {
                 mayHaveBeenFirst = false;
+                ThrowIfBeforeBreak(table, entry);
                 if (await WaitForDeletionAsync(table, predecessor.Key, read.Header.Revision, call.Cancellation) && !read.Page.More)
                     return;
             }
@@ -149,6 +149,15 @@ internal sealed class LockAndElectionQueue(
 
     private static EtcdRangeQuery FirstByCreateRevision(ByteString name, EtcdSortOrder order) =>
         new(KeysOf(name), Limit: 1) { SortTarget = EtcdSortTarget.CreateRevision, Order = order };
+
+    private static ServerException LeaseEndedError() => new(ErrorKind.LeaseEndedInQueue, ServerError.LeaseNotFound.Message);
+
+    /// <summary>A key's create revision is its fencing token, and the lost writes might have given other holders higher tokens.</summary>
+    private void ThrowIfBeforeBreak(ByteString table, LockQueueEntry entry)
+    {
+        if (entry.CreateRevision <= tables.Get(table).Group.Reader.Break.Revision)
+            throw LeaseEndedError();
+    }
 
     private async Task<(ReplyHeader Header, TxnResult Result)> WriteIfCreatedAtAsync(
         Call call, ByteString table, ReadOnlyMemory<byte> key, long revision, TxnOp then, ImmutableArray<TxnOp> otherwise)
