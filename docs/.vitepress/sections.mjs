@@ -85,6 +85,7 @@ export const sections = {
   'For contributors': {
     'CONTRIBUTING.md': 'Contributing',
     'docs/design/architecture.md': 'Architecture',
+    'docs/design/interrupted-operations.md': 'Interrupted operations',
     'docs/design/decisions/readme.md': 'Decision records',
     'docs/contributing/testing.md': 'Testing',
     'docs/contributing/simulator.md': 'Simulator',

@@ -12,6 +12,7 @@ let private tests =
       SessionTests.tests
       ArrivalTests.tests
       ForcedPromotionTests.tests
+      FallbackTests.tests
       BackupTests.tests
       ClockTests.tests
       KeyCommandTests.tests
@@ -70,6 +71,8 @@ let private slowTests: Test list = []
 let private slowTests =
     [ FencingTests.tests
       PromotionTests.tests
+      InterruptionTests.tests
+      HistoryBreakTests.tests
       PlanTests.tests
       DryRunTests.tests
       StatusCommandTests.tests

@@ -125,6 +125,9 @@ public sealed class Node
             new DamagedTable(one.Key, one.Value, disk.Tables[one.Key].Logged.Position, disk.Tables[one.Key].Flushed.Position))
         : [];
 
+    /// <summary>The number of Raft groups on its disk, including the catalogue and hidden tables.</summary>
+    public int StoredGroupCount => Site.Cluster.Disks[Id].Tables.Count;
+
     public string Data => Path.Combine(Site.World.Files, Name);
 
     internal NodeProcess? Process => _process;

@@ -94,9 +94,7 @@ internal static class SitePromoteCommand
             WarnUnconfirmedNodes(run, reply.UnconfirmedAddresses);
             PromotedTable[] incompleteTables = [.. reply.Tables.Where(static table => table.Revision < table.FormerLeaderRevision)];
             foreach (PromotedTable table in incompleteTables)
-                run.Warn(
-                    $"table {table.Name}: "
-                        + $"revisions {table.Revision + 1} to {table.FormerLeaderRevision} of the former leader site are missing here");
+                run.Warn(DescribeLoss(table, request));
             // Treat missing revisions as a failure only when migrating from Go Regatta (jamf/regatta). In a forced promotion, the operator
             // has already accepted the loss.
             return request.FromGoRegatta && incompleteTables.Length > 0 ? ExitCode.Failed : ExitCode.Ok;
@@ -110,6 +108,12 @@ internal static class SitePromoteCommand
         using RegattaClient client = LongRunningCall.CreateClient(run, MinPlanTimeout);
         return await call(client);
     }
+
+    private static string DescribeLoss(PromotedTable table, PromoteRequest request) =>
+        request.Planned.Any(planned => planned.FallsBack && planned.Name == table.Name && planned.FormerLeaderRevision > table.Revision)
+            ? $"table {table.Name}: the latest restore or replacement is missing here, and so are the writes after it"
+            : $"table {table.Name}: revisions {table.Revision + 1} to {table.FormerLeaderRevision} of the former leader site "
+                + "are missing here";
 
     private static void WarnUnconfirmedNodes(CommandInvocation run, IEnumerable<string> addresses)
     {

@@ -16,9 +16,7 @@ internal static class SitePromotionPlanText
         $"this site ({site}) becomes the leader site; all other sites follow it",
         .. plan.Sites.Select(DescribeSite),
         DescribeTable("the catalogue (tables and access rules)", plan.Tables[0], isCatalogue: true),
-        .. plan.Tables.Skip(1).Select(static table => table.Missing.Length > 0
-            ? $"table {table.Name} is missing: {table.Missing}. If you give it up, it is removed, and sites that have a copy quarantine it"
-            : DescribeTable($"table {table.Name}", table, isCatalogue: false)),
+        .. plan.Tables.Skip(1).Select(DescribeTable),
         "revisions jump to numbers of 13 or 14 digits, so that none of the old leader site's revisions is used again",
     ];
 
@@ -49,6 +47,22 @@ internal static class SitePromotionPlanText
         { Leads: true } => $"site {site.Name} answers and still leads; if it accepts writes, omit --force to lose none of them",
         _ => $"site {site.Name} answers",
     };
+
+    private static string DescribeTable(PlannedTable table)
+    {
+        if (table.Missing.Length > 0)
+        {
+            return $"table {table.Name} is missing: {table.Missing}. "
+                + "If you give it up, it is removed, and sites that have a copy quarantine it";
+        }
+
+        if (!table.FallsBack)
+            return DescribeTable($"table {table.Name}", table, isCatalogue: false);
+        // The revisions of two tables do not form a range.
+        PlannedTable old = new(table) { FormerLeaderRevision = table.BestRevision };
+        return $"table {table.Name} was restored or replaced, but no reachable trusted site has the new table, so this site leads with "
+            + $"the old one. Repeat the restore or import afterwards. {DescribeTable("The old table", old, isCatalogue: false)}";
+    }
 
     private static string DescribeTable(string subject, PlannedTable table, bool isCatalogue)
     {

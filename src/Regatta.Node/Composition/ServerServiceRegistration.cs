@@ -115,6 +115,10 @@ internal static class ServerServiceRegistration
         .AddLoop<StandbyReachabilityMonitor>(static monitor => monitor.RunAsync)
         .AddLoop<GossipScheduler>(static gossip => gossip.RunAsync)
         .AddLoop<TableMarkerProposer>(static markers => markers.RunAsync)
+        .Add<InterruptedRestoreResolver>()
+        .AddLoop<InterruptedRestoreResolver>(static resolver => resolver.RunAsync)
+        .Add<DiscardedTableBreakRequester>()
+        .AddLoop<DiscardedTableBreakRequester>(static requester => requester.RunAsync)
         .AddLoop<WatermarkRoundCache>(static rounds => rounds.RunAsync);
 
     private static IServiceCollection AddAccess(this IServiceCollection services, NodeOptions options) => services

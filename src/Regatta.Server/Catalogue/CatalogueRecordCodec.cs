@@ -17,13 +17,15 @@ internal interface ICatalogueRecord
 /// <param name="First">See <see cref="CatalogueTable.FirstRevision"/>.</param>
 /// <param name="GoShard">See <see cref="CatalogueTable.GoShardId"/>.</param>
 /// <param name="Import">The state of the table's import, or null if the table was not imported.</param>
+/// <param name="Fallback">See <see cref="CatalogueTable.FallbackGroupId"/>.</param>
 internal sealed record TableRecord(
     int Format, string Name, DateTimeOffset Created,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Incarnation = 0,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long First = 0,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long GoShard = 0,
-    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] TableImport? Import = null) : ICatalogueRecord;
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] TableImport? Import = null,
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Fallback = 0) : ICatalogueRecord;
 
 /// <summary>Where an imported table comes from, and whether its import is finished.</summary>
 /// <param name="Source">Identifies the store that the table is imported from.</param>
@@ -89,9 +91,20 @@ internal sealed record TombstoneRecord(
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long ReplacedBy = 0,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long First = 0) : ICatalogueRecord
 {
+    /// <summary>When a replaced table was created. Null for a deleted table, and in the records of 1.0.0-rc.2.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public DateTimeOffset? Created { get; init; }
+
+    /// <summary>The state of a replaced table's import. An unfinished one must keep the table read-only if it comes back.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public TableImport? Import { get; init; }
+
     [JsonIgnore]
-    public CatalogueTable Table =>
-        new(Name, CatalogueKeys.ToIncarnationNumber(GroupId), ModRevision: 0, CreatedAt: default) { FirstRevision = First };
+    public CatalogueTable Table => new(Name, CatalogueKeys.ToIncarnationNumber(GroupId), ModRevision: 0, Created ?? Deleted)
+    {
+        FirstRevision = First,
+        Import = Import,
+    };
 }
 
 /// <summary>The records are few and small, so they are stored as JSON, which operators can read.</summary>

@@ -25,6 +25,12 @@ internal sealed record CatalogueTable(string Name, long IncarnationNumber, long 
 
     public TableImport? Import { get; init; }
 
+    /// <summary>
+    /// The Raft group of a table that this one has replaced, if a forced promotion has found no copy of this one. Otherwise 0. Until the
+    /// leader site has chosen between the two, no node deletes the old table, and the new one accepts no writes. See decision 0100.
+    /// </summary>
+    public long FallbackGroupId { get; init; }
+
     public bool IsImporting => Import is { Finished: 0 };
 
     public long GroupId => CatalogueKeys.ToGroupId(IncarnationNumber);
@@ -44,8 +50,12 @@ internal sealed record CatalogueTable(string Name, long IncarnationNumber, long 
         return new CatalogueTable(
             name, record.Incarnation > 0 ? record.Incarnation : CatalogueKeys.IncarnationNumber(record.Epoch, header.CreateRevision),
             header.ModRevision, record.Created)
-        { FirstRevision = record.First, GoShardId = record.GoShard, Import = record.Import };
+        { FirstRevision = record.First, GoShardId = record.GoShard, Import = record.Import, FallbackGroupId = record.Fallback };
     }
+
+    public byte[] Encode() => CatalogueRecordCodec.Encode(new TableRecord(
+        CatalogueRecordCodec.CurrentFormat, Name, CreatedAt, IncarnationNumber, First: FirstRevision, GoShard: GoShardId, Import: Import,
+        Fallback: FallbackGroupId));
 }
 
 /// <summary>A table that is being restored from a backup. It already has a Raft group, but clients cannot use it yet.</summary>
@@ -60,6 +70,9 @@ internal sealed record PendingRestore(string Name, long IncarnationNumber, long 
     public long Revision => CatalogueKeys.CreateRevisionOf(IncarnationNumber);
 
     public CatalogueTable Table => CatalogueTable.FromRestore(this);
+
+    /// <summary>Whether the restore began before the epoch. It then cannot complete, and its <see cref="NodeId"/> means nothing.</summary>
+    public bool IsBefore(SiteEpoch epoch) => CatalogueKeys.EpochOf(IncarnationNumber) < epoch.Number;
 }
 
 /// <param name="Tables">The existing tables, sorted by name.</param>

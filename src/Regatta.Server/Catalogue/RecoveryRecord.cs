@@ -6,7 +6,9 @@ namespace Regatta.Server.Catalogue;
 /// <summary>The catalogue's record of the latest recovery. Tables and revisions from before it might have been lost.</summary>
 /// <param name="ClockOffset">The sum of all <c>--bump-revision</c> values so far. See <see cref="HistoryBreak.ChooseRevision"/>.</param>
 /// <param name="Bump">The <c>--bump-revision</c> of this recovery.</param>
-/// <param name="Floors">The history breaks that this recovery requires. Null if it began an epoch, which requires them itself.</param>
+/// <param name="Floors">
+/// The history breaks that this recovery requires. An epoch requires them itself, so it has floors only for tables that fall back.
+/// </param>
 /// <param name="Promotions">The latest forced promotions. Null if there were none.</param>
 internal sealed record RecoveryRecord(
     int Format, long ClockOffset, long Bump,
@@ -15,8 +17,8 @@ internal sealed record RecoveryRecord(
 {
     private const int MaxPromotions = 16;
 
-    public RecoveryRecord AfterPromotion(SiteEpoch epoch, SiteEpoch latestKnown, long bump) => new(
-        CatalogueRecordCodec.CurrentFormat, ClockOffset + bump, bump, Floors: null,
+    public RecoveryRecord AfterPromotion(SiteEpoch epoch, SiteEpoch latestKnown, long bump, BreakFloors? floors) => new(
+        CatalogueRecordCodec.CurrentFormat, ClockOffset + bump, bump, floors,
         [.. (Promotions ?? []).Append(new ForcedPromotion(epoch.Site, epoch.Number, latestKnown.Number)).TakeLast(MaxPromotions)]);
 
     /// <summary>Finds the promotion that has outranked a site's epoch without knowing of it.</summary>
@@ -27,7 +29,7 @@ internal sealed record RecoveryRecord(
 }
 
 /// <summary>For each table older than a recovery: the revision that its history break must reach before it accepts writes.</summary>
-/// <param name="Default">The floor that the clock gives. It also covers tables that the recovering node could not open.</param>
+/// <param name="Default">The floor that the clock gives. It also covers tables that the recovering node could not open. Can be 0.</param>
 /// <param name="Tables">The floors of the tables whose last break was ahead of that clock, by incarnation number.</param>
 internal sealed record BreakFloors(long Default, Dictionary<long, long> Tables);
 

@@ -45,18 +45,35 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     /// <summary>While this is false, keys that are not yet copied would appear deleted.</summary>
     public bool IsInitialSyncDone => (InitialSyncRevision == 0 || InitialSyncRevision <= Group.Reader.Revision) && !Group.Reader.IsErased;
 
+    /// <summary>
+    /// Whether a table that has replaced another has all of its initial content. It can still lack later writes, and so not be served yet.
+    /// </summary>
+    public bool HasReplacementContent
+    {
+        get
+        {
+            // A copy of a table of Go Regatta has no first revision.
+            if (FirstRevision == 0 || MayHoldLostTable)
+                return IsInitialSyncDone;
+            return Group.Reader.Revision >= FirstRevision && !Group.Reader.IsErased;
+        }
+    }
+
     /// <summary>See <see cref="InitialSyncTarget.ReusedGroupRevision"/>.</summary>
     public bool MayHoldLostTable => InitialSync.TargetRevision == InitialSyncTarget.ReusedGroupRevision;
 
     /// <summary>
     /// The old table that this one replaced in a restore, or null. The old table no longer changes, and is kept until the new one has been
-    /// replicated to this node.
+    /// replicated to this node. After a restart, it is incomplete until it has replayed its log.
     /// </summary>
     public ServedTable? Predecessor
     {
         get => _predecessor;
         set => _predecessor = value;
     }
+
+    /// <summary>The <see cref="Predecessor"/>, if this node can read all of it.</summary>
+    public ServedTable? ReadablePredecessor => Predecessor is { IsInitialSyncDone: true, Group.UnavailableReason: null } old ? old : null;
 
     public string StillSyncingMessage =>
         $"table '{Name}' has not been replicated to this node yet: " + (InitialSyncRevision < InitialSyncTarget.ReusedGroupRevision

@@ -91,9 +91,7 @@ internal sealed class ServedTables
     /// it only for calls that accept stale data.
     /// </summary>
     public ServedTable? FindReplaced(ByteString name) =>
-        _closeError is null && Find(name) is { Predecessor: { Group.UnavailableReason: null } replaced, IsInitialSyncDone: false }
-            ? replaced
-            : null;
+        _closeError is null && Find(name) is { IsInitialSyncDone: false } table ? table.ReadablePredecessor : null;
 
     /// <summary>Returns the table even if it cannot currently be served, or null if this node does not have it.</summary>
     public ServedTable? Find(ByteString name) => _snapshot.TryGet(name.Span, out ServedTable? table) ? table : null;

@@ -175,18 +175,51 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     /// removed, because one of those tables might be the last full copy of the data.
     /// </remarks>
     /// <param name="revision">The table's highest known revision.</param>
-    public TxnCommand CreateRemoveKeepingDataCommand(CatalogueTable table, long revision)
-    {
-        List<long> lineage = [table.GroupId];
-        // Collect the table that this one replaced, then its predecessor, and so on. One pass in descending order finds them all, because a
-        // table always has a higher group id than its predecessor.
-        foreach (long groupId in Read().DeletedGroupIds.OrderDescending())
-        {
-            if (FindTombstone(groupId)?.ReplacedBy == lineage[^1])
-                lineage.Add(groupId);
-        }
+    public TxnCommand CreateRemoveKeepingDataCommand(CatalogueTable table, long revision) =>
+        CreateRemovalTxn(table, revision, ListReplacedBy(table, Read()).Select(DeleteTombstone));
 
-        return CreateRemovalTxn(table, revision, lineage.Skip(1).Select(static id => Delete(CatalogueKeys.TombstoneKey(id))));
+    /// <summary>Returns the table that this one has replaced, then the one before that, and so on. This is a local read.</summary>
+    public IEnumerable<CatalogueTable> ListReplacedBy(CatalogueTable table, CatalogueState state)
+    {
+        long successor = table.GroupId;
+        // One pass in descending order finds them all, because a table always has a higher group id than its predecessor.
+        foreach (long groupId in state.DeletedGroupIds.Where(id => id < table.GroupId).OrderDescending())
+        {
+            if (FindTombstone(groupId) is not { } tombstone || tombstone.ReplacedBy != successor)
+                continue;
+            successor = groupId;
+            yield return tombstone.Table;
+        }
+    }
+
+    /// <summary>Writes a table's changed record. The transaction fails if the record has changed since the caller read it.</summary>
+    public static TxnCommand CreateUpdateCommand(CatalogueTable table)
+    {
+        byte[] key = CatalogueKeys.TableKey(table.Name);
+        return new TxnCommand([ModRevisionEquals(key, table.ModRevision)], [new TxnOp.Put(key, table.Encode(), WantPrevious: false)], []);
+    }
+
+    /// <summary>
+    /// Gives a table's name back to its <see cref="CatalogueTable.FallbackGroupId"/>. The newer tables get no tombstones, so the sites that
+    /// have them quarantine them. The transaction fails if the record has changed since the caller read it.
+    /// </summary>
+    /// <returns>Null if the catalogue no longer lists the old table as replaced by this one.</returns>
+    public TxnCommand? CreateFallbackCommand(CatalogueTable table)
+    {
+        CatalogueState state = Read();
+        CatalogueTable[] replaced = [.. ListReplacedBy(table, state).TakeWhile(old => old.GroupId >= table.FallbackGroupId)];
+        if (replaced.LastOrDefault()?.GroupId != table.FallbackGroupId)
+            return null;
+        CatalogueTable oldestDiscarded = replaced.Length > 1 ? replaced[^2] : table;
+        // These rings are copies of a discarded table. The release controller builds new ones.
+        IEnumerable<TxnOp> ringRemovals =
+            from ring in state.Tables
+            where StagedTableNames.IsRing(ring.Name) && StagedTableNames.TableOf(ring.Name) == table.Name
+            where ring.FirstRevision >= oldestDiscarded.FirstRevision
+            from removal in CreateRemovalTxn(ring, revision: 0, tombstones: []).Success
+            select removal;
+        TxnCommand update = CreateUpdateCommand(replaced[^1] with { ModRevision = table.ModRevision });
+        return update with { Success = [.. update.Success, .. replaced.Select(DeleteTombstone), .. ringRemovals] };
     }
 
     /// <summary>
@@ -229,16 +262,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
 
     /// <summary><see cref="TxnResult.Succeeded"/> is false if the table's entry has changed since the caller read it.</summary>
     /// <param name="revision">The last imported revision.</param>
-    public ValueTask<ProposalOutcome> FinishImportAsync(CatalogueTable table, long revision, CancellationToken cancellationToken)
-    {
-        byte[] key = CatalogueKeys.TableKey(table.Name);
-        byte[] record = CatalogueRecordCodec.Encode(new TableRecord(
-            CatalogueRecordCodec.CurrentFormat, table.Name, table.CreatedAt, table.IncarnationNumber, First: table.FirstRevision,
-            Import: table.Import! with { Finished = revision }));
-        return Group.ProposeAsync(
-            new TxnCommand([ModRevisionEquals(key, table.ModRevision)], [new TxnOp.Put(key, record, WantPrevious: false)], []),
-            cancellationToken);
-    }
+    public ValueTask<ProposalOutcome> FinishImportAsync(CatalogueTable table, long revision, CancellationToken cancellationToken) =>
+        Group.ProposeAsync(CreateUpdateCommand(table with { Import = table.Import! with { Finished = revision } }), cancellationToken);
 
     /// <summary>Has no effect if the restore has already completed.</summary>
     public ValueTask<ProposalOutcome> AbortRestoreAsync(PendingRestore restore, CancellationToken cancellationToken)
@@ -379,12 +404,16 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
 
     public static TxnOp.DeleteRange Delete(byte[] key) => new(KeyRange.Single(key), WantPrevious: false, WantCount: false);
 
-    private TxnOp.Put PutTombstone(CatalogueTable table, long replacedBy = 0) => new(
-        CatalogueKeys.TombstoneKey(table.GroupId),
-        CatalogueRecordCodec.Encode(
-            new TombstoneRecord(
-                CatalogueRecordCodec.CurrentFormat, table.Name, table.GroupId, time.GetUtcNow(), replacedBy, table.FirstRevision)),
-        WantPrevious: false);
+    private static TxnOp DeleteTombstone(CatalogueTable table) => Delete(CatalogueKeys.TombstoneKey(table.GroupId));
+
+    private TxnOp.Put PutTombstone(CatalogueTable table, long replacedBy = 0)
+    {
+        TombstoneRecord record =
+            new(CatalogueRecordCodec.CurrentFormat, table.Name, table.GroupId, time.GetUtcNow(), replacedBy, table.FirstRevision);
+        if (replacedBy > 0)
+            record = record with { Created = table.CreatedAt, Import = table.Import };
+        return new TxnOp.Put(CatalogueKeys.TombstoneKey(table.GroupId), CatalogueRecordCodec.Encode(record), WantPrevious: false);
+    }
 
     private sealed record CachedBreakFloors(CatalogueVersion Version, BreakFloors? Floors, long RecoveryRevision);
 

@@ -43,18 +43,24 @@ internal sealed partial class TableMarkerProposer(
         ? gate.Recovery.MarkerFor(site, gate.EpochStateOf(table), !leadership.HasEnteredEpoch(table) && directory.MayLackWrites)
         : TableMarker.None;
 
+    // The marker would let the table accept writes, which a fallback would then lose.
+    private bool MayFallBack(ServedTable table) =>
+        catalogue.Find(table.Name) is { } entry && (entry.FallbackGroupId > 0 || entry.IncarnationNumber < table.Incarnation.Number);
+
     private async ValueTask ProposeAsync(SiteState site, ServedTable table, CancellationToken cancellationToken)
     {
         // Read this before deciding. If another node then makes the break first, the table skips ours.
         long lastBreak = table.Group.Reader.Break.Revision;
         TableMarker marker = MarkerToPropose(site, table);
-        if (marker == TableMarker.None)
+        if (marker == TableMarker.None || MayFallBack(table))
             return;
+        long floor = gate.EpochStateOf(table).BreakFloor;
+        long bump = catalogue.LastRevisionBump;
         long used = Math.Max(table.Group.Reader.Revision, table.FirstRevision);
         (long revision, SiteEpoch epoch) = marker switch
         {
-            TableMarker.Break => (catalogue.NextBreakRevision(Math.Max(used, gate.EpochStateOf(table).BreakFloor - 1)), default),
-            TableMarker.EpochAndBreak => (catalogue.NextBreakRevision(used + catalogue.LastRevisionBump), site.AppliedEpoch),
+            TableMarker.Break => (catalogue.NextBreakRevision(Math.Max(used, floor - 1)), default),
+            TableMarker.EpochAndBreak => (catalogue.NextBreakRevision(Math.Max(used, floor - 1) + bump), site.AppliedEpoch),
             // A recreated table starts above the revisions of the deleted one.
             _ => (table.IsInitialSyncDone ? 0 : table.FirstRevision, site.AppliedEpoch),
         };

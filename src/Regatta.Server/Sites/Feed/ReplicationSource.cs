@@ -50,7 +50,8 @@ internal sealed class ReplicationSource(
         Call call, ByteString name, FeedPosition position, bool follows, bool isForPromotion,
         [EnumeratorCancellation] CancellationToken cancellationToken)
     {
-        (ServedTable table, Action<FeedItem> check) = isForPromotion ? AdmitForPromotion(call, name) : Admit(call, name, position);
+        (ServedTable table, Action<FeedItem> check) =
+            isForPromotion ? AdmitForPromotion(call, name, position) : Admit(call, name, position);
         if (!isForPromotion)
             await Task.WhenAll(BarrierAsync(call, table), CatchUpCatalogueAsync(call, table, position));
         ChangeFeed feed = new(table.Group, table.Incarnation, (int)options.ReplicationMessageBytes, time)
@@ -194,7 +195,7 @@ internal sealed class ReplicationSource(
         SiteEpoch followedEpoch, CancellationToken cancellationToken)
     {
         access.Authorize(call, RequiredRights(name));
-        ServedTable table = isForPromotion ? FindForPromotion(name) : Find(name, followedEpoch);
+        ServedTable table = isForPromotion ? FindForPromotion(name, incarnation) : Find(name, followedEpoch);
         if (incarnation != table.Incarnation)
             throw ServerError.FailedPrecondition(
                 $"cannot send a snapshot: incarnation {incarnation} of table '{table.Name}' was requested, "
@@ -231,16 +232,20 @@ internal sealed class ReplicationSource(
         await table.Group.ReadBarrierOrThrowAsync(deadline);
     }
 
-    private (ServedTable Table, Action<FeedItem> Check) AdmitForPromotion(Call call, ByteString name)
+    private (ServedTable Table, Action<FeedItem> Check) AdmitForPromotion(Call call, ByteString name, FeedPosition position)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredRights(name));
-        return (FindForPromotion(name), _ => reauthorize());
+        return (FindForPromotion(name, position.Incarnation), _ => reauthorize());
     }
 
     // Finds a table to send to a site that is being promoted. This works at any site, even one that has lost its quorum. That is safe
     // because a node applies only changes that the leader site has committed.
-    private ServedTable FindForPromotion(ByteString name) =>
-        name == CatalogueName && tables.CloseError is null ? Catalogue : tables.GetEvenIfSyncing(name);
+    private ServedTable FindForPromotion(ByteString name, Incarnation? incarnation)
+    {
+        if (name == CatalogueName && tables.CloseError is null)
+            return Catalogue;
+        return tables.FindReplaced(name) is { } old && old.Incarnation == incarnation ? old : tables.GetEvenIfSyncing(name);
+    }
 
     private ServedTable Find(ByteString name, SiteEpoch followedEpoch)
     {

@@ -1,3 +1,4 @@
+using System.Collections.Immutable;
 using Regatta.Server.Catalogue;
 using Regatta.Storage;
 
@@ -17,15 +18,22 @@ internal sealed partial class TableReconciler
     private async Task KeepReplacedAsync(
         CatalogueState state, Dictionary<long, ServedTable> openBefore, CancellationToken cancellationToken)
     {
+        List<(ServedTable Replacement, ServedTable Old)> replaying = [];
         foreach (long groupId in host.GroupsOnDisk.Where(state.DeletedGroupIds.Contains).OrderDescending())
         {
             if (catalogue.FindTombstone(groupId) is not { } tombstone || initialSync.IsGroupReused(tombstone.Table)
                 || ReplacementOf(tombstone) is not { IsInitialSyncDone: false, Predecessor: null } replacement)
                 continue;
-            if ((openBefore.GetValueOrDefault(groupId) ?? await ReopenAsync(tombstone, cancellationToken))
-                is { IsInitialSyncDone: true } oldTable)
-                replacement.Predecessor = oldTable;
+            ServedTable? old = openBefore.GetValueOrDefault(groupId) ?? await ReopenAsync(tombstone, cancellationToken);
+            if (old is { IsInitialSyncDone: true })
+                replacement.Predecessor = old;
+            else if (old is not null && !openBefore.ContainsKey(groupId))
+                replaying.Add((replacement, old));
         }
+
+        // After a crash, the rest of an old table can be in its Raft log. A forced promotion might need it.
+        foreach ((ServedTable replacement, ServedTable old) in replaying)
+            replacement.Predecessor ??= old;
     }
 
     /// <summary>
@@ -34,15 +42,13 @@ internal sealed partial class TableReconciler
     /// </summary>
     private async Task<ServedTable?> ReopenAsync(TombstoneRecord tombstone, CancellationToken cancellationToken)
     {
-        if (ReconciledRevision > 0)
+        if (ReconciledRevision > 0 || host.MustFetchBeforeStart(tombstone.GroupId))
             return null;
         try
         {
-            // Skip the usual divergence check against the Raft leader, because the other nodes might already have deleted the replaced
-            // table.
-            return host.CanServeLocalCopy(tombstone.GroupId, requireFlushedLog: false)
-                ? await StartAsync(tombstone.Table, skipDivergenceCheck: true, cancellationToken)
-                : null;
+            // If possible, skip the usual divergence check against the Raft leader. The other nodes might already have deleted the table.
+            bool isUsable = host.CanServeLocalCopy(tombstone.GroupId, requireFlushedLog: false);
+            return await StartAsync(tombstone.Table, skipDivergenceCheck: isUsable, cancellationToken);
         }
         catch (Exception e) when (e is InvalidDataException or StorageRefusedException)
         {
@@ -61,6 +67,29 @@ internal sealed partial class TableReconciler
             if (_runningTables.TryGetValue(table.GroupId, out ServedTable? running) && running.Name != table.Name)
                 _runningTables.Remove(table.GroupId);
         }
+    }
+
+    /// <summary>Returns those of the deleted groups whose data nothing needs any more.</summary>
+    /// <remarks>
+    /// A forced promotion first records a fallback, and then checks that the new table has not arrived. This method runs after the arrival,
+    /// and then looks for that record. With a read barrier on each side, at least one of them sees the other.
+    /// </remarks>
+    private async Task<long[]> SelectDroppableAsync(ImmutableHashSet<long> deleted, CancellationToken cancellationToken)
+    {
+        foreach (ServedTable arrived in PendingReplacements.Where(static table => table.IsInitialSyncDone))
+            arrived.Predecessor = null;
+        IEnumerable<long> stillServed = PendingReplacements.Select(static table => table.Predecessor!.Group.GroupId);
+        long[] unused = [.. host.GroupsOnDisk.Where(deleted.Contains).Except(stillServed)];
+        if (unused.All(IsGoneForGood))
+            return unused;
+        while (!(await catalogue.Group.ReadBarrierAsync(cancellationToken)).Succeeded)
+            cancellationToken.ThrowIfCancellationRequested();
+        CatalogueState latest = catalogue.Read();
+        return [.. unused.Where(latest.DeletedGroupIds.Contains).Except(latest.Tables.Select(static table => table.FallbackGroupId))];
+
+        // A site fills a table before it names it, so it never falls back from a table that it has created.
+        bool IsGoneForGood(long groupId) => catalogue.FindTombstone(groupId) is { ReplacedBy: var successor }
+            && (successor == 0 || leadership.HasCreatedTable(CatalogueKeys.ToIncarnationNumber(successor)));
     }
 
     private ServedTable? ReplacementOf(TombstoneRecord? tombstone)

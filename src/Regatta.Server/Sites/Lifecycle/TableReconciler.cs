@@ -311,11 +311,8 @@ internal sealed partial class TableReconciler(
     /// <returns>Whether a table was dropped.</returns>
     private async Task<bool> DropAsync(ImmutableHashSet<long> dropped, CancellationToken cancellationToken)
     {
-        foreach (ServedTable arrived in PendingReplacements.Where(static table => table.IsInitialSyncDone))
-            arrived.Predecessor = null;
         bool hasDropped = false;
-        long[] retainedGroups = [.. PendingReplacements.Select(static table => table.Predecessor!.Group.GroupId)];
-        foreach (long groupId in host.GroupsOnDisk.Where(dropped.Contains).Except(retainedGroups).ToArray())
+        foreach (long groupId in await SelectDroppableAsync(dropped, cancellationToken))
         {
             try
             {

@@ -41,7 +41,8 @@ internal sealed partial class CatalogueEpochWriter(
     }
 
     /// <param name="getChanges">Further changes for the same entry. The catalogue does not change between this call and the entry.</param>
-    public async Task CommitForcedAsync(SiteEpoch epoch, long bump, Func<IEnumerable<TableCommand>> getChanges, CallDeadline deadline)
+    public async Task CommitForcedAsync(
+        SiteEpoch epoch, long bump, BreakFloors? floors, Func<IEnumerable<TableCommand>> getChanges, CallDeadline deadline)
     {
         ReplicatedBatch batch;
         // The batch applies only at the revision read here, and changes of the former leader site can still arrive.
@@ -50,7 +51,7 @@ internal sealed partial class CatalogueEpochWriter(
             long revision = catalogue.Group.Reader.Revision;
             if (epoch <= catalogue.Epoch)
                 throw OutrankedError();
-            RecoveryRecord record = catalogue.Recovery.AfterPromotion(epoch, leadership.LatestEpoch, bump);
+            RecoveryRecord record = catalogue.Recovery.AfterPromotion(epoch, leadership.LatestEpoch, bump, floors);
             batch = new ReplicatedBatch(catalogue.Incarnation, revision, [CommandFor(epoch), record.ToCommand(), .. getChanges()]);
         }
         while (!await TryCommitAsync(epoch, batch, deadline));

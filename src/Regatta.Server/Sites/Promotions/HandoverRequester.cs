@@ -21,12 +21,14 @@ internal sealed class HandoverRequester(
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(10);
     private static readonly TimeSpan SettleTimeout = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan FetchPollInterval = TimeSpan.FromMilliseconds(100);
 
     /// <summary>Checks that this site is ready, then asks the leader site to hand over.</summary>
     /// <returns>The tables' revisions before the handover.</returns>
     public async Task<IEnumerable<PromotedTable>> RequestAsync(IList<string> skippedSites, CallDeadline deadline)
     {
         await PromotionCatchUp.ThrowIfNoQuorumAsync(catalogue.Group, deadline);
+        await WaitForNewTablesAsync(deadline);
         FollowingResponse before = await GetSettledStatusAsync(deadline.Token);
         if (!leadership.IsLeaderSite)
         {
@@ -43,6 +45,36 @@ internal sealed class HandoverRequester(
         return before.Tables.Select(static table =>
             new PromotedTable { Name = table.Name, Revision = table.Revision, FormerLeaderRevision = table.Following.LeaderRevision });
     }
+
+    /// <summary>
+    /// Waits while this site is fetching a new, restored or replaced table. The leader site accepts writes meanwhile. After the handover,
+    /// nobody could use that table until it has arrived.
+    /// </summary>
+    private async Task WaitForNewTablesAsync(CallDeadline deadline)
+    {
+        string? fetching = null;
+        try
+        {
+            while (!leadership.IsLeaderSite && !catalogue.FollowsGoRegatta)
+            {
+                FollowingResponse status = await following.GetSiteStatusAsync(deadline.Token);
+                fetching = status.Tables.FirstOrDefault(IsBeingFetched)?.Name;
+                if (fetching is null)
+                    return;
+                await Task.Delay(FetchPollInterval, time, deadline.Token);
+            }
+        }
+        catch (OperationCanceledException) when (fetching is not null)
+        {
+            throw ServerError.FailedPrecondition(
+                $"the promotion has not begun, because this site is still fetching table '{fetching}'; nothing was changed. "
+                + "Repeat the command with a longer --timeout, and see `regatta status`").ToException();
+        }
+    }
+
+    private bool IsBeingFetched(FollowedTable table) =>
+        table.Following.State is Following.Types.State.Snapshot or Following.Types.State.CatchingUp or Following.Types.State.Elsewhere
+            && served.Snapshot.Find(table.Name) is { IsInitialSyncDone: false, MayHoldLostTable: false };
 
     /// <summary>Waits briefly for lagging tables, since lag is normal just after another promotion.</summary>
     private async Task<FollowingResponse> GetSettledStatusAsync(CancellationToken deadline)

@@ -18,7 +18,16 @@ namespace Regatta.Server.Sites.Promotions;
 /// <param name="Plan">The plan that was carried out.</param>
 /// <param name="ClaimedLeaderSiteAddresses">The addresses of other nodes that claim to be in the leader site.</param>
 /// <param name="FetchedOrAbandonedIncarnations">The numbers of the tables that were fetched or given up.</param>
-internal sealed record CatchUpResult(PromotionPlan Plan, Uri[] ClaimedLeaderSiteAddresses, HashSet<long> FetchedOrAbandonedIncarnations);
+/// <param name="Fallbacks">By table name: the incarnation number of the old table to lead with, because no site has the new one.</param>
+internal sealed record CatchUpResult(
+    PromotionPlan Plan, Uri[] ClaimedLeaderSiteAddresses, HashSet<long> FetchedOrAbandonedIncarnations, Dictionary<string, long> Fallbacks)
+{
+    /// <summary>An old table must jump past the revisions of the new one, even if those are ahead of the clock.</summary>
+    public BreakFloors? Floors => Fallbacks.Count == 0
+        ? null
+        : new BreakFloors(Default: 0, Plan.Tables.Where(static table => table.FallsBack)
+            .ToDictionary(table => Fallbacks[table.Name], static table => (long)table.FormerLeaderRevision + 1));
+}
 
 /// <summary>
 /// Catches this site up before a forced promotion. It asks all other sites for their revisions, and pulls any changes that are missing
@@ -94,10 +103,11 @@ internal sealed partial class PromotionCatchUp(
         using TimeLimit limit = new(ConflictCheckTimeout, time, deadline);
         await CheckForConflictAsync(catalogue.Group, catalogue.Incarnation, copies.Newest(local.Catalogue), remotes, limit.Token);
         await Task.WhenAll(
-            from row in local.Tables
-            let table = served.Snapshot.Find((long)row.Incarnation)
-            where table is not null && fetched.Contains(row.Name)
-            select CheckForConflictAsync(table.Group, table.Incarnation, copies.Newest(row), remotes, limit.Token));
+            from current in local.Tables
+            let row = copies.FindFallback(current) ?? current
+            let raft = FindGroup(row)
+            where raft is not null && fetched.Contains(row.Name)
+            select CheckForConflictAsync(raft, IncarnationOf(row), copies.Newest(row), remotes, limit.Token));
         return plan;
     }
 
@@ -125,18 +135,21 @@ internal sealed partial class PromotionCatchUp(
         ThrowIfLossNotAccepted(plan, request);
         foreach (AskedSite site in plan.Sites.Where(static site => site.Problem.Length > 0))
             LogLeftOut(site.Name, site.Problem);
-        await Parallel.ForEachAsync(local.Tables, new ParallelOptions { MaxDegreeOfParallelism = MaxParallelPulls }, async (entry, _) =>
+        InventoryTable[] usable = [.. local.Tables.Where(table => !faults.ContainsKey(table.Name))];
+        await Parallel.ForEachAsync(usable, new ParallelOptions { MaxDegreeOfParallelism = MaxParallelPulls }, async (current, _) =>
         {
-            if (faults.ContainsKey(entry.Name) || copies.MinCompleteRevision(entry) is not { } completeRevision)
+            InventoryTable entry = copies.FindFallback(current) ?? current;
+            if (copies.MinCompleteRevision(entry) is not { } completeRevision)
                 return;
-            if (served.Snapshot.Find(entry.Name) is not { } table || table.Incarnation.Number != (long)entry.Incarnation)
-                throw TableChangedError(entry.Name);
-            await PullAsync(table.Group, table.Incarnation, copies.Newest(entry), remotes, deadline);
-            arrivals.RecordTargets([(table.Group.GroupId, Math.Min(completeRevision, table.Group.Reader.Revision))]);
+            ITableGroup group = FindGroup(entry) ?? throw TableChangedError(entry.Name);
+            await PullAsync(group, IncarnationOf(entry), copies.Newest(entry), remotes, deadline);
+            arrivals.RecordTargets([(group.GroupId, Math.Min(completeRevision, group.Reader.Revision))]);
         });
+        IEnumerable<InventoryTable> fallbacks = usable.Select(copies.FindFallback).OfType<InventoryTable>();
         return new CatchUpResult(
             plan, [.. remotes.Where(static node => node.Response is { Leads: true }).Select(static node => node.Address)],
-            [.. local.Tables.Select(static table => (long)table.Incarnation)]);
+            [.. local.Tables.Select(static table => (long)table.Incarnation)],
+            fallbacks.ToDictionary(static old => old.Name, static old => (long)old.Incarnation));
     }
 
     /// <summary>A leader site fetches nothing, so it would wait forever for a table that it has gained since its catch-up.</summary>
@@ -147,19 +160,21 @@ internal sealed partial class PromotionCatchUp(
             throw TableChangedError(added.Name);
     }
 
-    /// <summary>Returns the commands that remove the tables of which no complete copy was found.</summary>
+    /// <summary>For each table of which no complete copy was found, returns the command that records its fallback, or removes it.</summary>
     /// <exception cref="ServerException">A table was created, or has become incomplete, since the catch-up.</exception>
-    public IEnumerable<TableCommand> RemovalsOfMissingTables(CatchUpResult result)
+    public IEnumerable<TableCommand> ChangesForMissingTables(CatchUpResult result)
     {
         ThrowIfTableWasAdded(result.FetchedOrAbandonedIncarnations);
-        if (result.Plan.Tables.FirstOrDefault(table => table.Missing.Length == 0
+        if (result.Plan.Tables.FirstOrDefault(table => table is { Missing: "", FallsBack: false }
             && served.Snapshot.Find(table.Name) is { IsInitialSyncDone: false }) is { } incomplete)
             throw TableChangedError(incomplete.Name);
         return
             from planned in result.Plan.Tables
             join table in catalogue.Read().Tables on planned.Name equals table.Name
-            where planned.Missing.Length > 0
-            select catalogue.CreateRemoveKeepingDataCommand(table, (long)planned.FormerLeaderRevision);
+            where planned.Missing.Length > 0 || planned.FallsBack
+            select planned.FallsBack
+                ? TableCatalogue.CreateUpdateCommand(table with { FallbackGroupId = CatalogueKeys.ToGroupId(result.Fallbacks[table.Name]) })
+                : catalogue.CreateRemoveKeepingDataCommand(table, (long)planned.FormerLeaderRevision);
     }
 
     private static ServerException TableChangedError(string name) =>
@@ -223,6 +238,19 @@ internal sealed partial class PromotionCatchUp(
             + $"was restored from an older backup or disk copy. Only one version can be kept. To keep that of {node.Site}, "
             + $"{remedy}. To keep this site's writes instead, add --skip-sites "
             + $"{string.Join(',', remotes.Select(static remote => UntrustedText.ShellArgument(remote.Site)).Distinct())}").ToException();
+    }
+
+    private Incarnation IncarnationOf(InventoryTable table) => new(catalogue.HistoryId, (long)table.Incarnation);
+
+    /// <summary>Returns the Raft group of a served table, or of the old table that it replaces. Null if this node has neither.</summary>
+    private ITableGroup? FindGroup(InventoryTable row)
+    {
+        ServedTable? table = served.Snapshot.Find(row.Name);
+        if (table?.Incarnation == IncarnationOf(row))
+            return table.Group;
+        // The old table's DeletionAwareGroup could refuse the puller.
+        bool isPredecessor = table?.Predecessor?.Incarnation == IncarnationOf(row);
+        return isPredecessor && groups.TryGet(CatalogueKeys.ToGroupId((long)row.Incarnation), out ITableGroup? group) ? group : null;
     }
 
     private async Task CheckForConflictAsync(

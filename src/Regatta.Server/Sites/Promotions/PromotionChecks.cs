@@ -90,7 +90,7 @@ internal sealed class PromotionChecks(
         await ChangeWaiter.WaitUntilAsync(
             next =>
             {
-                if (AcceptsAllWrites(next))
+                if (AcceptsAllWrites(next) && !catalogue.Read().Restores.Any(restore => restore.IsBefore(catalogue.Epoch)))
                     return true;
                 if (isForced && !leadership.IsLeaderSite)
                     throw SupersededError.ToException();

@@ -83,7 +83,8 @@ internal sealed partial class RecoveryDriver(
             case RecoveryPhase.CommitEpoch:
                 SiteEpoch epoch = attempt.Epoch ?? writer.ChooseEpoch(state, reservation: null);
                 await writer.CommitForcedAsync(
-                    epoch, (long)request.BumpRevision, () => ChangesToCommitWithEpoch(epoch, state, attempt), deadline);
+                    epoch, (long)request.BumpRevision, attempt.CatchUp?.Floors, () => ChangesToCommitWithEpoch(epoch, state, attempt),
+                    deadline);
                 break;
             case RecoveryPhase.CommitFloors:
                 breaks.ThrowIfClockIsWrong(bump: 0);
@@ -106,8 +107,8 @@ internal sealed partial class RecoveryDriver(
             yield return PromotionCampaign.CreateWitnessesPut(witnesses, epoch);
         else if (campaign.HasWitnesses)
             throw PromotionCampaign.WitnessesChangedError.ToException();
-        foreach (TableCommand removal in attempt.CatchUp is { } result ? catchUp.RemovalsOfMissingTables(result) : [])
-            yield return removal;
+        foreach (TableCommand change in attempt.CatchUp is { } result ? catchUp.ChangesForMissingTables(result) : [])
+            yield return change;
     }
 
     private async Task AnnounceAsync(Attempt attempt)

@@ -194,7 +194,8 @@ internal sealed class StartupSiteSurvey(
             && (remote.Node?.NodeId != target || CommandProtoMapper.FromProto(remote.Catalogue?.Epoch) > leadership.LatestEpoch))
             throw new LeaderSiteException(LeaderSiteFailure.Unreachable, $"node {target} has not confirmed this site's epoch");
         // A site whose tables lack the latest recovery's breaks was fenced by it. Its catalogue can be longer, but is not newer.
-        bool isFenced = catalogue.Recovery.Floors is { } floors && !remote.Tables.Any(row => row.Revision >= (ulong)floors.Default);
+        bool isFenced = catalogue.Recovery.Floors is { Default: > 0 } floors
+            && !remote.Tables.Any(row => row.Revision >= (ulong)floors.Default);
         if (!isFenced && remote.Catalogue is { } remoteCatalogue && await IsBehindAsync(catalogue.Group, remoteCatalogue))
             return true;
         bool isUndecided = false;

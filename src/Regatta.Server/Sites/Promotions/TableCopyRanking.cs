@@ -24,9 +24,33 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
         .Where(static node => node.Response is not null)
         .Select(static node => (Node: (InventoryResult?)node, Response: node.Response!))
         .Prepend((Node: null, Response: local))
-        .SelectMany(static source =>
-            source.Response.Tables.Prepend(source.Response.Catalogue).Select(state => new TableCopyInfo(source.Node, state)))
+        .SelectMany(static source => AllRowsOf(source.Response).Select(state => new TableCopyInfo(source.Node, state)))
         .ToLookup(static copy => (copy.State.Incarnation, copy.State.Name));
+
+    /// <summary>Returns the catalogue, the tables, and the tables that those have replaced.</summary>
+    public static IEnumerable<InventoryTable> AllRowsOf(InventoryResponse response) =>
+        response.Tables.Prepend(response.Catalogue).Concat(response.Tables.SelectMany(ReplacedBy));
+
+    /// <summary>Returns the old table to lead with, if no site has the new one, and this node has an old one. Otherwise null.</summary>
+    public InventoryTable? FindFallback(InventoryTable table)
+    {
+        if (MinCompleteRevision(table) is not null)
+            return null;
+        return ReplacedBy(table).FirstOrDefault(old => CopiesOf(old).Any(static copy => copy is { Node: null, State.HasArrived: true }));
+    }
+
+    /// <summary>
+    /// If no site has the new table, returns the newest old one that only another site has. This site cannot fetch it, because its Raft
+    /// group does not run here. Otherwise null.
+    /// </summary>
+    private TableCopyInfo? FindRemoteFallback(InventoryTable table)
+    {
+        if (MinCompleteRevision(table) is not null)
+            return null;
+        ulong own = FindFallback(table)?.Incarnation ?? 0;
+        return ReplacedBy(table).Where(old => old.Incarnation > own).SelectMany(CopiesOf)
+            .FirstOrDefault(static copy => copy.State.HasArrived);
+    }
 
     /// <summary>In a tie, this node's copy wins.</summary>
     public TableCopyInfo Newest(InventoryTable table) => CopiesOf(table).MaxBy(static copy => copy.Position)!;
@@ -39,6 +63,7 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
         CopiesOf(table).Where(static copy => copy.State.HasArrived).Min(static copy => (long?)copy.State.Revision);
 
     /// <param name="faults">The tables that are damaged on this node, or that it cannot open.</param>
+    /// <exception cref="ServerException">A table would fall back further than another site would have to.</exception>
     public PromotionPlan CreatePlan(IReadOnlyDictionary<string, ServerError> faults)
     {
         InventoryResponse newest = Newest(local.Catalogue).Node?.Response ?? local;
@@ -54,6 +79,9 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
             }));
         return plan;
     }
+
+    private static IEnumerable<InventoryTable> ReplacedBy(InventoryTable table) =>
+        table.Replaced.Select(old => new InventoryTable(old) { Name = table.Name });
 
     private IEnumerable<TableCopyInfo> CopiesOf(InventoryTable table) => _copies[(table.Incarnation, table.Name)];
 
@@ -71,7 +99,7 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
     {
         if (node.UntrustedResponse is not { } claim)
             return null;
-        TableCopyInfo[] ahead = [.. claim.Tables.Prepend(claim.Catalogue).Where(table => CopiesOf(table).Any())
+        TableCopyInfo[] ahead = [.. AllRowsOf(claim).Where(table => CopiesOf(table).Any())
             .Select(table => new TableCopyInfo(node, table)).Where(IsAhead)];
         if (ahead.Length == 0)
             return null;
@@ -91,7 +119,31 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
             ? $". Site {site} has revision {copy.State.Revision}; to keep that copy, run `regatta site promote --force` at site {site}"
             : "");
 
+    private string DescribeAbsence(InventoryTable table) =>
+        "neither this site nor any reachable trusted site has a complete copy" + (FindRemoteFallback(table) is { Node.Site: var site }
+            ? $". Site {site} has the table from before the restore or replacement; to keep that, promote site {site}"
+            : "");
+
     private PlannedTable CreateRow(InventoryTable table, IReadOnlyDictionary<string, ServerError> faults)
+    {
+        PlannedTable row = DescribeCopies(table, faults);
+        if (faults.ContainsKey(table.Name) || FindFallback(table) is not { } old)
+            return row;
+        if (FindRemoteFallback(table) is { Node.Site: var site })
+        {
+            throw ServerError.FailedPrecondition(
+                $"this site was not promoted: table '{table.Name}' was replaced several times, and site {site} has a later version than "
+                + $"this site can fetch. Promote {site} to keep that version, or add --skip-sites {UntrustedText.ShellArgument(site)}")
+                .ToException();
+        }
+
+        PlannedTable fallback = DescribeCopies(old, faults);
+        fallback.FallsBack = true;
+        fallback.FormerLeaderRevision = Math.Max(fallback.FormerLeaderRevision, row.FormerLeaderRevision);
+        return fallback;
+    }
+
+    private PlannedTable DescribeCopies(InventoryTable table, IReadOnlyDictionary<string, ServerError> faults)
     {
         TableCopyInfo best = Newest(table);
         TableCopyInfo? localCopy = CopiesOf(table).FirstOrDefault(static copy => copy.Node is null);
@@ -107,7 +159,7 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
             FormerLeaderRevision = sameEpoch.Max(static state => Math.Max(state.Revision, state.LeaderRevision)),
             Missing = localCopy is not null && faults.TryGetValue(table.Name, out ServerError? fault)
                 ? DescribeFault(table, fault)
-                : MinCompleteRevision(table) is null ? "neither this site nor any reachable trusted site has a complete copy" : "",
+                : MinCompleteRevision(table) is null ? DescribeAbsence(table) : "",
         };
         if (sameEpoch.Where(static state => state.HasStalenessMs).Min(static state => (ulong?)state.StalenessMs) is { } staleness)
             row.StalenessMs = staleness;

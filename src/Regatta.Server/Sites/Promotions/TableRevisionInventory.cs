@@ -8,6 +8,7 @@ using Regatta.Server.Sites.FollowerSite;
 using Regatta.Server.Sites.Members;
 using Regatta.Server.Sites.Staleness;
 using Regatta.Tables;
+using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Sites.Promotions;
 
@@ -33,7 +34,7 @@ internal sealed record InventoryResult(Uri Address, string Site, InventoryRespon
 internal sealed class TableRevisionInventory(
     TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, SiteFollower follower, EpochGossip gossip,
     PromotionRights rights, ReadFreshnessGate freshness, ReplicationAdmin replication, IRemoteSiteClient sites, ServerOptions options,
-    RoundTripTracker trips, SharedAddressForwarder forwarder, TimeProvider time)
+    RoundTripTracker trips, SharedAddressForwarder forwarder, IGroupHost groups, LeaderChangeNotifier leaders, TimeProvider time)
 {
     // The promotion takes no data from an untrusted site by default, so that site must not delay it for long.
     private static readonly TimeSpan UntrustedSiteTimeout = TimeSpan.FromSeconds(3);
@@ -61,7 +62,7 @@ internal sealed class TableRevisionInventory(
             Catalogue =
                 CreateRow(LeaderSiteTables.CatalogueTableName, CatalogueKeys.CatalogueIncarnation, catalogue.Group, served.HasCatalogue),
         };
-        reply.Tables.AddRange(state.Tables.Select(CreateRow));
+        reply.Tables.AddRange(state.Tables.Select(entry => CreateRowWithReplaced(entry, state)));
         return reply;
     }
 
@@ -73,9 +74,12 @@ internal sealed class TableRevisionInventory(
     {
         Dictionary<string, ulong> leaderRevisions = (await replication.GetSiteStatusAsync(cancellationToken)).Tables
             .ToDictionary(static table => table.Name, static table => table.Following.LeaderRevision);
+        HashSet<ulong> oldTablesWithQuorum = await ReadBarrierOnReplacedTablesAsync(cancellationToken);
         InventoryResponse local = GetLocal();
         foreach (InventoryTable table in local.Tables.Prepend(local.Catalogue))
             table.LeaderRevision = Math.Max(table.LeaderRevision, leaderRevisions.GetValueOrDefault(table.Name));
+        foreach (InventoryTable old in local.Tables.SelectMany(static table => table.Replaced))
+            old.HasArrived &= oldTablesWithQuorum.Contains(old.Incarnation);
         return local;
     }
 
@@ -141,6 +145,22 @@ internal sealed class TableRevisionInventory(
         }
     }
 
+    /// <returns>The incarnation numbers of those that most of this site's nodes still run. The others can accept no writes.</returns>
+    private async Task<HashSet<ulong>> ReadBarrierOnReplacedTablesAsync(CancellationToken cancellationToken)
+    {
+        HashSet<ulong> withQuorum = [];
+        foreach (ServedTable old in served.Snapshot.Tables.Select(static table => table.Predecessor).OfType<ServedTable>())
+        {
+            if (!groups.TryGet(old.Group.GroupId, out ITableGroup? group) || !(await group.ReadBarrierAsync(cancellationToken)).Succeeded)
+                continue;
+            await leaders.Changed.WaitUntilAsync(() => group.UnavailableReason is null || group.Fault is not null, time, cancellationToken);
+            withQuorum.Add((ulong)old.Incarnation.Number);
+        }
+
+        cancellationToken.ThrowIfCancellationRequested();
+        return withQuorum;
+    }
+
     private PromotionSourceTrust ReadTrust() =>
         catalogue.Read(view => new PromotionSourceTrust(view, rights.LocalIdentity is not null, options.ReplicationLeaderAddress));
 
@@ -167,7 +187,7 @@ internal sealed class TableRevisionInventory(
             if (response.Node is null || response.Catalogue is null)
                 throw new InvalidDataException("the answer is incomplete");
             // Parse the epochs now, so that a malformed one invalidates only this answer instead of failing the whole promotion.
-            foreach (InventoryTable table in response.Tables.Prepend(response.Catalogue))
+            foreach (InventoryTable table in TableCopyRanking.AllRowsOf(response))
                 _ = CommandProtoMapper.FromProto(table.Epoch);
             site = trust.GetNameIfUntrusted(address)
                 ?? SiteNodeRecord.GetDisplayName(CommandProtoMapper.Id(response.Node.Site), response.Node.SiteName);
@@ -195,9 +215,25 @@ internal sealed class TableRevisionInventory(
         }
     }
 
-    private InventoryTable CreateRow(CatalogueTable entry)
+    private InventoryTable CreateRowWithReplaced(CatalogueTable entry, CatalogueState state)
     {
-        if (served.Snapshot.Find(entry.Name) is not { Group.UnavailableReason: null, MayHoldLostTable: false } table
+        ServedTable? table = served.Snapshot.Find(entry.Name);
+        InventoryTable row = CreateRow(entry, table);
+        if (row.HasArrived)
+            return row;
+        CatalogueTable[] replaced = [.. catalogue.ListReplacedBy(entry, state)];
+        // Even without its later writes, the new table is newer than the old one.
+        if (replaced.Length > 0 && row.Revision > 0 && table!.HasReplacementContent)
+            return new InventoryTable(row) { HasArrived = true };
+        if (replaced.Length > 0)
+            row.LeaderRevision = Math.Max(row.LeaderRevision, (ulong)entry.FirstRevision);
+        row.Replaced.AddRange(replaced.Select(old => new InventoryTable(CreateRow(old, table?.Predecessor)) { Name = "" }));
+        return row;
+    }
+
+    private InventoryTable CreateRow(CatalogueTable entry, ServedTable? table)
+    {
+        if (table is not { Group.UnavailableReason: null, MayHoldLostTable: false }
             || table.Incarnation.Number != entry.IncarnationNumber || table.FindDamage() is not null)
             return new InventoryTable { Name = entry.Name, Incarnation = (ulong)entry.IncarnationNumber };
         InventoryTable row = CreateRow(table.Name, entry.IncarnationNumber, table.Group, table.IsInitialSyncDone);

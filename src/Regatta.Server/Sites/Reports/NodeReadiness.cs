@@ -77,7 +77,7 @@ internal sealed class NodeReadiness(
     public IEnumerable<string> MissingTableWarnings() => initialSync.SyncingTables
         .Where(table => initialSync.RemainingGrace(table) <= TimeSpan.Zero).Take(MaxListedNames)
         .Select(static table =>
-            table.StillSyncingMessage + (table.Predecessor is null ? "" : "; stale reads get the table from before the restore"));
+            table.StillSyncingMessage + (table.ReadablePredecessor is null ? "" : "; stale reads get the table from before the restore"));
 
     /// <summary>Whether this node is ready to serve a table. Null if there is no such table.</summary>
     public bool? IsReady(string table)
@@ -86,7 +86,7 @@ internal sealed class NodeReadiness(
         if (tables.Find(table) is { } servedTable)
             return served.CloseError is null && groups.DiskShortage is null && DescribeFault(servedTable) is null
                 && servedTable.Group.LeaderNodeId != 0
-                && (servedTable.IsInitialSyncDone || servedTable.Predecessor is not null) && !node.HasHealthierPeer;
+                && (servedTable.IsInitialSyncDone || servedTable.ReadablePredecessor is not null) && !node.HasHealthierPeer;
         return tables.Faults.ContainsKey(table) ? false : null;
     }
 

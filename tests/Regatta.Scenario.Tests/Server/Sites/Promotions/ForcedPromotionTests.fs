@@ -169,7 +169,7 @@ let private missing =
         })
 
 let private replaced =
-    onRealNodes "a table that is given up leaves the table that it was to replace in quarantine" (fun fleet ->
+    onRealNodes "a standby that still fetches a restored table leads with the old one, even if it may give the table up" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! _ = leader.Put("large", largeValue ())
@@ -183,7 +183,11 @@ let private replaced =
             do! waitForOutput next read "has not been replicated"
             do! leader.Stop()
             do! next.Run "site promote --force --yes --give-up-tables default" |> succeeds
-            do! waitForOutput next "site surplus --table default" "the-last-copy"
+            do! waitForValue next "default" "key" "the-last-copy"
+            let! revision = next.Put("key", "later")
+            do! leader.Start()
+            do! leader.WaitForRevision revision
+            do! waitForValue leader "default" "key" "later"
         })
 
 let private deposed =
