@@ -78,6 +78,7 @@ let private slowTests =
       StatusCommandTests.tests
       EtcdReplyTests.tests
       LostLeaderSiteTests.tests
+      PastReadTests.tests
       BackupDamageTests.tests
       NodeRemovalTests.tests
       LastDiskTests.tests

@@ -46,6 +46,8 @@ internal sealed class EtcdForwardedService(EtcdServiceFactory services, SiteRequ
                 $"a node at the leader site stopped serving the table while it handled this call; {RaftErrors.UnknownOutcomeMessage}");
         // Omit the revision from an error reply, because the client might not be authorized to see it.
         reply.Header = V1ResponseMapper.ToResponseHeader(reply.Error is null ? table.Header() : table.Header(0));
+        if (reply.Range is not null)
+            reply.CompactRevision = table.Group.Reader.CompactRevision;
         return reply;
     }
 

@@ -123,7 +123,7 @@ internal sealed class GrpcLeaderSiteForwarder(
             EtcdReply reply = await ReadAsync(call, EtcdRequestMapper.ToRequest(query), deadline);
             return reply.Txn is { } txn
                 ? new(HeaderOf(reply), Page: null, EtcdResponseMapper.FromProto(txn))
-                : new(HeaderOf(reply), EtcdResponseMapper.FromProto(reply.Range));
+                : new(HeaderOf(reply), EtcdResponseMapper.FromProto(reply.Range)) { CompactRevision = reply.CompactRevision };
         }
 
         if (query is Query.Paged paged)

@@ -10,6 +10,12 @@ internal abstract record Query
     /// <summary>The revision to read at, or 0 for the newest.</summary>
     public abstract long Revision { get; }
 
+    /// <summary>
+    /// Whether the reply's header has the table's newest revision, and so must be as fresh as the read's consistency demands. In etcd's
+    /// API it always has, even if the read is at an earlier revision.
+    /// </summary>
+    public bool ReportsLatestRevision => this is not Paged { AtRevision: > 0 };
+
     /// <summary>A range read in key order, answered one page at a time.</summary>
     /// <param name="AtRevision">
     /// The revision to read at, or 0 for the newest. The read waits until this node has applied the revision.

@@ -16,6 +16,9 @@ internal readonly record struct ReadResult(ReplyHeader Header, RangePage? Page, 
 
     /// <summary>Whether more pages of a streamed <see cref="Query.Sorted"/> follow. If so, only the page's records are final.</summary>
     public bool HasMorePages { get; init; }
+
+    /// <summary>The leader site's oldest readable revision, if it has answered a <see cref="Query.Sorted"/>. Otherwise 0.</summary>
+    public long CompactRevision { get; init; }
 }
 
 /// <param name="Staleness">An upper bound on the data's age at the time of the read, or null if unknown.</param>

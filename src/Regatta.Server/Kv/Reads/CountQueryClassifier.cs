@@ -26,8 +26,7 @@ internal static class CountQueryClassifier
     /// <summary>Returns a query that waits for all that the given range waits for, but looks only at its start key.</summary>
     public static Query ToBarrierQuery(this Query query) => query switch
     {
-        Query.Sorted { EtcdRange: var read } =>
-            new Query.Sorted(new EtcdRangeQuery(KeyRange.Single(read.Keys.Start), Revision: read.Revision, CountOnly: true)),
+        Query.Sorted { EtcdRange: var read } => new Query.Sorted(new EtcdRangeQuery(KeyRange.Single(read.Keys.Start), CountOnly: true)),
         Query.Paged paged => ToBarrierQuery(paged.Range.Keys, paged.AtRevision),
         _ => ToBarrierQuery(((Query.Transaction)query).Command.Operations.First().Keys(), revision: 0),
     };

@@ -146,12 +146,18 @@ internal sealed class ReadPipeline(
         Call call, ByteString table, Query.Sorted query, FreshnessRequirement requirement, Func<ReadResult, CancellationToken, Task> send)
     {
         if (requirement.Consistency == ReadConsistency.Global)
-        {
-            long newest = (await RouteAsync(call, table, query.ToBarrierQuery(), requirement)).Header.Revision;
-            requirement = requirement with { Consistency = ReadConsistency.Local, MinRevision = Math.Max(requirement.MinRevision, newest) };
-        }
-
+            requirement = AfterBarrier(query, requirement, await RouteAsync(call, table, query.ToBarrierQuery(), requirement));
         await local.StreamAsync(call, table, query.EtcdRange, requirement, send);
+    }
+
+    /// <summary>Returns what a local read needs to be as good as a global one, given the leader site's answer to a barrier query.</summary>
+    /// <exception cref="ServerException">The query's revision is compacted. This site may not know that yet.</exception>
+    private static FreshnessRequirement AfterBarrier(Query query, in FreshnessRequirement requirement, in ReadResult barrier)
+    {
+        if (query.Revision > 0 && query.Revision < barrier.CompactRevision)
+            throw RaftErrors.FromRefusal(TxnRefusal.Compacted).ToException();
+        long minRevision = Math.Max(requirement.MinRevision, barrier.Header.Revision);
+        return requirement with { Consistency = ReadConsistency.Local, MinRevision = minRevision };
     }
 
     private void RecordRead(ByteString table, Query query)
@@ -275,12 +281,9 @@ internal sealed class ReadPipeline(
 
         if (requirement.ReplacedGroupId != 0)
             return requirement;
-        // A read at a specific revision gives the same result at every site, so there is no need to ask the leader site.
-        if (query.Revision > 0 && query is Query.Paged)
+        // An earlier revision is the same at every site, so the leader site need not be asked.
+        if (!query.ReportsLatestRevision)
             return gate.IsLeaderSite ? requirement : requirement with { Consistency = ReadConsistency.Local };
-        if (query.Revision > 0 && requirement.Consistency == ReadConsistency.Global
-            && query.Revision <= tables.Find(table)?.Group.Reader.Revision)
-            return requirement with { Consistency = ReadConsistency.Site };
 
         bool isLagging = requirement.Consistency != ReadConsistency.Global && !gate.IsLeaderSite && call.AllowsForwarding
             && !await TryCatchUpAsync(table, requirement, call.Cancellation);
@@ -291,7 +294,20 @@ internal sealed class ReadPipeline(
         call,
         table,
         deadline => local.WaitAndReadAsync(call, tables.Get(table), query, requirement, deadline),
-        deadline => ForwardAsync(call, table, query, requirement, deadline));
+        deadline => query is Query.Sorted { Revision: > 0 }
+            ? ReadPastAsync(call, table, query, requirement, deadline)
+            : ForwardAsync(call, table, query, requirement, deadline));
+
+    /// <summary>
+    /// Reads an earlier revision from this node's replica, after asking the leader site for the newest one. The leader site cannot answer
+    /// the read itself, because it keeps earlier revisions only if it has an etcd port, too.
+    /// </summary>
+    private async Task<ReadResult> ReadPastAsync(
+        Call call, ByteString table, Query query, FreshnessRequirement requirement, CallDeadline deadline)
+    {
+        ReadResult barrier = await ForwardAsync(call, table, query.ToBarrierQuery(), requirement, deadline);
+        return await local.WaitAndReadAsync(call, tables.Get(table), query, AfterBarrier(query, requirement, barrier), deadline);
+    }
 
     /// <remarks>
     /// etcd clients have no session token, so their reads take two extra steps. First, this site's history is compared with the leader

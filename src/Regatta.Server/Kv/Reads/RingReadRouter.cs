@@ -134,7 +134,7 @@ internal sealed class RingReadRouter(
     }
 
     private static bool NeedsLatest(Query query, in FreshnessRequirement requirement) =>
-        query.Revision == 0 && (requirement.Consistency != ReadConsistency.Local || requirement.MaxStalenessMs > 0);
+        query.ReportsLatestRevision && (requirement.Consistency != ReadConsistency.Local || requirement.MaxStalenessMs > 0);
 
     private bool HasSourceChanged(Call call, ByteString name, StagedReadSource? choice) =>
         Choose(call, choice?.Table ?? tables.Find(name))?.Source != choice?.Source;
