@@ -121,7 +121,7 @@ module ReferenceDocs =
 
         add "To find out whether a failed write took effect, check the `regatta-write-outcome` trailer. It is either"
         add "`not-applied` (safe to retry) or `applied` (do not retry). If UNAVAILABLE, UNKNOWN or DEADLINE_EXCEEDED arrives"
-        add "without this trailer, the outcome is unknown, because the status may have come from a proxy."
+        add "without this trailer, the outcome is unknown: the connection may have broken, or a proxy may have answered."
 
         add ""
 
@@ -135,7 +135,7 @@ module ReferenceDocs =
         add "* A promotion or an adoption may have begun. `regatta status` shows it."
         add ""
 
-        add "A write with an unknown outcome returns UNKNOWN, never UNAVAILABLE, because client libraries retry on UNAVAILABLE."
+        add "A node answers a write with an unknown outcome with UNKNOWN, because client libraries retry on UNAVAILABLE."
         add "Calls without a deadline use `api.default-deadline`. To make sure you learn the outcome, a node responds before the"
         add "deadline, with a margin of one fifth of the remaining time, up to 500 ms. The round-trip time must fit in that margin."
         add ""
