@@ -1,3 +1,4 @@
+using Grpc.Core;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Client;
@@ -61,7 +62,8 @@ public sealed class BackupCalls
     /// <param name="records">In ascending order of keys, without duplicates. If enumerating them throws, nothing is changed.</param>
     public async Task<ReplaceResponse> ReplaceAsync(ReplaceTable table, IAsyncEnumerable<ReplaceRecord> records, CancellationToken token)
     {
-        for (int attempt = 1; ; attempt++)
+        EndpointRound round = _runner.BeginRound();
+        while (true)
         {
             using DuplexCall<ReplaceRequest, ReplaceResponse> call = _runner.OpenDuplex(
                 (invoker, options) => new Backup.BackupClient(invoker).Replace(options), isWrite: false, token);
@@ -70,9 +72,11 @@ public sealed class BackupCalls
             {
                 limits = await call.SendAndReceiveAsync(new ReplaceRequest { Table = table }, token);
             }
-            catch (RegattaException e) when (e.Kind == FailureKind.Unreachable && attempt < _runner.EndpointCount)
+            catch (RegattaException e) when (e is { Kind: FailureKind.Unreachable, InnerException: RpcException cause })
             {
-                continue;
+                if (await round.TryAdvanceAsync(cause, token))
+                    continue;
+                throw;
             }
 
             await SendAsync(call, records, Math.Min(MaxPageBytes, limits.MaxKeyBytes + limits.MaxValueBytes), token);

@@ -1,6 +1,7 @@
 using Google.Protobuf;
 using Regatta.Protocol.Channels;
 using Regatta.Security;
+using Regatta.Security.Connections;
 
 namespace Regatta.Client;
 
@@ -18,7 +19,8 @@ public sealed record ClientOptions
 
     /// <summary>
     /// How long to wait for an answer in each phase of a new connection before treating the node as unreachable. With N endpoints, this is
-    /// capped at <see cref="Timeout"/> / (N + 1), which leaves time to try the other endpoints and get a reply.
+    /// capped at <see cref="Timeout"/> / (N + 1), which leaves time to try the other endpoints and get a reply. If no
+    /// endpoint answers, the call waits for a slower name lookup until its timeout.
     /// </summary>
     public TimeSpan ConnectTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
@@ -79,6 +81,8 @@ public sealed record ClientOptions
 
     /// <inheritdoc cref="ChannelSettings.OpenChannel"/>
     internal OpenChannel? OpenChannel { get; init; }
+
+    internal HostNameResolver Resolver { get; init; } = HostNameResolver.Default;
 
     /// <summary>
     /// Supplies a bearer token that changes, such as a pod's ID token. Overrides <see cref="Token"/>. It is called for every request, on

@@ -22,7 +22,8 @@ internal sealed partial class FailoverCallRunner
         if (table is not null)
             await HealthChecker.CheckBeforeStreamAsync(_channels.Current, table, token);
         using CallTelemetry? telemetry = CallTelemetry.Begin();
-        for (int attempts = 1; ; attempts++)
+        EndpointRound round = BeginRound();
+        while (true)
         {
             CallAttempt attempt = new(_channels.Current, session, session?.Token, telemetry);
             using CancellationTokenSource idleTimeout = new(Timeout.InfiniteTimeSpan, Clock);
@@ -31,8 +32,7 @@ internal sealed partial class FailoverCallRunner
                 attempt.Invoker, new CallOptions(GetHeaders(attempt.SentSessionToken), cancellationToken: idleTimeout.Token));
             for (bool hasStarted = false; ; hasStarted = true)
             {
-                Task<StreamReadOutcome> next =
-                    ReadNextAsync(stream, idleTimeout, attempt, hasStarted, canFailOver: !hasStarted && attempts < _channels.Count, token);
+                Task<StreamReadOutcome> next = ReadNextAsync(stream, idleTimeout, attempt, hasStarted, round, token);
                 StreamReadOutcome result = await (telemetry?.AwaitAndRecordErrorAsync(next) ?? next);
                 if (result == StreamReadOutcome.Ended)
                 {
@@ -64,7 +64,7 @@ internal sealed partial class FailoverCallRunner
 
     private async Task<StreamReadOutcome> ReadNextAsync<TReply>(
         AsyncServerStreamingCall<TReply> stream, CancellationTokenSource idleTimeout, CallAttempt attempt, bool hasStarted,
-        bool canFailOver, CancellationToken token)
+        EndpointRound round, CancellationToken token)
     {
         try
         {
@@ -84,15 +84,20 @@ internal sealed partial class FailoverCallRunner
             FailOver(attempt, timeoutError);
             throw ToException(attempt, timeoutError, isWrite: false);
         }
-        catch (RpcException e) when (canFailOver && CanFailOver(e, isWrite: false))
-        {
-            FailOver(attempt, e);
-            return StreamReadOutcome.Retry;
-        }
         catch (RpcException e)
         {
-            if (canFailOver && await HealthChecker.CheckAfterErrorAsync(attempt.Node, e, token))
+            if (!hasStarted && CanFailOver(e, isWrite: false) && await round.TryAdvanceAsync(e, token))
+            {
+                FailOver(attempt, e);
                 return StreamReadOutcome.Retry;
+            }
+
+            if (!hasStarted && round.HasNextEndpoint && await HealthChecker.CheckAfterErrorAsync(attempt.Node, e, token))
+            {
+                round.Advance();
+                return StreamReadOutcome.Retry;
+            }
+
             RecordFailure(attempt, e);
             return !hasStarted && TryRestartSession(attempt, e) ? StreamReadOutcome.Retry : throw ToException(attempt, e, isWrite: false);
         }

@@ -34,6 +34,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
             MaxReceiveBytes = options.MaxReceiveBytes,
             Clock = options.Clock,
             OpenChannel = options.OpenChannel,
+            Resolver = options.Resolver,
             Certificates = options.Certificates is { } files
                 ? new CertificateStore(files, options.Clock, NullLogger.Instance)
                 : CertificateStore.OfSystem,
@@ -101,7 +102,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
     public Task<TReply> WriteAsync<TReply>(Session? session, UnaryCall<TReply> call, CancellationToken token) =>
         UnaryAsync(call, session, isWrite: true, options.Timeout, token);
 
-    public int EndpointCount => _channels.Count;
+    public EndpointRound BeginRound(TimeSpan? timeout = null) => new(_channels.Count, timeout ?? options.Timeout, Clock);
 
     /// <summary>Opens a bidirectional stream to the current endpoint.</summary>
     public DuplexCall<TRequest, TReply> OpenDuplex<TRequest, TReply>(
@@ -149,7 +150,8 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
         CancellationToken token)
     {
         DateTime? deadline = (options.Clock.GetUtcNow() + timeout)?.UtcDateTime;
-        for (int failures = 0; ;)
+        EndpointRound round = BeginRound(timeout);
+        while (true)
         {
             CallAttempt attempt = new(_channels.Current, session, session?.Token, telemetry);
             string? sentToken = options.TokenSource?.Invoke();
@@ -177,7 +179,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
             catch (RpcException e) when (CanFailOver(e, isWrite))
             {
                 FailOver(attempt, e);
-                if (++failures >= _channels.Count)
+                if (!await round.TryAdvanceAsync(e, token))
                     throw ToException(attempt, e, isWrite);
             }
             catch (RpcException e)
@@ -185,9 +187,9 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
                 // A node that lacks a table catches up before it refuses a write, so only a denial can be out of date.
                 bool canRetry = !isWrite || (e.StatusCode is StatusCode.Unauthenticated or StatusCode.PermissionDenied
                     && !BrokenCall.Broke(e) && WriteOutcomes.Of(e) != WriteOutcome.Applied);
-                if (canRetry && failures + 1 < _channels.Count && await HealthChecker.CheckAfterErrorAsync(attempt.Node, e, token))
+                if (canRetry && round.HasNextEndpoint && await HealthChecker.CheckAfterErrorAsync(attempt.Node, e, token))
                 {
-                    failures++;
+                    round.Advance();
                     continue;
                 }
 

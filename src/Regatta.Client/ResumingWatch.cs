@@ -18,6 +18,7 @@ internal sealed class ResumingWatch(
     private const int HistoryIdBytes = 16;
 
     private readonly Backoff _reconnectBackoff = new(TimeSpan.FromMilliseconds(100), TimeSpan.FromSeconds(1), Random.Shared);
+    private readonly EndpointRound _startRound = new(endpoints.Count, options.Timeout, options.Clock);
 
     // The request to send on reconnect. Its start revision advances as messages arrive. We always ask for progress messages, because a
     // watch on idle keys could otherwise resume at a compacted revision. The watch ID is arbitrary, as each stream has only one watch.
@@ -25,7 +26,6 @@ internal sealed class ResumingWatch(
     // The node's confirmation that it created the watch, from the most recent connection. Null until the watch has started.
     private WatchResponse? _lastCreatedResponse;
     private string? _sentSessionToken;
-    private int _startFailureCount;
     private CancellationToken _failoverCancellation;
 
     private bool HasStarted => _lastCreatedResponse is not null;
@@ -119,13 +119,6 @@ internal sealed class ResumingWatch(
         {
             return default;
         }
-        catch (RpcException e)
-            when (FailoverCallRunner.CanFailOver(e, isWrite: false) && (HasStarted || ++_startFailureCount < endpoints.Count))
-        {
-            endpoints.Leave(route);
-            ClientTelemetry.RecordFailover(route, e);
-            return default;
-        }
         catch (RpcException e) when (e.StatusCode == StatusCode.Unauthenticated && options.TokenSource?.Invoke() != _sentSessionToken)
         {
             // The stream's auth token has expired, so reconnect with the newer one.
@@ -133,6 +126,13 @@ internal sealed class ResumingWatch(
         }
         catch (RpcException e)
         {
+            if (FailoverCallRunner.CanFailOver(e, isWrite: false) && (HasStarted || await _startRound.TryAdvanceAsync(e, token)))
+            {
+                endpoints.Leave(route);
+                ClientTelemetry.RecordFailover(route, e);
+                return default;
+            }
+
             if (await healthChecker.CheckAfterErrorAsync(route, e, token))
                 return default;
             throw RpcErrors.ToException(e, options.Endpoints[route.Index], isWrite: false);

@@ -29,9 +29,10 @@ internal sealed class KeylessPeerCheck(PeerNetworkOptions options, IReadOnlyDict
         EndPoint member = options.GetDialEndPoint(nodeId, options.Members[nodeId]);
         try
         {
+            // If the lookup outlasts the handshake, its answer serves the peer's next attempt.
             addresses = member is IPEndPoint endPoint
                 ? [endPoint.Address]
-                : await Dns.GetHostAddressesAsync(((DnsEndPoint)member).Host, cancellationToken).ConfigureAwait(false);
+                : await options.Resolver.ResolveAsync(((DnsEndPoint)member).Host).WaitAsync(cancellationToken).ConfigureAwait(false);
         }
         catch (SocketException e)
         {

@@ -9,7 +9,12 @@ namespace Regatta.Transport;
 /// </summary>
 internal sealed class PeerDialer(long nodeId, PeerNetworkOptions options, PeerSessionRunner sessions, ConnectionLog log, TimeProvider time)
 {
-    private readonly Dialer _dialer = new(options.HandshakeTimeout, time) { Mtu = new() };
+    private readonly Dialer _dialer = new(options.HandshakeTimeout, time)
+    {
+        Mtu = new(),
+        Resolver = options.Resolver,
+        WaitsForSlowLookup = true,
+    };
 
     public async Task RunAsync(CancellationToken stopping)
     {

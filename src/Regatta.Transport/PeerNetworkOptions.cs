@@ -1,5 +1,6 @@
 using System.Net;
 using Regatta.Security;
+using Regatta.Security.Connections;
 
 namespace Regatta.Transport;
 
@@ -41,6 +42,8 @@ internal sealed record PeerNetworkOptions
     /// </summary>
     public Func<long, EndPoint>? AddressOverride { get; init; }
 
+    public HostNameResolver Resolver { get; init; } = HostNameResolver.Default;
+
     /// <summary>
     /// The maximum size of a request or reply. It exceeds the largest write that any configuration allows, because a Raft entry too large
     /// to send would block its table forever.
@@ -63,7 +66,7 @@ internal sealed record PeerNetworkOptions
 
     public TimeSpan MaxBackoff { get; init; } = TimeSpan.FromSeconds(1);
 
-    /// <summary>How long the handshake may take. The name lookup and the TCP connection each have a timeout of the same length.</summary>
+    /// <summary>How long the handshake may take. The TCP connection has a timeout of the same length.</summary>
     public TimeSpan HandshakeTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>

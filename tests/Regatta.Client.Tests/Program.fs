@@ -8,6 +8,7 @@ open Regatta.Client.Tests
 let private tests =
     [ ClientStreamTests.all
       ClientOutcomeTests.all
+      ClientLookupTests.all
       testSequenced ClientTelemetryTests.all
       ClientSessionTests.all
       PutPipelineTests.all

@@ -7,6 +7,8 @@ open System.Text
 open System.Threading
 open System.Threading.Tasks
 open Expecto
+open Microsoft.Extensions.Time.Testing
+open Regatta.Security.Connections
 open Regatta.Transport
 open Regatta.Testing
 open Regatta.Testing.TaskFixtures
@@ -235,6 +237,31 @@ let tests =
                         let! receivedBytes = rawPeer.ReadUntilClosed()
                         Expect.equal receivedBytes 0 "not a byte"
                         do! warnings.WaitFor "127.0.0.1 is not an address of node 1"
+                    }
+
+                taskCase "even if each lookup of its name outlasts the handshake"
+                <| fun () ->
+                    task {
+                        let clock, lookups = FakeTimeProvider(), ResizeArray<TaskCompletionSource<IPAddress array>>()
+                        use site = new Site({ defaultConfig [ 1L; 2L ] with Time = clock })
+
+                        let resolve (_: string) =
+                            lookups.Add(TaskCompletionSource<IPAddress array>())
+                            if lookups.Count = 1 then clock.Advance(TimeSpan.FromSeconds 5.)
+                            (Seq.last lookups).Task
+
+                        site.Resolver <- HostNameResolver(resolve, clock)
+                        site.Addresses[1L] <- DnsEndPoint("one.test", 1)
+                        let! node2 = site.Start(2L, echo)
+                        use first = new RawPeer(node2.LocalEndPoint)
+                        do! first.Send(helloFrom "north" 1L 2L null)
+                        let! receivedBytes = first.ReadUntilClosed()
+                        Expect.equal receivedBytes 0 "the first attempt times out"
+                        lookups[0].SetResult [| IPAddress.Loopback |]
+                        use second = new RawPeer(node2.LocalEndPoint)
+                        do! second.Send(helloFrom "north" 1L 2L null)
+                        let! kind, _, _, _ = second.Receive()
+                        Expect.equal kind FrameKind.Accepted "the second attempt"
                     }
 
                 taskCase "and cannot replace another node"

@@ -19,14 +19,17 @@ internal static class LeaderSiteChannelFactory
     /// The connect timeout. A short one detects an unresponsive node sooner, but makes high-latency links unusable.
     /// </param>
     /// <param name="isLocalSite">Recognizes the addresses of this site's own nodes, which are never reached through a proxy.</param>
+    /// <param name="waitsForSlowLookup">False if a failed connection is retried, and calls should fail early meanwhile.</param>
     public static ChannelSet Open(
         ImmutableArray<Uri> addresses, int maxReceiveBytes, int firstIndex, bool slowPings, CertificateStore certificates,
-        ServerOptions options, TimeProvider time, OpenChannel? openChannel, int connectSeconds = 3, Func<Uri, bool>? isLocalSite = null) =>
+        ServerOptions options, TimeProvider time, OpenChannel? openChannel, int connectSeconds = 3, Func<Uri, bool>? isLocalSite = null,
+        bool waitsForSlowLookup = true) =>
         new(
                 addresses,
                 new ChannelSettings
                 {
                     ConnectTimeout = TimeSpan.FromSeconds(connectSeconds),
+                    WaitsForSlowLookup = waitsForSlowLookup,
                     PingDelay = TimeSpan.FromSeconds(slowPings ? 40 : 5),
                     PingTimeout = TimeSpan.FromSeconds(5),
                     MaxReceiveBytes = maxReceiveBytes,

@@ -49,7 +49,7 @@ internal static class GroupHostFactory
         NodeOptions options, NodeCertificates certificates, bool isGo, TimeProvider time, OpenChannel? openChannel) =>
         LeaderSiteChannelFactory.Open(
             options.ReplicationLeaderAddress, (int)options.ReplicationMaxReceiveBytes, (int)options.RaftNodeId, isGo,
-            certificates.InterSiteCertificates, options, time, openChannel);
+            certificates.InterSiteCertificates, options, time, openChannel, waitsForSlowLookup: false);
 
     public static GroupHostOptions CreateOptions(
         NodeOptions options, NodeCertificates certificates, Func<CancellationToken, Task<Guid>> newHistory) => new()

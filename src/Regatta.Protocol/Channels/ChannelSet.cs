@@ -209,6 +209,11 @@ public sealed record ChannelSettings
     /// <summary>Returns the proxy for a new connection to an https:// address, or null to connect directly.</summary>
     internal Func<Uri, HttpsProxy?> ProxySelector { get; init; } = static _ => HttpsProxy.FromEnvironment;
 
+    internal HostNameResolver Resolver { get; init; } = HostNameResolver.Default;
+
+    /// <inheritdoc cref="Dialer.WaitsForSlowLookup"/>
+    internal bool WaitsForSlowLookup { get; init; }
+
     /// <summary>Opens channels over a custom transport, such as a simulated network. If null, channels use TCP.</summary>
     internal OpenChannel? OpenChannel { get; init; }
 }

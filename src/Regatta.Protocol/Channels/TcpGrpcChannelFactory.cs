@@ -11,7 +11,12 @@ namespace Regatta.Protocol.Channels;
 /// <summary>Creates the gRPC channel to one node, and opens its connections. Thread-safe.</summary>
 internal sealed class TcpGrpcChannelFactory(Uri address, ChannelSettings settings, SocketReadCounter activity)
 {
-    private readonly Dialer _dialer = new(settings.ConnectTimeout, settings.Clock) { Mtu = new() };
+    private readonly Dialer _dialer = new(settings.ConnectTimeout, settings.Clock)
+    {
+        Mtu = new(),
+        Resolver = settings.Resolver,
+        WaitsForSlowLookup = settings.WaitsForSlowLookup,
+    };
 
     public GrpcChannel Open()
     {

@@ -21,6 +21,9 @@ internal sealed class ConnectException(ConnectPhase phase, string message, Excep
 {
     public ConnectPhase Phase => phase;
 
+    /// <summary>The name lookup that has timed out and still runs, or null. Once it has succeeded, another attempt need not wait.</summary>
+    public Task? PendingLookup { get; init; }
+
     public static ConnectException Create(ConnectPhase phase, Exception cause) => new(phase, Explain(phase, cause), cause);
 
     /// <summary>Briefly describes why a connection could not be opened, or why it broke.</summary>

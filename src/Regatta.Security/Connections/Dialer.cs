@@ -22,6 +22,12 @@ internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)
 
     public HostNameResolver Resolver { get; init; } = HostNameResolver.Default;
 
+    /// <summary>
+    /// Whether a name lookup may take <see cref="HostNameResolver.SlowLookupTimeout"/>. Set it unless the caller retries, or has better
+    /// things to try meanwhile.
+    /// </summary>
+    public bool WaitsForSlowLookup { get; init; }
+
     /// <summary>What earlier connections to the same server have shown. Null to always use the system's segment size.</summary>
     public MtuFallback? Mtu { get; init; }
 
@@ -52,15 +58,16 @@ internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)
         }
 
         static ConnectException Summarize(ConnectException[] failures) =>
-            new(failures[1].Phase, $"through HTTPS_PROXY: {failures[0].Message}; directly: {failures[1].Message}", failures[1]);
+            new(failures[1].Phase, $"through HTTPS_PROXY: {failures[0].Message}; directly: {failures[1].Message}", failures[1])
+            {
+                PendingLookup = failures[0].PendingLookup ?? failures[1].PendingLookup,
+            };
     }
 
     /// <summary>Runs one phase within its time limit, and names it in any error.</summary>
     public async Task RunPhaseAsync(ConnectPhase phase, Func<CancellationToken, Task> run, CancellationToken token)
     {
-        // TLS takes up to two round trips, and carries certificates. An infinite timeout is negative.
-        TimeSpan limit = phase == ConnectPhase.Tls && PhaseTimeout > TimeSpan.Zero ? 4 * PhaseTimeout : PhaseTimeout;
-        using CancellationTokenSource timeout = new(limit, Time);
+        using CancellationTokenSource timeout = new(GetTimeLimit(phase), Time);
         using CancellationTokenSource linked = CancellationTokenSource.CreateLinkedTokenSource(token, timeout.Token);
         try
         {
@@ -79,6 +86,34 @@ internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)
         (failure.Phase, failure.InnerException is not SocketException { SocketErrorCode: not SocketError.ConnectionRefused }))
         ?? ConnectException.Create(ConnectPhase.NameLookup, new SocketException((int)SocketError.NoData));
 
+    // TLS takes up to two round trips, and carries certificates. An infinite timeout is negative.
+    private TimeSpan GetTimeLimit(ConnectPhase phase) => phase switch
+    {
+        ConnectPhase.NameLookup when WaitsForSlowLookup => HostNameResolver.SlowLookupTimeout,
+        ConnectPhase.Tls when PhaseTimeout > TimeSpan.Zero => 4 * PhaseTimeout,
+        _ => PhaseTimeout,
+    };
+
+    private async Task<IPAddress[]> ResolveAsync(string host, CancellationToken token)
+    {
+        Task<IPAddress[]>? lookup = null;
+        try
+        {
+            await RunPhaseAsync(ConnectPhase.NameLookup, WaitForLookupAsync, token).ConfigureAwait(false);
+            return await lookup!.ConfigureAwait(false);
+        }
+        catch (ConnectException e) when (e.InnerException is OperationCanceledException)
+        {
+            throw new ConnectException(e.Phase, e.Message, e.InnerException) { PendingLookup = lookup };
+        }
+
+        Task WaitForLookupAsync(CancellationToken limit)
+        {
+            lookup = Resolver.ResolveAsync(host);
+            return lookup.WaitAsync(limit);
+        }
+    }
+
     // The head start of the proxy, and of an address that has accepted the connection.
     private Task FallbackDelayAsync(CancellationToken token) => Task.Delay(PhaseTimeout / 3, Time, token);
 
@@ -86,11 +121,7 @@ internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)
         DnsEndPoint target, Func<Socket, CancellationToken, Task<T>> handshake, CancellationToken token)
         where T : IDisposable
     {
-        IPAddress[] addresses = [];
-        await RunPhaseAsync(
-            ConnectPhase.NameLookup, async limit => addresses = await Resolver.ResolveAsync(target.Host, limit).ConfigureAwait(false),
-            token)
-            .ConfigureAwait(false);
+        IPAddress[] addresses = await ResolveAsync(target.Host, token).ConfigureAwait(false);
         bool isAccepted = false;
         return await ConnectionRace.RunAsync<T>([.. addresses.Select(AttemptAt)], AttemptDelayAsync, MostUsefulError, token)
             .ConfigureAwait(false);

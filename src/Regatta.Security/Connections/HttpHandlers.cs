@@ -5,8 +5,7 @@ namespace Regatta.Security.Connections;
 /// <summary>Creates handlers for plain HTTP requests that connect with a <see cref="Dialer"/>.</summary>
 internal static class HttpHandlers
 {
-    // Longer than the five seconds after which a resolver asks its second name server.
-    private static readonly Dialer DirectDialer = new(TimeSpan.FromSeconds(8), TimeProvider.System);
+    private static readonly Dialer DirectDialer = new(HostNameResolver.SlowLookupTimeout, TimeProvider.System);
 
     /// <summary>
     /// The handler follows no redirects and keeps no cookies. Its connections expire, so that DNS changes take effect. The TLS handshake

@@ -13,6 +13,7 @@ open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Logging
 open Regatta.Security
+open Regatta.Security.Connections
 open Regatta.Transport
 open Regatta.Testing.TaskFixtures
 
@@ -114,6 +115,7 @@ type Site(config: SiteConfig) =
     let attempts = new SemaphoreSlim 0
     new(ids: int64 list) = new Site(defaultConfig ids)
     member _.Addresses = addresses
+    member val internal Resolver = HostNameResolver.Default with get, set
 
     /// Completes when nodes have dialled as often since the last time.
     member _.WaitForDials(count: int) =
@@ -124,7 +126,7 @@ type Site(config: SiteConfig) =
 
     member _.Node(id: int64) = nodes[id]
 
-    member _.Options(id: int64) =
+    member site.Options(id: int64) =
         let handshake, silence = deadlines config.Time
 
         PeerNetworkOptions(
@@ -139,6 +141,7 @@ type Site(config: SiteConfig) =
                 (fun id ->
                     attempts.Release() |> ignore
                     addresses[id]),
+            Resolver = site.Resolver,
             MaxGroupBytesInFlight = config.GroupBytes,
             MaxMessageBytes = config.MessageBytes,
             HandshakeTimeout = handshake,

@@ -21,7 +21,7 @@ let private addresses =
     [ case "the addresses of a name alternate between IPv6 and IPv4" (fun () ->
           task {
               let all = [ for text in [ "fd00::2"; "fd00::1"; "fd00::3"; "10.0.0.1"; "10.0.0.1" ] -> IPAddress.Parse text ]
-              let! sorted = (resolvingTo all).ResolveAsync("eu.test", noCancel)
+              let! sorted = (resolvingTo all).ResolveAsync("eu.test")
               Expect.equal (Array.map string sorted) [| "fd00::2"; "10.0.0.1"; "fd00::1"; "fd00::3" |] "the order"
           })
 
@@ -75,28 +75,75 @@ let private addresses =
               Expect.equal rest "" "the end of the first connection"
           }) ]
 
-let private slowLookup =
-    case "a slow name lookup times out, and its late result serves the next attempt only" (fun () ->
-        task {
-            use server = listen ()
-            let clock, lookups = Clock(), ResizeArray<TaskCompletionSource<IPAddress array>>()
+/// Lookups that end when the test says so.
+type private Lookups(clock: Clock) =
+    let started = ResizeArray<TaskCompletionSource<IPAddress array>>()
 
-            let resolve (_: string) =
-                lookups.Add(TaskCompletionSource<IPAddress array>())
-                (Seq.last lookups).Task
+    member val internal Resolver =
+        HostNameResolver(
+            (fun _ ->
+                started.Add(TaskCompletionSource<IPAddress array>())
+                (Seq.last started).Task),
+            clock
+        )
 
-            let dialer = Dialer(phaseTimeout, clock, Resolver = HostNameResolver(resolve, clock))
-            let connecting = dialer.ConnectAsync(named server, noCancel)
-            do! clock.Expire phaseTimeout
-            let! failure = failureOf connecting
-            Expect.equal failure "name lookup timed out" "the first attempt"
-            lookups[0].SetResult [| second |]
-            use! _socket = dialer.ConnectAsync(named server, noCancel)
-            let third = dialer.ConnectAsync(named server, noCancel)
-            lookups[1].SetException(SocketException(int SocketError.HostNotFound))
-            let! failure = failureOf third
-            Expect.equal failure "name lookup failed: unknown host" "the third attempt"
-        })
+    member _.Count = started.Count
+    member _.Latest = Seq.last started
+
+let private deadNameServerDelay = TimeSpan.FromSeconds 5.
+
+let private slowLookups =
+    [ case "a slow name lookup times out, and its late answer serves all attempts until the next lookup ends" (fun () ->
+          task {
+              use server = listen ()
+              let clock = Clock()
+              let lookups = Lookups clock
+              let dialer = Dialer(phaseTimeout, clock, Resolver = lookups.Resolver)
+              let connecting = dialer.ConnectAsync(named server, noCancel)
+              do! clock.Expire phaseTimeout
+              let! failure = failureOf connecting
+              Expect.equal failure "name lookup timed out" "the first attempt"
+              let late = lookups.Resolver.ResolveAsync "eu.test"
+              lookups.Latest.SetResult [| second |]
+              let! _ = late
+              use! _second = dialer.ConnectAsync(named server, noCancel)
+              use! _third = dialer.ConnectAsync(named server, noCancel)
+              Expect.equal lookups.Count 2 "lookups"
+          })
+
+      case "a dialer that waits for slow lookups connects although the first name server is dead" (fun () ->
+          task {
+              use server = listen ()
+              let clock = Clock()
+              let lookups = Lookups clock
+              let dialer = Dialer(phaseTimeout, clock, Resolver = lookups.Resolver, WaitsForSlowLookup = true)
+              let connecting = dialer.ConnectAsync(named server, noCancel)
+              clock.Advance deadNameServerDelay
+              lookups.Latest.SetResult [| second |]
+              let! failure = failureOf connecting
+              Expect.equal failure "connected" "the first attempt"
+          })
+
+      for reason, wait, finish in
+          [ "it is a minute old", TimeSpan.FromSeconds 61., None
+            "a lookup has been fast", TimeSpan.Zero, Some(Task.FromResult [| first |])
+            "a lookup has failed", TimeSpan.Zero, Some(Task.FromException<IPAddress array>(SocketException())) ] do
+          case $"a slow answer is not reused after {reason}" (fun () ->
+              task {
+                  let clock, never = Clock(), TaskCompletionSource<IPAddress array>().Task
+                  let slow = Task.FromResult [| second |]
+                  let answers = Collections.Generic.Queue<Task<IPAddress array>>([ slow ] @ Option.toList finish @ [ never ])
+
+                  let resolve (_: string) =
+                      if obj.ReferenceEquals(answers.Peek(), slow) then clock.Advance deadNameServerDelay
+                      answers.Dequeue()
+
+                  let resolver = HostNameResolver(resolve, clock)
+                  let! _ = resolver.ResolveAsync "eu.test"
+                  clock.Advance wait
+                  if finish.IsSome then resolver.ResolveAsync "eu.test" |> ignore
+                  Expect.isFalse (resolver.ResolveAsync "eu.test").IsCompleted "the next caller has an answer"
+              }) ]
 
 let private stalls =
     [ for scheme, reply, phase, limit in [ "http", "", "HTTP/2 preface", 1.; "https", "\x16\x03\x03\x10\x00\x02", "TLS handshake", 4. ] ->
@@ -131,4 +178,4 @@ let private handshakeReads =
                 Expect.equal (activity.LastHandshakeReadAt = clock.GetTimestamp()) (share < 1.) "whether it counts as an answer"
         })
 
-let tests = testList "dialing" (addresses @ stalls @ [ slowLookup; handshakeReads ])
+let tests = testList "dialing" (addresses @ stalls @ slowLookups @ [ handshakeReads ])
