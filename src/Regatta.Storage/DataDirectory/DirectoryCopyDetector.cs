@@ -23,13 +23,6 @@ internal static class DirectoryCopyDetector
             && storedId.Length > 0 && storedId != fileId;
     }
 
-    /// <summary>
-    /// Whether the directory was last opened by 1.0.0-rc.1, which does not update mirrors. That version ends the marker with one line
-    /// break, and later versions with two.
-    /// </summary>
-    public static bool IsMarkedWithoutMirrors(string root) =>
-        ChecksummedFile.TryReadBytes(Path.Combine(root, FileName)) is [.., not (byte)'\n', (byte)'\n'] or [(byte)'\n'];
-
     /// <summary>Durably writes the marker file, so that this directory counts as the original and later copies can be detected.</summary>
     public static void MarkAsOriginal(string root)
     {
@@ -40,6 +33,7 @@ internal static class DirectoryCopyDetector
         File.WriteAllBytes(tempPath, []);
         using (var stream = new FileStream(tempPath, FileMode.Open, FileAccess.Write))
         {
+            // 1.0.0-rc.2 deletes all mirrors unless the marker ends with two line breaks.
             stream.Write(Encoding.ASCII.GetBytes((FileSystem.GetFileIdentity(tempPath) ?? "") + "\n\n"));
             stream.Flush();
             DurableFile.Sync(stream.SafeFileHandle, tempPath);

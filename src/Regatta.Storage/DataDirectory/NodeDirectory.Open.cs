@@ -31,7 +31,7 @@ public sealed partial class NodeDirectory
         IDisposable directoryLock = AcquireLock(root);
         try
         {
-            DeleteOutdatedMirrorFiles(root);
+            DeleteMirrorOfDeletedVote(root);
             NodeIdentity? stored = ReadIdentity(root);
             NodeIdentity identity = stored ?? Initialize(root, createIdentity(role, nodeId));
             VerifyIdentity(root, identity, role, nodeId, historyId);
@@ -75,7 +75,7 @@ public sealed partial class NodeDirectory
         IDisposable directoryLock = AcquireLock(root);
         try
         {
-            DeleteOutdatedMirrorFiles(root);
+            DeleteMirrorOfDeletedVote(root);
             var directory = new NodeDirectory(root, ReadIdentity(root)!, isNew: false, directoryLock);
             directory.Prepare();
             return directory;

@@ -100,18 +100,13 @@ public sealed partial class NodeDirectory
     private static string[] ListJoinFiles(string root) =>
         Directory.Exists(JoinCredentialsPath(root)) ? Directory.GetFiles(JoinCredentialsPath(root), "*", SearchOption.AllDirectories) : [];
 
-    /// <summary>Deletes the mirrors of files that were changed on purpose, by someone who does not know of mirrors.</summary>
-    private static void DeleteOutdatedMirrorFiles(string root)
+    /// <summary>Operators delete voter.json from a restored disk image, so that the node becomes a new voter.</summary>
+    private static void DeleteMirrorOfDeletedVote(string root)
     {
-        // Operators delete voter.json from a restored disk image, so that the node becomes a new voter.
         string voterPath = Path.Combine(root, WitnessVoteFileName);
-        IEnumerable<string> outdatedMirrors = DirectoryCopyDetector.IsMarkedWithoutMirrors(root)
-            ? Directory.GetFiles(root).Concat(ListJoinFiles(root)).Where(IsMirror)
-            : File.Exists(voterPath) ? [] : [voterPath + MirroredFile.MirrorSuffix];
-        foreach (string mirror in outdatedMirrors.Where(File.Exists))
-        {
-            File.Delete(mirror);
-            DurableFile.SyncDirectory(DurableFile.Parent(mirror));
-        }
+        if (File.Exists(voterPath) || !MirroredFile.Exists(voterPath))
+            return;
+        MirroredFile.Delete(voterPath);
+        DurableFile.SyncDirectory(root);
     }
 }

@@ -41,7 +41,7 @@ public static class MirroredFile
     }
 
     /// <summary>Rewrites the file from its mirror, or the mirror from the file, unless they agree.</summary>
-    /// <returns>The path that was damaged, or null. A missing mirror does not count, because 1.0.0-rc.1 wrote none.</returns>
+    /// <returns>The path that was damaged, or null. A missing mirror does not count: an interrupted deletion leaves that.</returns>
     /// <exception cref="StorageCorruptionException">Both are lost.</exception>
     internal static string? Repair(string path)
     {

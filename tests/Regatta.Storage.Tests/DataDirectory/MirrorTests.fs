@@ -51,14 +51,8 @@ let tests =
               Expect.equal (repair path) (Some "node.json, epoch.json") "what is repaired"
               Expect.isFalse (MirroredFile.Exists voter) "the promises")
 
-          test "a mirror does not undo what 1.0.0-rc.1 has written since" (fun path ->
-              let voter, placePath = write path "voter.json", Path.Combine(path, "place")
-              File.WriteAllText(placePath, File.ReadAllText(placePath).Trim() + "\n")
-              File.WriteAllText(voter, "13")
-              Expect.isNone (repair path) "what is repaired"
-              File.WriteAllText(voter, "")
-              repair path |> ignore
-              Expect.equal (File.ReadAllText voter) "13" "the promise")
+          test "the marker `place` ends with two line breaks, or 1.0.0-rc.2 would delete the mirrors" (fun path ->
+              Expect.stringEnds (File.ReadAllText(Path.Combine(path, "place"))) "\n\n" "the marker")
 
           test "repairs back off across restarts, for at most an hour under any clock" (fun path ->
               let backoff (at: DateTimeOffset) = start path (fun directory -> directory.Repairs.GetBackoff(at).TotalMinutes)
