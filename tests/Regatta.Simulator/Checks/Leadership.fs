@@ -143,10 +143,12 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
             ledSince.TryAdd(state.Epoch, journal.Seconds) |> ignore
 
     /// A promotion that reports success has marked all tables, and has stopped a former leader site that it could reach.
-    let checkPromotion (site: Site) (former: Site) (began: float) (outcome: CommandOutcome) =
+    let checkPromotion (site: Site) (former: Site) (isForced: bool) (began: float) (outcome: CommandOutcome) =
         let latest = oracle.LatestEpoch
         let isOnlyPromotion = lineage.Promotions |> Seq.filter (fun promotion -> promotion.At > began) |> Seq.length = 1
         let isUndisturbed = latest.Site = site.Id && oracle.CouldReach(site, site, began) && fleet.FullAt site < began
+        // A planned promotion may fail while another command forces the same site to lead.
+        let mustComplete = latest.IsForced && (isForced || former = site)
 
         if isUndisturbed && outcome.Errors.Contains "is now the leader site" && isOnlyPromotion then
             if lineage.At(site, Layout.permanentTable) |> Option.exists (fun commit -> commit.Epoch <> latest) then
@@ -157,7 +159,7 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
 
             if isUnaware && isListed && oracle.CouldReach(site, former, began) && not (outcome.Errors.Contains "has not confirmed") then
                 journal.Fail("promotion", $"at {site.Name} it succeeds before {former.Name} knows of it")
-        elif isUndisturbed && latest.IsForced && outcome.Code <> 0 && journal.Seconds > began + 19.0 then
+        elif isUndisturbed && mustComplete && outcome.Code <> 0 && journal.Seconds > began + 19.0 then
             let lacksWitnesses = fleet.Sites |> List.exists (fun other -> not (oracle.CouldReach(site, other, began)))
 
             if not (lacksWitnesses && outcome.Errors.Contains "witnesses") then
@@ -170,4 +172,4 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
 
         fleet.Commands.Add(fun command ->
             if command.IsForcedPromotion || command.Line = "site promote" then
-                command.OnExit(checkPromotion command.Site oracle.Leader journal.Seconds))
+                command.OnExit(checkPromotion command.Site oracle.Leader command.IsForcedPromotion journal.Seconds))
