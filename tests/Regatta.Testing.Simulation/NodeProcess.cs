@@ -108,7 +108,9 @@ internal sealed class NodeProcess
     private async Task<IGroupHost> OpenGroupsAsync(NodeDirectory directory, GroupHostOptions options, CancellationToken token)
     {
         Site site = _node.Site;
-        if (directory.Identity.State == NodeState.New)
+        if (directory.Identity.State == NodeState.New && site.Founders.IsEmpty)
+            directory.BootstrapSingleNodeSite(await options.Site!.GetHistoryId!(token));
+        else if (directory.Identity.State == NodeState.New)
             directory.Join(await options.Site!.GetHistoryId!(token), site.Founders);
         SimulatedHost host = (SimulatedHost)_node.OpenGroups(options);
         if (host.Disk.IsCopy)

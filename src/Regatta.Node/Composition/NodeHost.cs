@@ -117,9 +117,6 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         });
         ListenAddress rest = environment.ServesHttp ? await StartRestAsync(certificates, cancellationToken) : options.RestAddress;
 
-        // Bootstrap a new single-node site now. A new node of a multi-node site must first contact the other nodes.
-        if (directory.Identity.State == NodeState.New && !options.HasOtherNodes)
-            directory.BootstrapSingleNodeSite(await NewHistoryAsync(cancellationToken));
         InitialSyncStore initialSync = new(directory);
         GroupHostOptions hostOptions =
             GroupHostFactory.CreateOptions(options, certificates, NewHistoryAsync) with
@@ -130,8 +127,9 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         IGroupHost groups = await environment.OpenGroups(directory, hostOptions, loggers, time, cancellationToken);
         _closeActions.Push(_ => groups.DisposeAsync().AsTask());
         _diskFailure = groups.FatalFailure;
-        if (options.Role == NodeRole.Follower && !groups.GroupsOnDisk.Contains(CatalogueKeys.CatalogueGroupId))
-            initialSync.MarkCatalogueNeedsSync();
+        long[] groupsOnDisk = [.. groups.GroupsOnDisk];
+        if (options.Role == NodeRole.Follower && !groupsOnDisk.Contains(CatalogueKeys.CatalogueGroupId))
+            initialSync.MarkCatalogueNeedsSync(groupsOnDisk);
         NodeOptions upstream =
             options with { ReplicationLeaderAddress = [.. options.ReplicationLeaderAddress.Union(StoredLeaderAddresses.Read(directory))] };
         bool hasUpstream = upstream.ReplicationLeaderAddress.Length > 0 && !GoRegattaHistoryId.IsGoId(directory.Identity.HistoryId);
@@ -139,6 +137,8 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             directory, groups,
             hasUpstream ? calls => GroupHostFactory.WithUpstreamAsync(upstream, certificates, time, environment.OpenChannel, calls) : null,
             _startupProgress, time, loggers.CreateLogger<CatalogueStartup>()).OpenAsync(cancellationToken);
+        if (groupsOnDisk.Length > 0 && initialSync.HasLostTargets(catalogue.Epoch))
+            initialSync.MarkGroupsNeedResync(groupsOnDisk);
 
         IHost host = Build(directory, certificates, groups, catalogue, initialSync);
         _closeActions.Push(_ => ((IAsyncDisposable)host).DisposeAsync().AsTask());

@@ -23,6 +23,10 @@ internal sealed partial class CatalogueStartup(
     NodeDirectory directory, IGroupHost groups, Func<Func<IRemoteSiteClient, Task<TableCatalogue>>, Task<TableCatalogue>>? withUpstream,
     StartupStatus progress, TimeProvider time, ILogger<CatalogueStartup> logger)
 {
+    private const string NoOtherCopyAdvice =
+        "Nothing was changed. If files were moved or a volume is not mounted, put them back. "
+            + "Otherwise promote another site, or restore a backup.";
+
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(15);
 
     private readonly GroupSpec _spec = TableCatalogue.CreateGroupSpec(directory.Identity.HistoryId);
@@ -34,9 +38,10 @@ internal sealed partial class CatalogueStartup(
         {
             return await StartAsync(cancellationToken);
         }
-        catch (Exception e)
-            when (groups.Repairs.GetDamage(_spec.GroupId) is not null && (groups.PeerRpc.Nodes.Length > 1 || withUpstream is not null))
+        catch (Exception e) when (groups.Repairs.GetDamage(_spec.GroupId) is not null)
         {
+            if (groups.PeerRpc.Nodes.Length == 1 && withUpstream is null)
+                throw new InvalidDataException($"{e.Message} {NoOtherCopyAdvice}", e);
             return await (withUpstream?.Invoke(sites => RepairAsync(e.Message, sites, cancellationToken))
                 ?? RepairAsync(e.Message, sites: null, cancellationToken));
         }

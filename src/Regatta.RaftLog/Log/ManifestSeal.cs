@@ -29,6 +29,15 @@ internal static class ManifestSeal
         ChecksummedFile.Write(Path.Combine(directory, FileName), Encoding.UTF8.GetBytes(FormatSeal(name, bytes)));
     }
 
+    /// <summary>Returns what is wrong if an existing log has lost CURRENT or the seal, and otherwise null.</summary>
+    public static string? FindLoss(string directory)
+    {
+        if (!File.Exists(CurrentFilePath(directory)))
+            return $"the file '{CurrentFilePath(directory)}' is missing";
+        string path = Path.Combine(directory, FileName);
+        return ChecksummedFile.TryRead(path) is null ? $"the file '{path}' is missing or damaged" : null;
+    }
+
     /// <returns>What is damaged, or null.</returns>
     public static string? FindDamage(string directory)
     {

@@ -12,9 +12,11 @@ namespace Regatta.RaftLog.Log;
 /// </summary>
 internal sealed class RaftLogStore : IDisposable
 {
-    private const string RecoveryAdvice =
-        "Nothing was changed. If peers or an upstream have the data, empty the data directory except for join/, and start the node. "
-            + "Otherwise promote another site, or restore a backup.";
+    public const string RecoveryAdvice =
+        "Nothing was changed. If files were moved or a volume is not mounted, put them back. "
+            + "If peers or an upstream have the data, empty the data directory except for join/, and start the node. "
+            + "Otherwise promote another site, or restore a backup. "
+            + "If only log/SYNCED or log/OPENED is bad, you can also delete it, and keep what the log has with `regatta site recover`.";
 
     private const int VerifyStepBytes = 1 << 20;
     private const int MinWalAllocationBytes = 1 << 20;
@@ -87,7 +89,12 @@ internal sealed class RaftLogStore : IDisposable
         {
             // An empty file has no block yet, and the write-ahead log's advance allocation can take all that are free.
             if (syncCountFile.Count == 0)
+            {
                 syncCountFile.Advance(0);
+                // From now on, an empty file means damage.
+                syncCountFile.Sync();
+            }
+
             LogDatabase database = new(directory, options.BlockCacheBytes, BuildSettings(options, FreeSpace.BytesAvailable(directory)));
             store = new RaftLogStore(database, syncCountFile, directory, options, failStop, beforeWrite, trace);
             long groupCommits = store.VerifyGroupCommitCount(newestWal);
@@ -104,6 +111,19 @@ internal sealed class RaftLogStore : IDisposable
             syncCountFile.Dispose();
             throw e is StorageException ? OpenError(directory, e) : e;
         }
+    }
+
+    /// <summary>
+    /// Throws if a log that was opened before has lost all its files, or one that shows whether the others are complete.
+    /// <see cref="Open"/> would create these files again, and so hide the loss. Changes nothing.
+    /// </summary>
+    /// <exception cref="InvalidDataException">A file is lost.</exception>
+    public static void ThrowIfFilesAreLost(string directory)
+    {
+        if (!System.IO.Directory.EnumerateFiles(directory).Any())
+            throw DamageError(directory, "all its files are missing");
+        if ((ManifestSeal.FindLoss(directory) ?? SyncCountFile.FindLoss(directory)) is { } loss)
+            throw DamageError(directory, loss);
     }
 
     public Task Enqueue(params ReadOnlySpan<LogOp> ops) => _writer.Enqueue(ops);

@@ -34,6 +34,18 @@ internal sealed class SyncCountFile : IDisposable
     /// <summary>A lower bound on the number of write batches that have been synced to the Raft log. May be read from any thread.</summary>
     public long Count => Volatile.Read(ref _count);
 
+    /// <summary>Returns what is wrong if the file of an existing log is missing or has no count, and otherwise null.</summary>
+    public static string? FindLoss(string directory)
+    {
+        string path = Path.Combine(directory, FileName);
+        if (!File.Exists(path))
+            return $"the file '{path}' is missing";
+        using SafeFileHandle file = File.OpenHandle(path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite);
+        Span<byte> content = stackalloc byte[FileBytes];
+        int read = RandomAccess.Read(file, content, 0);
+        return content[..read].ContainsAnyExcept((byte)0) ? null : $"the file '{path}' is empty";
+    }
+
     /// <exception cref="InvalidDataException">The file is damaged.</exception>
     public static SyncCountFile Open(string directory)
     {
@@ -48,9 +60,7 @@ internal sealed class SyncCountFile : IDisposable
         if (read == FileBytes && BinaryPrimitives.ReadUInt64LittleEndian(content) == XxHash3.HashToUInt64(content[sizeof(ulong)..]))
             return new SyncCountFile(file, path, BinaryPrimitives.ReadInt64LittleEndian(content[sizeof(ulong)..]));
         file.Dispose();
-        throw new InvalidDataException(
-            $"The file '{path}' is damaged: its checksum does not match. It records how much of the Raft log was synced. "
-                + "Check the disk first. The node starts without this file, but then cannot detect missing entries at the end of its log.");
+        throw RaftLogStore.DamageError(directory, $"the checksum of the file '{path}' does not match");
     }
 
     public void Advance(long count)

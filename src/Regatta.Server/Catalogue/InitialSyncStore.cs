@@ -1,5 +1,6 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
+using Regatta.Core;
 using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Files;
 
@@ -17,16 +18,17 @@ namespace Regatta.Server.Catalogue;
 internal sealed class InitialSyncStore
 {
     private readonly Lock _gate = new();
-    private readonly string _path;
+    private readonly NodeDirectory _directory;
     private readonly Dictionary<long, InitialSyncTarget> _targetsByGroup;
     private readonly Dictionary<long, string> _namesByGroup;
     private volatile bool _isNewNode;
+    private volatile bool _hasFile;
 
-    /// <exception cref="InvalidDataException">The file is damaged.</exception>
     public InitialSyncStore(NodeDirectory directory)
     {
-        _path = directory.InitialSyncTargetsPath;
-        InitialSyncFile stored = MirroredFile.Read(_path) is { } content ? Decode(_path, content) : new InitialSyncFile(IsNew: false, []);
+        InitialSyncFile? file = TryRead(directory.InitialSyncTargetsPath);
+        (_directory, _hasFile) = (directory, file is not null);
+        InitialSyncFile stored = file ?? new InitialSyncFile(IsNew: false, []);
         (_isNewNode, HadCatalogueBeforeResync, _namesByGroup) = (stored.IsNew, stored.HadCatalogue, stored.Names ?? []);
         _targetsByGroup = stored.Groups.ToDictionary(static group => group.Key, static group => new InitialSyncTarget(group.Value));
     }
@@ -38,6 +40,13 @@ internal sealed class InitialSyncStore
 
     /// <summary>Whether the catalogue on this node was complete before <see cref="MarkGroupsNeedResync"/>.</summary>
     public bool HadCatalogueBeforeResync { get; private set; }
+
+    /// <summary>
+    /// Whether the groups on the disk may be incomplete although they have no entry, because the file and its mirror are missing or
+    /// damaged. The leader site's tables are complete without one.
+    /// </summary>
+    /// <param name="catalogueEpoch">The epoch of this node's catalogue.</param>
+    public bool HasLostTargets(SiteEpoch catalogueEpoch) => !_hasFile && !_directory.MayBeLeaderSite(catalogueEpoch);
 
     public InitialSyncTarget Get(long groupId)
     {
@@ -56,16 +65,17 @@ internal sealed class InitialSyncStore
     /// Records that this node is new and needs an initial sync of the catalogue. At a follower site, call this before creating the
     /// catalogue's Raft group.
     /// </summary>
-    public void MarkCatalogueNeedsSync()
+    /// <param name="existingGroupIds">The ids of the groups on the disk, which keep their entries.</param>
+    public void MarkCatalogueNeedsSync(long[] existingGroupIds)
     {
         lock (_gate)
         {
             (_isNewNode, HadCatalogueBeforeResync) = (true, false);
-            ExpectGroups([CatalogueKeys.CatalogueGroupId], existingGroupIds: []);
+            ExpectGroups([CatalogueKeys.CatalogueGroupId], existingGroupIds);
         }
     }
 
-    /// <summary>Records that all groups on the disk need another sync, because they lose their latest changes with the Raft log.</summary>
+    /// <summary>Records that all groups on the disk need another sync, because the Raft log or this store's file is lost.</summary>
     public void MarkGroupsNeedResync(long[] existingGroupIds)
     {
         lock (_gate)
@@ -136,29 +146,31 @@ internal sealed class InitialSyncStore
         }
     }
 
-    private static InitialSyncFile Decode(string path, byte[] content)
+    /// <returns>Null if the file is missing or damaged.</returns>
+    private static InitialSyncFile? TryRead(string path)
     {
+        if (MirroredFile.Read(path) is not { } content)
+            return null;
         try
         {
-            return JsonSerializer.Deserialize(content, InitialSyncJson.Default.InitialSyncFile) is { Groups: not null } file
-                ? file
-                : throw new JsonException("It lists no groups.");
+            return JsonSerializer.Deserialize(content, InitialSyncJson.Default.InitialSyncFile) is { Groups: not null } file ? file : null;
         }
-        catch (JsonException e)
+        catch (JsonException)
         {
-            throw new InvalidDataException(
-                $"{path} is damaged, and has no intact mirror. Start the node with an empty data directory. "
-                    + "If it has joined with a token, it needs a new one from `regatta site invite --add`.", e);
+            return null;
         }
     }
 
     private Dictionary<long, long> GetTargetRevisions() =>
         _targetsByGroup.ToDictionary(static group => group.Key, static group => group.Value.TargetRevision);
 
-    private void Write(bool isNew, Dictionary<long, long> groups) => MirroredFile.Write(
-        _path,
-        JsonSerializer.SerializeToUtf8Bytes(
-            new InitialSyncFile(isNew, groups, HadCatalogueBeforeResync, _namesByGroup), InitialSyncJson.Default.InitialSyncFile));
+    private void Write(bool isNew, Dictionary<long, long> groups)
+    {
+        InitialSyncFile file = new(isNew, groups, HadCatalogueBeforeResync, _namesByGroup);
+        MirroredFile.Write(
+            _directory.InitialSyncTargetsPath, JsonSerializer.SerializeToUtf8Bytes(file, InitialSyncJson.Default.InitialSyncFile));
+        _hasFile = true;
+    }
 }
 
 /// <summary>The content of <c>arrivals.json</c>, which tracks the initial sync of tables copied from another site.</summary>

@@ -13,7 +13,7 @@ public sealed partial class NodeDirectory
     /// </param>
     /// <exception cref="StorageRefusedException">The directory is in use, or its node id, role or history id does not match.</exception>
     /// <exception cref="StorageCorruptionException">
-    /// <c>node.json</c> is damaged, or is missing although the directory holds data.
+    /// <c>node.json</c> is damaged or missing, and nothing proves that the files are a node's. See <see cref="IdentityLoss"/>.
     /// </exception>
     public static NodeDirectory Open(string path, NodeRole role, long nodeId, Guid? historyId) => Open(
         path,
@@ -32,10 +32,8 @@ public sealed partial class NodeDirectory
         try
         {
             DeleteMirrorOfDeletedVote(root);
-            NodeIdentity? stored = ReadIdentity(root);
-            NodeIdentity identity = stored ?? Initialize(root, createIdentity(role, nodeId));
-            VerifyIdentity(root, identity, role, nodeId, historyId);
-            var directory = new NodeDirectory(root, identity, stored is null, directoryLock);
+            NodeDirectory directory = Load(root, createIdentity(role, nodeId), directoryLock);
+            VerifyIdentity(root, directory.Identity, role, nodeId, historyId);
             directory.Prepare();
             return directory;
         }
@@ -53,7 +51,7 @@ public sealed partial class NodeDirectory
     /// </summary>
     /// <exception cref="StorageRefusedException">The directory is in use, or belongs to another node or role.</exception>
     /// <exception cref="StorageCorruptionException">
-    /// <c>node.json</c> is damaged, or is missing although the directory holds data.
+    /// <c>node.json</c> is damaged or missing, and nothing proves that the files are a node's. See <see cref="IdentityLoss"/>.
     /// </exception>
     public static NodeDirectory OpenOrCreate(string path, NodeRole role, long nodeId) =>
         Open(path, role, nodeId, null, static (role, nodeId) =>
@@ -76,7 +74,9 @@ public sealed partial class NodeDirectory
         try
         {
             DeleteMirrorOfDeletedVote(root);
-            var directory = new NodeDirectory(root, ReadIdentity(root)!, isNew: false, directoryLock);
+            NodeIdentity identity = ReadIdentity(root) ?? throw new StorageCorruptionException(
+                $"{IdentityPath(root)} is missing, and its mirror is damaged: restore it from a copy.");
+            var directory = new NodeDirectory(root, identity, isNew: false, directoryLock);
             directory.Prepare();
             return directory;
         }
@@ -103,7 +103,8 @@ public sealed partial class NodeDirectory
     private static IDisposable AcquireLock(string root)
     {
         // Check the format before taking the lock, because locking writes to the directory.
-        ThrowIfUnreadable(root);
+        if (FindIdentityLoss(root) is null)
+            ThrowIfUnreadable(root);
         if (File.Exists(IdentityPath(root)))
             DiskReserveFile.ReleaseForStart(root);
         return DirectoryLock.Acquire(LockPath(root));
@@ -119,7 +120,34 @@ public sealed partial class NodeDirectory
         return MirroredFile.Read(file) is { } content ? NodeIdentityFile.Decode(file, content) : null;
     }
 
-    private static NodeIdentity Initialize(string root, NodeIdentity identity)
+    private static NodeDirectory Load(string root, NodeIdentity newIdentity, IDisposable directoryLock)
+    {
+        if (FindIdentityLoss(root) is { } loss)
+            return new NodeDirectory(root, newIdentity, isNew: false, directoryLock) { IdentityLoss = loss };
+        if (ReadIdentity(root) is { } stored)
+            return new NodeDirectory(root, stored, isNew: false, directoryLock) { MustHaveLog = stored.State != NodeState.New };
+        Initialize(root, newIdentity);
+        return new NodeDirectory(root, newIdentity, isNew: true, directoryLock);
+    }
+
+    /// <inheritdoc cref="IdentityLoss"/>
+    private static string? FindIdentityLoss(string root)
+    {
+        // A recovery deletes log/ and tables/ in the end, and other programs use these names too.
+        string[] distinctiveFiles = ["node.json.mirror", "arrivals.json.mirror", "scrub.json", Path.Combine("log", "OPENED")];
+        if (!distinctiveFiles.Any(name => File.Exists(Path.Combine(root, name))))
+            return null;
+        try
+        {
+            return ReadIdentity(root) is null ? $"{IdentityPath(root)} is missing" : null;
+        }
+        catch (StorageCorruptionException)
+        {
+            return $"{IdentityPath(root)} is damaged";
+        }
+    }
+
+    private static void Initialize(string root, NodeIdentity identity)
     {
         // The directory must be empty, except for lost+found, the key of a joined node, and the files that a crashed first start can leave.
         string?[] names = [.. Directory.EnumerateFileSystemEntries(root).Select(Path.GetFileName)];
@@ -134,7 +162,6 @@ public sealed partial class NodeDirectory
             throw new StorageRefusedException(
                 $"{root} is not a data directory and not empty (it holds {unexpectedName}): choose an empty directory.");
         MirroredFile.Write(IdentityPath(root), NodeIdentityFile.Encode(identity));
-        return identity;
     }
 
     private static void VerifyIdentity(string root, NodeIdentity stored, NodeRole role, long nodeId, Guid? historyId)

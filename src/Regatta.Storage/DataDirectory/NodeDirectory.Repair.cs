@@ -12,6 +12,18 @@ public sealed partial class NodeDirectory
     /// <summary>What is wrong with the Raft log, while it is known to be damaged. Otherwise null.</summary>
     public string? LogDamage { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
+    /// <summary>
+    /// Whether an earlier run may have voted or acknowledged entries. A node creates its Raft log before it joins a site, so a directory
+    /// that belongs to a site and has no log has lost it. False once the node has discarded its log in order to recover.
+    /// </summary>
+    public bool MustHaveLog { get; private set; }
+
+    /// <summary>
+    /// What is wrong with <c>node.json</c>, if a node has used the directory, and neither that file nor its mirror can be read. Otherwise
+    /// null. <see cref="Identity"/> is then a new one, which only <see cref="QuarantineLogAndTables"/> stores.
+    /// </summary>
+    public string? IdentityLoss { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
     /// <summary>The latest epoch in which this node's site was promoted, or 0. Unlike the catalogue, it does not need the log.</summary>
     public long PromotedEpoch =>
         long.TryParse(MirroredFile.Read(PromotedEpochPath), CultureInfo.InvariantCulture, out long epoch) ? epoch : 0;
@@ -44,11 +56,16 @@ public sealed partial class NodeDirectory
         IEnumerable<string> extraFiles = ListJoinFiles(Root).Concat(Directory.GetFiles(Root, "issuer-*.json*"))
             .Where(static path => Path.GetExtension(path) != ".tmp")
             .Select(static path => IsMirror(path) ? path[..^MirroredFile.MirrorSuffix.Length] : path).Distinct();
-        string[] files =
+        List<string> files =
         [
             IdentityPath(Root), InitialSyncTargetsPath, AnnouncedEpochPath, OidcKeysPath, LeadershipObjectionsPath, WitnessVotePath,
             RestoredMarkerPath, PromotedEpochPath, RepairHistoryPath, RevokedKeysPath, .. extraFiles,
         ];
+        // The node recovers from the loss of both copies of these two files.
+        if (IdentityLoss is not null)
+            files.Remove(IdentityPath(Root));
+        if (MirroredFile.Read(InitialSyncTargetsPath) is null)
+            files.Remove(InitialSyncTargetsPath);
         string names =
             string.Join(", ", files.Select(MirroredFile.Repair).OfType<string>().Select(path => Path.GetRelativePath(Root, path)));
         if (names.Length == 0)
@@ -63,7 +80,8 @@ public sealed partial class NodeDirectory
     /// </summary>
     public void QuarantineLogAndTables()
     {
-        ResetStoreIdForRecovery();
+        if (IdentityLoss is null)
+            ResetStoreIdForRecovery();
         DurableFile.CreateDirectory(DamagedLogPath);
         // The damaged log goes last, so that the next start repeats an interrupted move.
         foreach (string path in (string[])[TablesPath, LogPath])
@@ -76,6 +94,10 @@ public sealed partial class NodeDirectory
                 DurableFile.MoveDirectory(path, target);
             DurableFile.CreateDirectory(path);
         }
+
+        MustHaveLog = false;
+        if (IdentityLoss is not null)
+            ReplaceLostIdentity();
     }
 
     /// <summary>Durably replaces the closed log with another one. Quarantine keeps the latest log that was replaced.</summary>
@@ -93,6 +115,16 @@ public sealed partial class NodeDirectory
 
         AtomicTableDirectory.Drop(LogPath);
         DurableFile.MoveDirectory(rebuiltPath, LogPath);
+    }
+
+    // The node then joins its site like one with an empty disk.
+    private void ReplaceLostIdentity()
+    {
+        if (IsCopy)
+            AcceptCopiedDirectory();
+        IsCopy = false;
+        MirroredFile.Write(IdentityPath(Root), NodeIdentityFile.Encode(Identity));
+        IdentityLoss = null;
     }
 
     private static bool IsMirror(string path) => Path.GetExtension(path) == MirroredFile.MirrorSuffix;

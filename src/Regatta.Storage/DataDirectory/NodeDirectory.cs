@@ -162,12 +162,14 @@ public sealed partial class NodeDirectory : IDisposable
     public void SetConfiguredAddress(string address) => UpdateIdentity(identity => identity with { ConfiguredAddress = address });
 
     /// <summary>Durably makes this node the only member of a new site. Call once, from one thread, instead of <see cref="Join"/>.</summary>
+    /// <remarks>Create the Raft log first; see <see cref="MustHaveLog"/>.</remarks>
     public void BootstrapSingleNodeSite(Guid historyId)
     {
         UpdateIdentity(identity => ThrowUnlessNew(identity) with { HistoryId = historyId, State = NodeState.Member });
     }
 
     /// <summary>Durably records which site this directory belongs to. Call once, from one thread.</summary>
+    /// <remarks>Create the Raft log first; see <see cref="MustHaveLog"/>.</remarks>
     /// <param name="founders">
     /// The ids of the data directories that the site was founded with. If this directory is not among them, the node must first recover, as
     /// if it had lost its disk.
@@ -191,9 +193,9 @@ public sealed partial class NodeDirectory : IDisposable
         UpdateIdentity(static identity => identity with { State = NodeState.Member });
     }
 
-    /// <summary>Durably stores the ids of the site's founding nodes, unless they are already stored.</summary>
-    public void SetInitialNodeIds(ImmutableArray<long> ids) =>
-        UpdateIdentity(identity => identity.InitialNodeIds.IsEmpty ? identity with { InitialNodeIds = ids } : identity);
+    /// <summary>Durably stores the ids of the site's founding nodes. Once the node belongs to a site, stored ids stay.</summary>
+    public void SetInitialNodeIds(ImmutableArray<long> ids) => UpdateIdentity(
+        identity => identity.InitialNodeIds.IsEmpty || identity.State == NodeState.New ? identity with { InitialNodeIds = ids } : identity);
 
     /// <param name="nodes">Each node's address (HOST:PORT), keyed by node id.</param>
     public void SetNodes(ImmutableSortedDictionary<long, string> nodes) => UpdateIdentity(identity => identity with { Nodes = nodes });
@@ -239,6 +241,7 @@ public sealed partial class NodeDirectory : IDisposable
                 Directory.Delete(path, recursive: true);
         }
 
+        MustHaveLog = false;
         Prepare();
         AcceptCopiedDirectory();
         IsCopy = false;
@@ -269,7 +272,9 @@ public sealed partial class NodeDirectory : IDisposable
             NodeIdentity next = change(_identity);
             if (next.Equals(_identity))
                 return;
-            MirroredFile.Write(IdentityPath(Root), NodeIdentityFile.Encode(next));
+            // Until the data is in quarantine, each start must find the loss again, and an operator can put the file back.
+            if (IdentityLoss is null)
+                MirroredFile.Write(IdentityPath(Root), NodeIdentityFile.Encode(next));
             Volatile.Write(ref _identity, next);
         }
     }

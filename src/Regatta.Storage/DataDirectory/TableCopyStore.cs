@@ -24,6 +24,10 @@ public sealed class TableCopyStore(string root)
     public IReadOnlyList<UInt128> CopyIds =>
         Directory.Exists(root) ? [.. Directory.EnumerateDirectories(root).Select(ParseCopyId).OfType<UInt128>()] : [];
 
+    /// <summary>The history id of each copy whose <c>FLUSHED</c> file is intact.</summary>
+    public IReadOnlyList<Guid> HistoryIds =>
+        [.. CopyIds.Select(PathOf).Select(TryReadFlushed).OfType<AppliedState>().Select(static state => state.Incarnation.History)];
+
     /// <summary>Whether a directory name is a content hash, as used for downloaded snapshots, rather than a counter.</summary>
     public static bool IsContentHash(UInt128 name) => name > ulong.MaxValue;
 

@@ -22,7 +22,9 @@ internal static class EmptyLogRebuild
         NodeIdentity identity = directory.Identity;
         try
         {
-            SiteEpoch[] epochs = [.. ReadFlushedEpochs(directory, SiteMembership.CatalogueGroupId).DefaultIfEmpty()];
+            // Without a catalogue, assume the first epoch of this site.
+            SiteEpoch firstEpoch = identity.PredecessorEpoch ?? default;
+            SiteEpoch[] epochs = [.. ReadFlushedEpochs(directory, SiteMembership.CatalogueGroupId).DefaultIfEmpty(firstEpoch)];
             if (epochs.Any(directory.MayBeLeaderSite))
                 return false;
             // After a handover, the new leader site needs this site's writes up to the point at which each table enters the new epoch.

@@ -142,7 +142,7 @@ public sealed class GroupHost : IGroupHost
         RaftEventTrace? trace = null;
         try
         {
-            if (!dir.IsOriginal)
+            if (!dir.IsOriginal && dir.IdentityLoss is null)
                 await CopiedDirectoryStartup.KeepOrDiscardAsync(dir, options, loggers, time, cancellationToken).ConfigureAwait(false);
             environment = new StorageEnvironment(options.Storage, time);
             trace = options.RaftTraceDirectory is { } path

@@ -7,7 +7,7 @@ namespace Regatta.Tables.Hosting;
 
 /// <summary>
 /// Checks the Raft log at the start, and replaces a damaged one if other nodes or the upstream have what it held. Otherwise it changes
-/// nothing. See docs/design/decisions/0078.
+/// nothing. A log counts as damaged unless its files prove that it is complete. See docs/design/decisions/0078 and 0099.
 /// </summary>
 internal sealed partial class LogRepair(NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time)
 {
@@ -32,8 +32,11 @@ internal sealed partial class LogRepair(NodeDirectory directory, GroupHostOption
         RaftLogStore? log = null;
         try
         {
-            if (!Directory.EnumerateFiles(directory.LogPath).Any() && GroupLifecycle.ListGroupIds(directory.TablesPath).Any())
-                throw RaftLogStore.DamageError(directory.LogPath, "all its files are missing");
+            // Without node.json, nothing shows whose votes the log has.
+            if (directory.IdentityLoss is { } loss)
+                throw new InvalidDataException($"{loss}. {RaftLogStore.RecoveryAdvice}");
+            if (directory.MustHaveLog)
+                RaftLogStore.ThrowIfFilesAreLost(directory.LogPath);
             log = Open();
             foreach (long _ in log.VerifyChecksumsInSteps())
                 cancellationToken.ThrowIfCancellationRequested();

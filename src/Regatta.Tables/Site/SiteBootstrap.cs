@@ -34,6 +34,8 @@ internal sealed partial class SiteBootstrap(
     /// </summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
+        if (directory.Identity.State == NodeState.New && members.IsSingleNode && getHistoryId is not null)
+            directory.BootstrapSingleNodeSite(await getHistoryId(cancellationToken).ConfigureAwait(false));
         long startedAt = time.GetTimestamp();
         int peerCount = members.Ids.Length - 1;
         bool hasWarned = false;
@@ -85,23 +87,19 @@ internal sealed partial class SiteBootstrap(
         while (true)
         {
             NodeSiteInfo[] replies = await QueryPeersAsync(cancellationToken).ConfigureAwait(false);
-            int intactCount = replies.Count(reply => reply.HasAllData && reply.HistoryId == directory.Identity.HistoryId);
+            int intactCount = replies.Count(reply => reply.HasAllData && IsOwnHistory(reply.HistoryId));
             if (intactCount >= quorum)
                 return true;
             if (replies.Length - intactCount > peerCount - quorum)
                 return false;
-            progress.Report(directory.LogDamage is not null
-                ? $"its Raft log is damaged; waiting until {quorum} of {peerCount} other nodes confirm that they have all data "
-                    + $"({replies.Length} of {peerCount} answer)"
-                : $"its data directory is a copy and may lack acknowledged writes; waiting until {quorum} of {peerCount} other "
-                    + $"nodes confirm that they have them ({replies.Length} of {peerCount} answer). If nothing was written since the copy, "
-                    + $"delete the file '{Path.Combine(directory.Root, "place")}' and start the node again");
+            progress.Report(DescribeConfirmationWait(quorum, peerCount, replies.Length));
             await Task.Delay(RetryDelay, time, cancellationToken).ConfigureAwait(false);
         }
     }
 
     public ReadOnlyMemory<byte> EncodeSiteInfo()
     {
+        ThrowIfIdentityIsLost();
         NodeIdentity identity = directory.Identity;
         bool hasAllData = identity.State == NodeState.Member && !directory.IsCopy && directory.LogDamage is null;
         return new NodeSiteInfo(identity.HistoryId, identity.StoreId, identity.AllFounders, hasAllData).Encode();
@@ -109,11 +107,35 @@ internal sealed partial class SiteBootstrap(
 
     public ReadOnlyMemory<byte> OnSiteCreated(ReadOnlyMemory<byte> message)
     {
+        ThrowIfIdentityIsLost();
         Join(NodeSiteInfo.Decode(message));
         return EncodeSiteInfo();
     }
 
     internal static int Majority(int count) => (count / 2) + 1;
+
+    // Such a node would look empty, and so help to create a new site although it may have the old one's last data.
+    private void ThrowIfIdentityIsLost()
+    {
+        if (directory.IdentityLoss is not null)
+            throw new IOException("the node has lost its file node.json");
+    }
+
+    private bool IsOwnHistory(Guid historyId) => directory.IdentityLoss is null
+        ? historyId == directory.Identity.HistoryId
+        : directory.GetTableCopies(SiteMembership.CatalogueGroupId).HistoryIds.All(own => own == historyId);
+
+    private string DescribeConfirmationWait(int quorum, int peerCount, int answerCount)
+    {
+        string wait =
+            $"waiting until {quorum} of {peerCount} other nodes confirm that they have all data ({answerCount} of {peerCount} answer)";
+        if (directory.IdentityLoss is { } loss)
+            return $"{loss}; {wait}";
+        if (directory.LogDamage is not null)
+            return $"its Raft log is damaged or missing; {wait}";
+        return $"its data directory is a copy and may lack acknowledged writes; {wait}. If nothing was written since the copy, "
+            + $"delete the file '{Path.Combine(directory.Root, "place")}' and start the node again";
+    }
 
     private void Join(NodeSiteInfo site)
     {

@@ -54,6 +54,23 @@ let tests =
           test "the marker `place` ends with two line breaks, or 1.0.0-rc.2 would delete the mirrors" (fun path ->
               Expect.stringEnds (File.ReadAllText(Path.Combine(path, "place"))) "\n\n" "the marker")
 
+          test "a lost node.json is not replaced until the log and tables are in quarantine" (fun path ->
+              let identity = Path.Combine(path, "node.json")
+              let openInSite (work: NodeDirectory -> unit) = using (NodeDirectory.OpenOrCreate(path, NodeRole.Leader, 1L)) work
+              write path "arrivals.json" |> ignore
+              MirroredFile.Delete identity
+
+              openInSite (fun directory ->
+                  Expect.equal directory.IdentityLoss $"{identity} is missing" "the loss"
+                  directory.SetConfiguredAddress "host:1"
+                  Expect.isFalse (MirroredFile.Exists identity) "a new identity is stored too early")
+
+              openInSite _.QuarantineLogAndTables()
+
+              openInSite (fun directory ->
+                  Expect.isNull directory.IdentityLoss "the loss"
+                  Expect.equal (directory.Identity.State, directory.MustHaveLog) (NodeState.New, false) "like an empty disk"))
+
           test "repairs back off across restarts, for at most an hour under any clock" (fun path ->
               let backoff (at: DateTimeOffset) = start path (fun directory -> directory.Repairs.GetBackoff(at).TotalMinutes)
 

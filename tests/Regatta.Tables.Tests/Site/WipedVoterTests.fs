@@ -81,9 +81,13 @@ let private votes =
             let! _, b, c, (history, founders) = committedOnTwo site
             site.ExpectedViolation <- Some RaftTraceCheck.TakesPartWithoutItsDisk
 
-            // The rule taken out: the new disk is taken for a founder's.
-            using (NodeDirectory.OpenOrCreate(site.PathOf b, NodeRole.Leader, b)) (fun fresh ->
-                fresh.Join(history, founders.Add fresh.Identity.StoreId))
+            // The rule taken out: the new disk is taken for a founder's, and its new log for the old one.
+            let logPath =
+                using (NodeDirectory.OpenOrCreate(site.PathOf b, NodeRole.Leader, b)) (fun fresh ->
+                    fresh.Join(history, founders.Add fresh.Identity.StoreId)
+                    fresh.LogPath)
+
+            do! Regatta.RaftLog.Tests.StoredEntries.withStore logPath (fun _ -> Task.FromResult())
 
             do! site.StartNode c
             let! _ = awaitResult (site.StartGroup(c, 7L))

@@ -93,6 +93,9 @@ public sealed class StoppedNodeDirectory : IDisposable
         if (_catalogue.Revision < _initialSyncStore.Get(CatalogueKeys.CatalogueGroupId).TargetRevision)
             throw new StorageRefusedException($"the list of tables had not been replicated to the node of {_directory.Root}: "
                 + "use another node");
+        if (!_catalogue.Tables.IsEmpty && _initialSyncStore.HasLostTargets(_epoch))
+            throw new StorageRefusedException(
+                $"{_directory.InitialSyncTargetsPath} is lost, so the tables may be incomplete: start the node once, or use another node");
         CatalogueCopy catalogue = groups.Read(CatalogueSpec, store =>
         {
             using ITableView view = store.OpenView();
@@ -120,7 +123,8 @@ public sealed class StoppedNodeDirectory : IDisposable
         _temporaryClone = _directory.CloneToScratch();
         _clonedGroups = new OfflineGroups(_temporaryClone, _time);
         _epoch = (await _clonedGroups.ApplyAndDropLogAsync(CatalogueSpec))?.Epoch ?? throw new StorageRefusedException(
-            $"{_directory.Root} has no tables: its node had not joined its site yet. Use the data directory of another node.");
+            $"{_directory.Root} has no tables: its node had not joined its site yet, or has lost its Raft log or catalogue. "
+                + "Use the data directory of another node.");
         (_catalogue, ImmutableArray<SiteNodeRecord> sites) = _clonedGroups.Read(CatalogueSpec, static store =>
         {
             using ITableView view = store.OpenView();

@@ -201,6 +201,12 @@ let tests =
               task {
                   use scratch = new Scratch()
 
+                  do!
+                      task {
+                          use! _ = Nodes.start scratch.Path []
+                          ()
+                      }
+
                   let history =
                       use directory = NodeDirectory.Open(scratch.Path, NodeRole.Leader, 1L, Nullable())
                       directory.Identity.HistoryId

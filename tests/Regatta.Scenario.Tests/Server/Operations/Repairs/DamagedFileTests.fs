@@ -1,4 +1,4 @@
-/// Damages the files of a data directory one at a time. REGATTA_TEST_DAMAGE selects the long set's cases by a regular expression.
+/// Damages one or several files of a data directory. REGATTA_TEST_DAMAGE selects the long set's cases by a regular expression.
 module Regatta.Scenario.Tests.DamagedFileTests
 
 open System
@@ -44,7 +44,33 @@ let private harmlessCases =
       @"^tables/.*\.log ", "tables have no write-ahead log"
       "^scrub.json ", "it only says when the next scrub is due"
       "^scratch/", "each start deletes it"
-      "^place (empty|missing)|^log/OPENED |^log/SYNCED (empty|missing)", "it only checks other files, and each start writes it" ]
+      "^place (empty|missing)", "it only detects copies, and each start writes it" ]
+
+/// A change to a stopped node's files.
+[<NoEquality; NoComparison>]
+type private Case = { Name: string; Apply: unit -> unit }
+
+/// For each file of a stopped node, one case for each kind of damage that changes it.
+let private casesByFile (node: Node) =
+    let apply (name: string) (content: byte array option) () =
+        match content with
+        | Some bytes -> File.WriteAllBytes(path node name, bytes)
+        | None -> File.Delete(path node name)
+
+    [ for KeyValue(name, content) in filesOf node.Data ->
+          [ for kind, damage in damages do
+                if damage content <> Some content then { Name = $"{name} {kind}"; Apply = apply name (damage content) } ] ]
+
+/// The cases that match `sample`, or in the long set REGATTA_TEST_DAMAGE.
+let private selectCases (sample: string) (cases: Case list) =
+    let chosen = Environment.GetEnvironmentVariable "REGATTA_TEST_DAMAGE" |> Option.ofObj |> Option.defaultValue ""
+    let selection = if Scale.current = Long then chosen else sample
+    let selected = cases |> List.filter (fun case -> Regex.IsMatch(case.Name, selection))
+    if selected.IsEmpty && selection = chosen then skiptest $"no case matches {chosen}"
+    Expect.isNonEmpty selected $"cases that match {selection}"
+    selected
+
+let private report (case: string) (verdict: string) = if Scale.current = Long then Console.Error.WriteLine $"{case}: {verdict}"
 
 /// The exit code for a key or table that does not exist.
 let private notFoundExitCode = 3
@@ -63,7 +89,7 @@ let private supervise (node: Node) =
     }
 
 /// Runs the selected cases on the last node. Each begins with the same disks.
-let private damageEach (selection: string) (fleet: Fleet) (run: Node -> string -> Task<Outcome>) (nodes: Node list) =
+let private damageEach (sample: string) (fleet: Fleet) (run: Node -> string -> Task<Outcome>) (nodes: Node list) =
     task {
         let first, victim = nodes.Head, List.last nodes
 
@@ -76,34 +102,29 @@ let private damageEach (selection: string) (fleet: Fleet) (run: Node -> string -
 
         let images = [ for node in nodes -> saveImage node.Data ]
 
-        let cases =
-            [ for KeyValue(name, content) in filesOf victim.Data do
-                  for kind, damage in damages do
-                      if damage content <> Some content && Regex.IsMatch($"{name} {kind}", selection) then
-                          $"{name} {kind}", path victim name, damage ]
-
         let hashes (node: Node) =
             task {
                 let! outcome = run node "table hash default"
                 return outcome.Code, set [ for regexMatch in Regex.Matches(outcome.Output, "[0-9a-f]{16,}") -> regexMatch.Value ]
             }
 
-        let check (case: string, file: string, damage: byte array -> byte array option) =
+        let check { Name = case; Apply = damage } =
             task {
                 images |> List.iter (fun restore -> restore ())
                 // Some blocks are read only by a scrub, so make one due.
                 if case.StartsWith "tables/" then File.Delete(path victim "scrub.json")
                 let logged = fleet.Log.Length
-
-                match damage (File.ReadAllBytes file) with
-                | Some content -> File.WriteAllBytes(file, content)
-                | None -> File.Delete file
+                damage ()
 
                 let verdict () =
-                    if File.Exists(path victim "repairs") then Some "repaired"
-                    elif case.EndsWith ".mirror missing" && File.Exists file then Some "written again"
-                    elif fleet.Log.Substring(logged).Contains $"{victim.Data} is a copy" then Some "handled as a copied directory"
-                    else harmlessCases |> List.tryFind (fun (pattern, _) -> Regex.IsMatch(case, pattern)) |> Option.map snd
+                    if File.Exists(path victim "repairs") then
+                        Some "repaired"
+                    elif case.EndsWith ".mirror missing" && File.Exists(path victim (case.Replace(" missing", ""))) then
+                        Some "written again"
+                    elif fleet.Log.Substring(logged).Contains $"{victim.Data} is a copy" then
+                        Some "handled as a copied directory"
+                    else
+                        harmlessCases |> List.tryFind (fun (pattern, _) -> Regex.IsMatch(case, pattern)) |> Option.map snd
 
                 let isHealthy () =
                     task {
@@ -128,51 +149,237 @@ let private damageEach (selection: string) (fleet: Fleet) (run: Node -> string -
                 do! waitForOutput "1" (fun () -> run victim "kv get later")
                 do! eventually $"{case}: the site is healthy" (fun status -> status.Code = 0) (fun () -> run victim "status")
                 do! stop nodes
-                if Scale.current = Long then Console.Error.WriteLine $"{case}: {(verdict ()).Value}"
+                report case (verdict ()).Value
             }
 
-        Expect.isNonEmpty cases $"cases that match {selection}"
-
-        for case in cases do
+        for case in selectCases sample (List.concat (casesByFile victim)) do
             do! check case
     }
 
-let private leaderSite (selection: string) (fleet: Fleet) =
+let private leaderSite (sample: string) (fleet: Fleet) =
     task {
         let nodes = fleet.LeaderSite(3, [])
         do! Fleet.Start nodes
-        do! damageEach selection fleet (fun node line -> node.Run line) nodes
+        do! damageEach sample fleet (fun node line -> node.Run line) nodes
     }
 
-let private joinedSite (selection: string) (fleet: Fleet) =
+let private joinedSite (sample: string) (fleet: Fleet) =
     task {
         let tls = SecuredFleet fleet
         let! home = tls.Leader []
         let! edge = tls.Join(home, "edge")
         let run (node: Node) (line: string) = tls.Run(node, (if line = "status" then "status --sites edge" else line))
-        do! damageEach selection fleet run [ home; edge ]
+        do! damageEach sample fleet run [ home; edge ]
     }
 
 let private each =
-    let selection = Environment.GetEnvironmentVariable "REGATTA_TEST_DAMAGE" |> Option.ofObj |> Option.defaultValue ""
-    let select sample = if Scale.current = Long then selection else sample
-
     testList
         "each file"
-        [ onRealNodes "a leader site of three heals" (leaderSite (select @"^log/\d+\.log flipped"))
-          onRealNodes "a joined site of one node heals" (joinedSite (select "^log/CURRENT empty|node.key missing")) ]
+        [ onRealNodes "a leader site of three heals" (leaderSite @"^log/\d+\.log flipped")
+          onRealNodes "a joined site of one node heals" (joinedSite "^log/CURRENT empty|node.key missing") ]
 
 let private loseLog (node: Node) = File.WriteAllText(path node "log/CURRENT", "")
 
+/// What /readyz says, or the node's log if it does not answer.
+let private explanationOf (node: Node) =
+    task {
+        try
+            use! reply = http.GetAsync $"{node.Rest}/readyz"
+            return! reply.Content.ReadAsStringAsync()
+        with :? Net.Http.HttpRequestException ->
+            return node.Log
+    }
+
 let private waitForLog (text: string) (node: Node) =
-    eventually $"the node says: {text}" (fun (log: string) -> log.Contains text) (fun () ->
+    eventually $"the node says: {text}" (fun (log: string) -> log.Contains text) (fun () -> explanationOf node)
+
+/// Every subset of a data directory's main parts, each with its mirror: once missing, and once with empty files.
+let private subsetCases (node: Node) =
+    let parts = [ "log/"; "tables/"; "node.json"; "arrivals.json"; "place" ]
+    let subsets = List.foldBack (fun part others -> others @ [ for other in others -> part :: other ]) parts [ [] ]
+
+    let files (part: string) =
+        if part.EndsWith '/' then
+            Directory.GetFiles(path node part, "*", SearchOption.AllDirectories)
+        else
+            Directory.GetFiles(node.Data, part + "*")
+
+    let delete (part: string) = if part.EndsWith '/' then Directory.Delete(path node part, true) else Array.iter File.Delete (files part)
+    let empty (part: string) = files part |> Array.iter (fun file -> File.WriteAllText(file, ""))
+
+    [ for subset in subsets.Tail do
+          for kind, lose in [ "missing", delete; "empty", empty ] do
+              { Name = String.concat " and " subset + $" all {kind}"
+                Apply = fun () -> List.iter lose subset } ]
+
+/// Each shortened file of the log with each loss of a file that checks it, and a sample of all other pairs of files that matter.
+let private pairCases (node: Node) =
+    let isHarmless (case: Case) = harmlessCases |> List.exists (fun (pattern, _) -> Regex.IsMatch(case.Name, pattern))
+    let files = casesByFile node |> List.map (List.filter (isHarmless >> not)) |> List.filter (List.isEmpty >> not)
+    let matching (pattern: string) = List.concat files |> List.filter (fun case -> Regex.IsMatch(case.Name, pattern))
+    let random = Random Seed.current
+
+    let sampled =
+        [ for _ in 1..40 ->
+              let chosen = files |> List.randomSampleWith random 2 |> List.map (List.randomChoiceWith random)
+              chosen[0], chosen[1] ]
+
+    let unchecked =
+        List.allPairs (matching @"^log/\d+\.log (truncated|empty|missing)") (matching "^log/SYNCED (empty|missing)")
+        @ List.allPairs (matching @"^log/MANIFEST-\d+ truncated") (matching "^log/OPENED (empty|missing)")
+
+    [ for first, second in unchecked @ sampled -> { Name = $"{first.Name} and {second.Name}"; Apply = first.Apply >> second.Apply } ]
+
+/// Runs `write` between a start and a stop of the nodes. Then the last node has the write only in its log, as after a crash.
+let private writeToLogOnly (nodes: Node list) (write: unit -> Task<unit>) =
+    task {
+        let undoFlush = saveImage (path (List.last nodes) "tables")
+        do! Fleet.Start nodes
+        do! write ()
+        do! stop nodes
+        undoFlush ()
+    }
+
+let private putEventually (value: string) (node: Node) =
+    eventually $"{value} is written" (fun put -> put.Code = 0) (fun () -> node.Run $"kv put key {value}")
+
+/// Whether a linearizable read succeeds. Fails the test if it lacks the acknowledged write.
+let private readsAcknowledged (case: string) (node: Node) =
+    task {
+        let! read = node.Run "kv get key --consistency global --timeout 1s"
+        if read.Code = 0 then Expect.equal (read.Output.Trim()) "acknowledged" $"{case}: the value"
+        Expect.notEqual read.Code notFoundExitCode $"{case}: the key is missing"
+        return read.Code = 0
+    }
+
+/// The victim and a node that is down have a write. If the victim votes without it, the lagging node is elected and the write is lost.
+let private withLaggingPeer (engine: string) (sample: string) (fleet: Fleet) =
+    task {
+        let nodes = fleet.LeaderSite(3, [ "--raft.engine"; engine ])
+        let intact, victim, lagging = nodes[0], nodes[1], nodes[2]
+        do! Fleet.Start nodes
+        do! putEventually "old" intact
+
+        for node in nodes do
+            do! waitForOutput "old" (fun () -> node.Run "kv get key")
+
+        do! stop nodes
+        do! writeToLogOnly [ intact; victim ] (fun () -> putEventually "acknowledged" intact)
+        let images = [ for node in nodes -> saveImage node.Data ]
+        let quarantine = path victim "quarantine/damaged-log"
+
+        let waitsForPeers () =
+            task {
+                let! explanation = explanationOf victim
+                return explanation.Contains "confirm that they have all data (1 of 2 answer)"
+            }
+
+        let check { Name = case; Apply = damage } =
+            task {
+                images |> List.iter (fun restore -> restore ())
+                damage ()
+                [ victim; lagging ] |> List.iter _.Launch()
+
+                let hasDecided () =
+                    task {
+                        let! _ = supervise victim
+                        let! waits = waitsForPeers ()
+                        if waits then return true else return! readsAcknowledged case lagging
+                    }
+
+                do! until $"{case}: the victim waits for its peers, or the write can be read" hasDecided
+                let! hasWaited = waitsForPeers ()
+                Expect.isFalse (Directory.Exists quarantine) $"{case}: data is discarded before the peers confirm"
+                intact.Launch()
+
+                for node in [ victim; lagging; intact ] do
+                    do! until $"{case}: the node is ready" (fun () -> supervise node)
+                    do! until $"{case}: the node has the write" (fun () -> readsAcknowledged case node)
+
+                do! eventually $"{case}: the hashes are equal" (fun hash -> hash.Code = 0) (fun () -> victim.Run "table hash default")
+                Expect.isFalse (Directory.Exists quarantine) $"{case}: the quarantine remains after the recovery"
+                do! stop nodes
+                report $"{engine}, {case}" (if hasWaited then "recovered before it voted" else "voted with its own log")
+            }
+
+        for case in selectCases sample (subsetCases victim @ pairCases victim) do
+            do! check case
+    }
+
+/// The node must have the write, or refuse to start and say what to do.
+let private onlyNode (sample: string) (fleet: Fleet) =
+    task {
+        let! node = fleet.Leader()
+        do! putEventually "old" node
+        do! node.Stop()
+        do! node.Start()
+        do! putEventually "acknowledged" node
+        do! node.Stop()
+        let restore = saveImage node.Data
+
+        let check { Name = case; Apply = damage } =
+            task {
+                restore ()
+                damage ()
+                let data () = filesOf node.Data |> Map.filter (fun name _ -> Regex.IsMatch(name, @"^node\.json|^tables/.*\.sst$"))
+                let before, logged = data (), node.Log.Length
+                let isRefused () = Regex.IsMatch(node.Log.Substring logged, "Nothing was changed.* restore a backup")
+                let hasDecided () = if isRefused () then Task.FromResult true else readsAcknowledged case node
+                node.Launch()
+                do! until $"{case}: it refuses, or has the write" hasDecided
+                do! node.Stop()
+                let isKept name content = (data ()).TryFind name = Some content
+                if isRefused () then Expect.isTrue (Map.forall isKept before) $"{case}: the data is unchanged"
+                report $"one node, {case}" (if isRefused () then "refused" else "whole")
+            }
+
+        for case in selectCases sample (subsetCases node) do
+            do! check case
+    }
+
+let private uncheckedLog =
+    onRealNodes "a leader site of one node refuses a log without SYNCED, until site recover accepts it" (fun fleet ->
         task {
-            try
-                use! reply = http.GetAsync $"{node.Rest}/readyz"
-                return! reply.Content.ReadAsStringAsync()
-            with :? Net.Http.HttpRequestException ->
-                return node.Log
+            let! node = fleet.Leader()
+            do! putEventually "acknowledged" node
+            do! node.Stop()
+            File.WriteAllText(path node "log/SYNCED", "")
+            node.Launch()
+            do! waitForLog "SYNCED' is empty. Nothing was changed" node
+            do! node.Stop()
+            do! node.Recover()
+            do! node.Start()
+            do! until "the node has the write" (fun () -> readsAcknowledged "after the recovery" node)
         })
+
+let private followerLoses (parts: string) =
+    onRealNodes $"a follower site of one node with {parts} all missing serves nothing until it has caught up" (fun fleet ->
+        task {
+            let! home = fleet.Leader()
+            do! home.Run "kv put key acknowledged" |> succeeds
+            let! edge = fleet.Follower home
+            do! edge.Stop()
+            (subsetCases edge |> List.find (fun case -> case.Name = $"{parts} all missing")).Apply()
+            home.Link.Close()
+            edge.Launch()
+            do! waitForLog "waiting for the leader site's catalogue" edge
+            home.Reconnect()
+            do! edge.WaitForReady()
+            do! waitForOutput "acknowledged" (fun () -> edge.Run "kv get key")
+        })
+
+let private several =
+    let emptied = "^log/ and tables/ all missing"
+    let sample = emptied + @"|^node\.json all empty|^log/\d+\.log truncated and log/SYNCED empty"
+
+    testList
+        "several files"
+        [ onRealNodes "a node of three loses no write while a peer lags" (withLaggingPeer "raft" sample)
+          onRealNodes "a node of three loses no write while a peer lags, with DotNext" (withLaggingPeer "dotnext" emptied)
+          onRealNodes "a leader site of one node has all its data or refuses" (onlyNode (emptied + "|^(tables/|node.json) all missing"))
+          uncheckedLog
+          followerLoses "log/ and tables/"
+          followerLoses "arrivals.json" ]
 
 let private lostTail =
     onRealNodes "a follower serves nothing until it has fetched what only its log had" (fun fleet ->
@@ -300,4 +507,5 @@ let private dyingDisk =
         })
 
 let tests =
-    Tier.medium (testList "damaged files" [ each; testList "lost log" [ lostTail; fence; onlyCopy; majority; restoredPeer; dyingDisk ] ])
+    let lostLog = testList "lost log" [ lostTail; fence; onlyCopy; majority; restoredPeer; dyingDisk ]
+    Tier.medium (testList "damaged files" [ each; several; lostLog ])
