@@ -179,7 +179,7 @@ internal static class CommandLine
     private static int ReportUnknownOption(string word, ParseResult parsed, CommandContext context)
     {
         string path = parsed.CommandResult.Command.FullName();
-        string[] optionNames = [.. parsed.CommandResult.Command.AllOptions().Select(option => option.Name)];
+        string[] optionNames = [.. parsed.CommandResult.Command.AllOptions().Where(option => !option.Hidden).Select(option => option.Name)];
         string literalHint = parsed.CommandResult.Command.Arguments.Count > 0 ? "; if it is a key or a value, put -- before it" : "";
         (string message, string hint) = optionNames.Contains(word)
             ? ($"{word} is an option of `{path}` and must come after it", $"write `{path} {word} ...`")

@@ -26,7 +26,7 @@ let rec private acceptedSyntax (path: string) (inherited: Option list) (command:
               $"{path}: argument {index + 1} is {argument.Name}"
               if argument.Arity.MaximumNumberOfValues > 1 then $"{path}: argument {index + 1} repeats"
 
-          for option in options |> List.filter (fun option -> option.Name <> "--help") do
+          for option in options |> List.filter (fun option -> option.Name <> "--help" && not option.Hidden) do
               for name in option.Name :: List.ofSeq option.Aliases do
                   if option.Arity.MinimumNumberOfValues = 0 then $"{path}: {name}" else $"{path}: {name} VALUE"
 

@@ -65,7 +65,7 @@ internal sealed class HelpPage(IReadOnlyList<Option> connectionOptions, bool sho
         [
             .. command.Arguments.Select(static argument => (NameOf(argument), argument.Description + FormatDefault(argument))),
         ]);
-        Option[] options = [.. command.AllOptions().Where(static option => option is not HelpOption)];
+        Option[] options = [.. command.AllOptions().Where(static option => option is not (HelpOption or { Hidden: true }))];
         Option[] advanced = [.. options.Where(static option => option is NodeConfigFlag { IsAdvanced: true })];
         Option[] shared = [.. options.Intersect(connectionOptions)];
         writer.WriteTable("Options", [.. options.Except(advanced).Except(shared).Select(ToRow)]);

@@ -19,10 +19,19 @@ internal sealed class NodeConfigFlags
 
     private readonly (OptionDefinition Definition, NodeConfigFlag Flag)[] _flags;
 
+    /// <summary>Go Regatta's other flags. The parser knows them only so that one error can list them all.</summary>
+    private readonly (string Advice, Option Flag)[] _goFlags =
+    [
+        .. GoRegattaSettings.Replacements.Select(static setting =>
+            (setting.Value, (Option)new Option<string[]>("--" + setting.Key) { Hidden = true, Arity = ArgumentArity.ZeroOrMore })),
+    ];
+
     public NodeConfigFlags(Command command)
     {
         _flags = [.. OptionCatalog.All.Select(definition => (definition, CreateFlag(definition)))];
         foreach ((_, NodeConfigFlag flag) in _flags)
+            command.Add(flag);
+        foreach ((_, Option flag) in _goFlags)
             command.Add(flag);
     }
 
@@ -32,7 +41,15 @@ internal sealed class NodeConfigFlags
                 .Where(flag => parsed.GetResult(flag.Flag) is OptionResult { Implicit: false })
                 .Select(flag => new RawNodeSetting(flag.Definition.Name, parsed.GetValue(flag.Flag) ?? "true", "flag " + flag.Flag.Name)),
         ],
-        []);
+        [])
+    {
+        GoSettings =
+        [
+            .. _goFlags
+                .Where(flag => parsed.GetResult(flag.Flag) is OptionResult { Implicit: false })
+                .Select(static flag => new UnsupportedGoSetting("flag " + flag.Flag.Name, flag.Advice)),
+        ],
+    };
 
     private static NodeConfigFlag CreateFlag(OptionDefinition definition) => new(
         "--" + definition.Name, definition.Alias is { } alias ? ["--" + alias] : [])

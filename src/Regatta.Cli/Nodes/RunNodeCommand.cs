@@ -53,9 +53,12 @@ internal static class RunNodeCommand
     }
 
     private static SettingsLayer ReadConfigFile(string? flag, CommandContext context) =>
-        (flag ?? context.Environment.GetValueOrDefault("REGATTA_CONFIG")) is { Length: > 0 } path
-            ? NodeConfigFileReader.Read(path)
-            : SettingsLayer.Empty;
+        (flag ?? context.Environment.GetValueOrDefault("REGATTA_CONFIG")) switch
+        {
+            null => GoRegattaConfigFile.Find(GoRegattaConfigFile.GetDirectories(context.Environment)),
+            "" => SettingsLayer.Empty,
+            var path => NodeConfigFileReader.Read(path),
+        };
 
     private static bool ReportErrors(string name, EffectiveSettings settings, CommandContext context)
     {

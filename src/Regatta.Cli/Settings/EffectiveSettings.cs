@@ -26,6 +26,10 @@ internal sealed record EffectiveSettings(NodeOptions Options, IReadOnlyDictionar
             else
                 errors.Add($"{setting.Source}: {error}");
         }
+        UnsupportedGoSetting[] goSettings =
+            [.. layers.SelectMany(layer => layer.GoSettings), .. GoRegattaSettings.FindOpenedPorts(options)];
+        if (goSettings.Length > 0)
+            errors.Insert(0, GoRegattaSettings.DescribeAll(goSettings));
         // Validate combinations of options only if each option is valid on its own.
         if (errors.Count == 0)
             errors.AddRange(OptionCatalog.Apply(options, []).Errors);

@@ -6,7 +6,8 @@ namespace Regatta.Cli.Settings;
 
 /// <summary>
 /// Reads a node's options from environment variables: <c>api.address</c> from <c>REGATTA_API_ADDRESS</c>, and so on. It also accepts the
-/// variable names of the Go implementation (jamf/regatta). Unknown variables that start with REGATTA_ are errors.
+/// variable names of the Go implementation (jamf/regatta). Unknown variables that start with REGATTA_ are errors, and so are those of
+/// Go Regatta's settings that do not exist here.
 /// </summary>
 internal static partial class EnvironmentSettings
 {
@@ -17,10 +18,22 @@ internal static partial class EnvironmentSettings
         List<RawNodeSetting> settings = [];
         foreach (OptionDefinition option in OptionCatalog.All)
         {
-            if (option.EnvironmentNames.FirstOrDefault(environment.ContainsKey) is { } variable)
+            if (option.EnvironmentNames.FirstOrDefault(IsSet) is { } variable)
                 settings.Add(new RawNodeSetting(option.Name, environment[variable], "environment variable " + variable));
         }
-        return new SettingsLayer(settings, [.. GetUnknownVariableErrors(environment)]);
+        return new SettingsLayer(settings, [.. GetUnknownVariableErrors(environment)])
+        {
+            GoSettings =
+            [
+                .. GoRegattaSettings.Replacements.SelectMany(
+                    setting => OptionDefinition.GetEnvironmentNames([setting.Key]).Where(IsSet),
+                    static (setting, variable) => new UnsupportedGoSetting("environment variable " + variable, setting.Value)),
+            ],
+        };
+
+        // Go Regatta takes an empty variable as not set. Otherwise an empty TABLES.TOKEN would remove the token of the file.
+        bool IsSet(string variable) => environment.TryGetValue(variable, out string? value)
+            && (value.Length > 0 || variable.StartsWith(Prefix, StringComparison.Ordinal));
     }
 
     private static IEnumerable<string> GetUnknownVariableErrors(IReadOnlyDictionary<string, string> environment)
@@ -30,7 +43,7 @@ internal static partial class EnvironmentSettings
             .. OptionCatalog.All.SelectMany(option => option.EnvironmentNames),
             .. CliEnvironmentVariables.All,
         ];
-        return environment.Keys
+        return environment.Keys.Except(OptionDefinition.GetEnvironmentNames([.. GoRegattaSettings.Replacements.Keys]))
             .Where(name => name.StartsWith(Prefix, StringComparison.Ordinal) && !knownNames.Contains(name) && !IsInjectedByKubernetes(name)
                 && !IsTestVariable(name))
             .Order(StringComparer.Ordinal)

@@ -12,6 +12,7 @@ internal sealed class NodeConfigFileReader
 {
     private readonly List<RawNodeSetting> _settings = [];
     private readonly List<string> _errors = [];
+    private readonly List<UnsupportedGoSetting> _goSettings = [];
 
     public static SettingsLayer Read(string path)
     {
@@ -39,7 +40,7 @@ internal sealed class NodeConfigFileReader
         {
             file._errors.Add(e.Message);
         }
-        return new SettingsLayer(file._settings, file._errors);
+        return new SettingsLayer(file._settings, file._errors) { GoSettings = file._goSettings };
     }
 
     private void AddAll(string prefix, ConfigMap map)
@@ -50,10 +51,14 @@ internal sealed class NodeConfigFileReader
 
     private void Add(string name, ConfigElement node)
     {
+        // Go Regatta ignores the case of keys.
+        name = GoRegattaSettings.Names.FirstOrDefault(goName => goName.Equals(name, StringComparison.OrdinalIgnoreCase)) ?? name;
         if (OptionCatalog.Find(name) is { } option)
             Set(option, node);
-        else if (node is ConfigMap map
-            && OptionCatalog.Names.Any(optionName => optionName.StartsWith(name + ".", StringComparison.Ordinal)))
+        else if (GoRegattaSettings.Replacements.TryGetValue(name, out string? advice))
+            _goSettings.Add(new UnsupportedGoSetting($"{node.SourceLocation}: {name}", advice));
+        else if (node is ConfigMap map && OptionCatalog.Names.Concat(GoRegattaSettings.Names)
+            .Any(optionName => optionName.StartsWith(name + ".", StringComparison.OrdinalIgnoreCase)))
             AddAll(name + ".", map);
         else
             _errors.Add(

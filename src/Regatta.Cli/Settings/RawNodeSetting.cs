@@ -9,4 +9,6 @@ internal sealed record RawNodeSetting(string Name, string Text, string Source);
 internal sealed record SettingsLayer(IReadOnlyList<RawNodeSetting> Settings, IReadOnlyList<string> Errors)
 {
     public static readonly SettingsLayer Empty = new([], []);
+
+    public IReadOnlyList<UnsupportedGoSetting> GoSettings { get; init; } = [];
 }

@@ -48,10 +48,13 @@ public abstract class OptionDefinition
     /// <summary>
     /// The environment variables that set the option, with Regatta's names before Go Regatta's. The first one that is set wins.
     /// </summary>
-    public IReadOnlyList<string> EnvironmentNames =>
+    public IReadOnlyList<string> EnvironmentNames => GetEnvironmentNames(Names);
+
+    /// <summary>Returns the variables for an option with these names. See <see cref="EnvironmentNames"/>.</summary>
+    public static IReadOnlyList<string> GetEnvironmentNames(IReadOnlyList<string> names) =>
     [
-        .. Names.Select(static name => "REGATTA_" + name.ToUpperInvariant().Replace('.', '_').Replace('-', '_')),
-        .. Names.Select(static name => name.ToUpperInvariant()),
+        .. names.Select(static name => "REGATTA_" + name.ToUpperInvariant().Replace('.', '_').Replace('-', '_')),
+        .. names.Select(static name => name.ToUpperInvariant()),
     ];
 
     /// <summary>The option's value in <paramref name="options"/> as text; secrets are not masked.</summary>

@@ -247,4 +247,86 @@ let private printing =
                       directory.Delete true
               }) ]
 
-let all = testList "settings" [ precedence; files; variables; printing ]
+let private sourcesOf (layer: SettingsLayer) = [ for setting in layer.GoSettings -> setting.Source ]
+
+let private ofGoRegatta =
+    let missing = List.ofSeq GoRegattaSettings.Replacements.Keys
+
+    testList
+        "A setting of Go Regatta"
+        [ testCase "is either an option or has a replacement" (fun () ->
+              Expect.all GoRegattaSettings.Supported (fun name -> not (isNull (OptionCatalog.Find name))) "options"
+              Expect.all missing (fun name -> isNull (OptionCatalog.Find name)) "no options")
+
+          testCase "that is missing here is found in every variable, and in a file in every spelling" (fun () ->
+              for name in missing do
+                  let upper = name.ToUpperInvariant()
+
+                  for variable in [ upper; "REGATTA_" + upper.Replace('.', '_').Replace('-', '_') ] do
+                      let layer = environment [ variable, "x" ]
+                      Expect.equal (sourcesOf layer, layer.Errors.Count) ([ $"environment variable {variable}" ], 0) variable
+
+                  for line in [ $"{name}: x"; $"{upper}: [x]"; upper.Replace(".", ":\n  ") + ": x" ] do
+                      let layer = yaml [ line ]
+                      Expect.stringEnds (List.exactlyOne (sourcesOf layer)) $": {name}" line
+                      Expect.isEmpty layer.Errors line)
+
+          testCase "in an empty variable is not set, and leaves the file's value" (fun () ->
+              let settings =
+                  resolve [ yaml [ "Tables: {Token: secret}" ]; environment [ "TABLES.TOKEN", ""; "API.ALLOWED-CN", "" ]; dataDir ]
+
+              Expect.equal (settings.Options.TablesToken, settings.Errors.Count) ("secret", 0) "the token")
+
+          testCaseTask "that is missing here is listed with all others in one error, without its value" (fun () ->
+              task {
+                  let flags =
+                      [ "--dev-mode"; "--api.allowed-cn="; "--api.stream-workers"; "-1" ] @ [ for name in missing -> $"--{name}=s3cret" ]
+
+                  let setup = { Run.defaultSetup with Environment = [ "MAINTENANCE.TOKEN", "s3cret" ] }
+
+                  for role in [ "leader"; "follower" ] do
+                      let! result = Run.withSetup setup (role :: "--data-dir=/d" :: flags)
+
+                      Expect.equal
+                          (result.Code, Regex.Count(result.Errors, "^regatta: ", RegexOptions.Multiline))
+                          (ExitCode.Usage, 1)
+                          result.Errors
+
+                      Expect.stringContains result.Errors "environment variable MAINTENANCE.TOKEN: use tables.token" "the variable"
+                      Expect.isFalse (result.Errors.Contains "s3cret") "the value"
+
+                      for name in missing do
+                          Expect.stringContains result.Errors $"flag --{name}: {GoRegattaSettings.Replacements[name]}" name
+              })
+
+          testCase "that requires certificates there, but not here, is refused unless tls.cert is set" (fun () ->
+              for port in [ "api"; "replication" ] do
+                  let goStyle = flags [ $"{port}.ca-filename", "ca.crt"; $"{port}.client-cert-auth", "false" ]
+                  Expect.stringContains (resolve [ dataDir; goStyle ]).Errors[0] $"{port}.client-cert-auth=false with" port
+                  let ours = flags [ "tls.cert", "c"; "tls.key", "k"; "tls.ca", "ca" ]
+                  Expect.isEmpty (resolve [ dataDir; goStyle; ours ]).Errors port)
+
+          testCaseTask "in a file that Go Regatta would find by itself is refused, unless --config is given" (fun () ->
+              Launched.withTempDirectory (fun home ->
+                  task {
+                      let directory = Directory.CreateDirectory(Path.Combine(home, ".regatta")).FullName
+                      let setup = { Run.defaultSetup with Environment = [ "HOME", home ] }
+                      let start more = Run.withSetup setup ([ "leader"; "--print-config"; "--data-dir=/d" ] @ more)
+
+                      for name, text, error in
+                          [ "config.yaml", "tables:\n  token: x", Some "config.yaml: Go Regatta reads this file"
+                            "config.json", """{"maintenance": {"token": "x"}}""", Some "maintenance.token: use tables.token"
+                            "config.toml", "[api]\nallowed-cn = 'x'", Some "api.allowed-cn: grant rights"
+                            "config.env", "TABLES.TOKEN=x", Some "config.env: Go Regatta reads this file"
+                            "config.json", """{"of": "another program"}""", None ] do
+                          let path = Path.Combine(directory, name)
+                          File.WriteAllText(path, text)
+                          let! found = start []
+                          Expect.equal found.Code (if error.IsSome then ExitCode.Usage else ExitCode.Ok) text
+                          error |> Option.iter (fun part -> Expect.stringContains found.Errors part text)
+                          let! skipped = start [ "--config"; "" ]
+                          Expect.equal skipped.Code ExitCode.Ok skipped.Errors
+                          File.Delete path
+                  })) ]
+
+let all = testList "settings" [ precedence; files; variables; printing; ofGoRegatta ]

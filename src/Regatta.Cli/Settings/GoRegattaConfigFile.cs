@@ -1,0 +1,64 @@
+using System.Text.RegularExpressions;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+
+namespace Regatta.Cli.Settings;
+
+/// <summary>
+/// Go Regatta reads a file named <c>config.*</c> without being told to, and a node here reads only the file of <c>--config</c>. This class
+/// finds such a file, so that a node does not start without its settings.
+/// </summary>
+internal static partial class GoRegattaConfigFile
+{
+    private const string Advice = "Go Regatta reads this file by itself; give it as --config, in YAML or JSON, or skip it with --config ''";
+
+    private static readonly string[] Extensions =
+        ["json", "toml", "yaml", "yml", "properties", "props", "prop", "hcl", "tfvars", "dotenv", "env", "ini"];
+
+    /// <summary>The directories that Go Regatta searches, in its order.</summary>
+    public static string[] GetDirectories(IReadOnlyDictionary<string, string> environment) =>
+        ["/etc/regatta", "/config", $"{environment.GetValueOrDefault("HOME")}/.regatta", "."];
+
+    /// <summary>Reports the file that Go Regatta would read, and its unsupported settings. Applies none of its settings.</summary>
+    public static SettingsLayer Find(IEnumerable<string> directories)
+    {
+        string? path = directories
+            .SelectMany(static directory => Extensions.Select(extension => Path.Combine(directory, "config." + extension)))
+            .FirstOrDefault(File.Exists);
+        if (path is null)
+            return SettingsLayer.Empty;
+        UnsupportedGoSetting file = new(path, Advice);
+        try
+        {
+            SettingsLayer content = ReadNames(path, FileArgumentReader.ReadText(path));
+            // A file without any setting of Go Regatta belongs to another program.
+            bool hasSettings = content.GoSettings.Count > 0 || content.Settings.Count > 0;
+            return hasSettings ? SettingsLayer.Empty with { GoSettings = [file, .. content.GoSettings] } : SettingsLayer.Empty;
+        }
+        catch (CommandException)
+        {
+            // The file cannot be read, so it may hold settings.
+            return SettingsLayer.Empty with { GoSettings = [file] };
+        }
+    }
+
+    /// <summary>For a format without a parser here, a setting counts as present if the text has all parts of its name.</summary>
+    private static SettingsLayer ReadNames(string path, string text)
+    {
+        if (ConfigParser.IsJson(path) || ConfigParser.IsYaml(path))
+            return NodeConfigFileReader.Parse(path, text);
+        HashSet<string> words = new(WordRegex().Matches(text).Select(static word => word.Value), StringComparer.OrdinalIgnoreCase);
+        bool IsPresent(string name) => name.Split('.').All(words.Contains);
+        return new SettingsLayer([.. GoRegattaSettings.Supported.Where(IsPresent).Select(name => new RawNodeSetting(name, "", path))], [])
+        {
+            GoSettings =
+            [
+                .. GoRegattaSettings.Replacements.Where(setting => IsPresent(setting.Key))
+                    .Select(setting => new UnsupportedGoSetting($"{path}: {setting.Key}", setting.Value)),
+            ],
+        };
+    }
+
+    [GeneratedRegex("[A-Za-z-]+", RegexOptions.CultureInvariant)]
+    private static partial Regex WordRegex();
+}
