@@ -39,13 +39,14 @@ internal static class V1RequestMapper
             request.Revision <= long.MaxValue ? (long)request.Revision : throw InvalidArgumentError("revision must be at most 2^63-1"));
     }
 
-    public static FreshnessRequirement GetReadConsistency(RangeRequest request) => GetReadConsistency(
-        request is { Linearizable: true, Consistency: Consistency.Local } ? Consistency.Site : request.Consistency,
-        request.MinRevision,
-        request.MaxStalenessMs);
+    public static FreshnessRequirement GetReadConsistency(RangeRequest request) =>
+        request is { Linearizable: true, Consistency: Consistency.Local }
+            ? GetLinearizableConsistency(request.MinRevision, request.MaxStalenessMs)
+            : GetReadConsistency(request.Consistency, request.MinRevision, request.MaxStalenessMs);
 
-    public static FreshnessRequirement GetReadConsistency(TxnRequest request) =>
-        GetReadConsistency(request.HasConsistency ? request.Consistency : Consistency.Site, request.MinRevision, maxStalenessMs: 0);
+    public static FreshnessRequirement GetReadConsistency(TxnRequest request) => request.HasConsistency
+        ? GetReadConsistency(request.Consistency, request.MinRevision, maxStalenessMs: 0)
+        : GetLinearizableConsistency(request.MinRevision, maxStalenessMs: 0);
 
     public static TxnCommand ToCommand(TxnRequest request) =>
         new(
@@ -96,6 +97,9 @@ internal static class V1RequestMapper
     };
 
     private static ServerException InvalidArgumentError(string message) => ServerError.Invalid(message).ToException();
+
+    private static FreshnessRequirement GetLinearizableConsistency(ulong minRevision, ulong maxStalenessMs) =>
+        GetReadConsistency(Consistency.Site, minRevision, maxStalenessMs) with { IsGlobalUnderGoRegatta = true };
 
     private static FreshnessRequirement GetReadConsistency(Consistency consistency, ulong minRevision, ulong maxStalenessMs) => new(
         consistency is >= Consistency.Local and <= Consistency.Global

@@ -192,7 +192,7 @@ internal static class ServerServiceRegistration
         .Add<ReadPipeline>().Add<LocalReads>().Add<SortedReads>().Add<TxnWorkLimiter>().Add<ReplyMemoryReserver>().Add<WatchHub>()
         .Add<PagedKeyListings>().Add<LongPollReads>().Add<ConditionalWrites>().Add<RingAlias>().Add<RingReadRouter>()
         .Add<LeaseOperations>().Add<Lessor>().Add<LockAndElectionQueue>().Add<TableHistory>().Add<TableDiffer>()
-        .Add<KeyReverts>().Add<RevisionLogPager>()
+        .Add<KeyReverts>().Add<RevisionLogPager>().Add<GoRegattaReadBarrier>()
         .AddSingleton(static provider => ReadScheduler.ForThisMachine(provider.GetRequiredService<ServerOptions>().HeapBytes / 12))
         .AddLoop<RingAlias>(static alias => alias.MonitorRedirectsAsync)
         .AddLoop<TableSizeMonitor>(static sizes => sizes.RunAsync)

@@ -61,6 +61,12 @@ internal readonly record struct FreshnessRequirement(ReadConsistency Consistency
 
     /// <summary>Whether a global read should fail if this site's copy of the table has diverged from the leader site's.</summary>
     public bool ChecksDivergence { get; init; }
+
+    /// <summary>
+    /// Whether the read is global while this site follows Go Regatta. True for the reads that are linearizable in Go Regatta, so that a
+    /// client that has moved here still sees the writes of those that have not.
+    /// </summary>
+    public bool IsGlobalUnderGoRegatta { get; init; }
 }
 
 /// <summary>The numbers match those of the gRPC API (regatta.v1).</summary>

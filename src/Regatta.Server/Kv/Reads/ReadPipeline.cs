@@ -18,7 +18,7 @@ internal sealed class ReadPipeline(
     Authorizer access, HotKeyTracker hotKeys, SessionConsistency sessions, LeaderSiteRouter router, LocalReads local,
     ILeaderSiteForwarder leaderSite, ServedTables tables, WriteGate gate, ReadFreshnessGate freshness, ReplicationWaiter catchUp,
     TrafficCounters traffic, RingReadRouter rings, CallDeadlinePool deadlines, ReleaseFeedbackCollector feedback,
-    ReplacedTableReads replacedReads, TimeProvider time)
+    ReplacedTableReads replacedReads, GoRegattaReadBarrier goBarrier, TimeProvider time)
 {
     // How long a read waits for its revision to be replicated before it is forwarded to the leader site. If the revision is already on its
     // way, waiting is faster than forwarding.
@@ -190,6 +190,8 @@ internal sealed class ReadPipeline(
     private async ValueTask<(StagedReadSource?, FreshnessRequirement)> ChooseSourceAsync(
         Call call, ByteString table, Query query, FreshnessRequirement requirement)
     {
+        if (goBarrier.IsNeeded(call, requirement))
+            requirement = await goBarrier.WaitAsync(call, table, query, requirement);
         if (requirement.Consistency == ReadConsistency.Site)
             router.ThrowIfStalled(table);
         ServedTable? served = tables.Find(table);
