@@ -58,9 +58,21 @@ public static class CommandProtoMapper
     }
 
     /// <summary>
-    /// Converts a leader site's protobuf message to a command. If that site runs Regatta, the message holds only the effects of a write. If
-    /// it runs Go Regatta, the message holds the client's original request.
+    /// Converts a message of Go Regatta, which holds the client's original request. Like Go Regatta, it skips an operation of an unknown
+    /// kind and ignores leases.
     /// </summary>
+    /// <exception cref="InvalidDataException">No single command has the same effect, as for a SEQUENCE.</exception>
+    public static TableCommand FromGoProto(Command message)
+    {
+        return message is { Type: Command.Types.CommandType.Txn, Txn: { } txn }
+            ? new TxnCommand([.. txn.Compare.Select(ReadGoCompare)], ReadKnown(txn.Success), ReadKnown(txn.Failure))
+            : FromProto(message);
+
+        static ImmutableArray<TxnOp> ReadKnown(IEnumerable<RequestOp> operations) =>
+            [.. operations.Select(TxnProtoReader.ReadOperation).OfType<TxnOp>()];
+    }
+
+    /// <summary>Converts a leader site's protobuf message to a command. For Go Regatta, use <see cref="FromGoProto"/>.</summary>
     /// <exception cref="InvalidDataException">
     /// The command type is not one that leader sites send, or a required field is missing.
     /// </exception>

@@ -18,7 +18,7 @@ internal sealed partial class GrpcRemoteSites
             return _followClient.PullTableChangesAsync(table, position, cancellationToken);
         ReplicateRequest request = ReplicationMessageMapper.ToRequest(table, position);
         request.ForPromotion = true;
-        return PullAsync(endpoints.Current, request, deadline: null, cancellationToken);
+        return PullAsync(endpoints.Current, request, cancellationToken);
     }
 
     public Task ReselectUpstreamNodeAsync(Func<Uri, CancellationToken, Task<TimeSpan?>> getLag, CancellationToken cancellationToken) =>

@@ -42,9 +42,19 @@ internal sealed partial class GrpcRemoteSites
             }
         }
 
-        public IAsyncEnumerable<PulledItem> StreamChangesAsync(string table, FeedPosition position, CancellationToken cancellationToken) =>
-            sites.PullAsync(
-                route, ReplicationMessageMapper.ToRequest(table, position), sites.DeadlineAfter(ReplicateCallTimeout), cancellationToken);
+        public async IAsyncEnumerable<PulledItem> StreamChangesAsync(
+            string table, FeedPosition position, [EnumeratorCancellation] CancellationToken cancellationToken)
+        {
+            using AsyncServerStreamingCall<ReplicateResponse> call = new Log.LogClient(route.Invoker).Replicate(
+                ReplicationMessageMapper.ToRequest(table, position), deadline: sites.DeadlineAfter(ReplicateCallTimeout),
+                cancellationToken: cancellationToken);
+            while (await ReadItemAsync(call, cancellationToken) is { } item)
+            {
+                yield return item;
+                if (item.Item is FeedItem.UseSnapshot)
+                    yield break;
+            }
+        }
 
         public async IAsyncEnumerable<ReadOnlyMemory<byte>> StreamSnapshotAsync(
             string table, [EnumeratorCancellation] CancellationToken cancellationToken)
@@ -54,6 +64,34 @@ internal sealed partial class GrpcRemoteSites
                 cancellationToken: cancellationToken);
             while (await sites.MoveNextAsync(call, route, cancellationToken))
                 yield return call.ResponseStream.Current.Data.Memory;
+        }
+
+        /// <summary>
+        /// Go Regatta has committed whatever it sends, and would send the same again. So if a message is too large, or has a command that
+        /// cannot be expressed here, the table must continue from a snapshot.
+        /// </summary>
+        /// <returns>Null at the end of the stream.</returns>
+        private async Task<PulledItem?> ReadItemAsync(AsyncServerStreamingCall<ReplicateResponse> call, CancellationToken token)
+        {
+            try
+            {
+                return await call.ResponseStream.MoveNext(token) ? ReplicationMessageMapper.ToGoItem(call.ResponseStream.Current) : null;
+            }
+            catch (InvalidDataException e)
+            {
+                return UseSnapshot(e.Message);
+            }
+            catch (RpcException e) when (e.StatusCode == StatusCode.ResourceExhausted || e.Status.DebugException is InvalidDataException)
+            {
+                return UseSnapshot(e.Status.DebugException?.Message ?? "a message exceeds replication.max-recv-message-size-bytes");
+            }
+            catch (RpcException e)
+            {
+                throw sites.HandleFailure(e, route, token);
+            }
+
+            static PulledItem UseSnapshot(string reason) =>
+                new(new FeedItem.UseSnapshot { Reason = reason }, LeaderSiteRevision: 0, Incarnation: null);
         }
     }
 }

@@ -248,10 +248,10 @@ internal sealed partial class GrpcRemoteSites(
     }
 
     private async IAsyncEnumerable<PulledItem> PullAsync(
-        ChannelRoute route, ReplicateRequest request, DateTime? deadline, [EnumeratorCancellation] CancellationToken cancellationToken)
+        ChannelRoute route, ReplicateRequest request, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         using AsyncServerStreamingCall<ReplicateResponse> call =
-            new Log.LogClient(route.Invoker).Replicate(request, deadline: deadline, cancellationToken: cancellationToken);
+            new Log.LogClient(route.Invoker).Replicate(request, cancellationToken: cancellationToken);
         while (await MoveNextAsync(call, route, cancellationToken))
             yield return ReplicationMessageMapper.ToItem(call.ResponseStream.Current);
     }

@@ -53,14 +53,19 @@ internal static class ReplicationMessageMapper
         return ToItem(update);
     }
 
-    public static PulledItem ToItem(ReplicateResponse message)
+    public static PulledItem ToItem(ReplicateResponse message) => ToItem(message, CommandProtoMapper.FromProto);
+
+    /// <summary>Converts a message of a leader site that is expected to run Go Regatta.</summary>
+    public static PulledItem ToGoItem(ReplicateResponse message) => ToItem(message, CommandProtoMapper.FromGoProto);
+
+    private static PulledItem ToItem(ReplicateResponse message, Func<Protocol.Mvcc.Command, TableCommand> read)
     {
         Incarnation? incarnation = message.HistoryId.Length == 16
             ? new Incarnation(new Guid(message.HistoryId.Span, bigEndian: true), (long)message.Incarnation)
             : null;
         FeedItem item = message switch
         {
-            { CommandsResponse: { } commands } => new FeedItem.Commands([.. commands.Commands.Select(ToCommand)]),
+            { CommandsResponse: { } commands } => new FeedItem.Commands([.. commands.Commands.Select(command => ToCommand(command, read))]),
             { ErrorResponse.Error: ReplicateError.UseSnapshot } => new FeedItem.UseSnapshot(),
             { ErrorResponse.Error: ReplicateError.LeaderBehind } => new FeedItem.LeaderBehind(),
             { ErrorResponse.Error: ReplicateError.Diverged } => new FeedItem.Diverged(
@@ -75,9 +80,9 @@ internal static class ReplicationMessageMapper
         { CompactedRevision = ToRevision(message.Compacted), IsStaged = message.Staged };
     }
 
-    private static RevisionedCommand ToCommand(ReplicateCommand message)
+    private static RevisionedCommand ToCommand(ReplicateCommand message, Func<Protocol.Mvcc.Command, TableCommand> read)
     {
-        TableCommand command = CommandProtoMapper.FromProto(
+        TableCommand command = read(
             message.Command ?? throw new InvalidDataException($"the leader site sent revision {message.LeaderIndex} without a command"));
         if (message.Origin is { TimeMs: >= 0 } origin)
             command = command with { Origin = new CommandOrigin(origin.Author, origin.TimeMs) { Message = origin.Message } };

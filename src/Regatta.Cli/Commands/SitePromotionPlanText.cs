@@ -36,6 +36,7 @@ internal static class SitePromotionPlanText
         .. plan.Tables.Select(static table => table.Missing.Length > 0
             ? $"table {table.Name} is missing: {table.Missing}"
             : $"table {table.Name}: all {table.EqualKeys} keys and values are equal at both sites at revision {table.Revision}"),
+        .. plan.Tables.SelectMany(static table => table.Warnings, static (table, warning) => $"warning: table {table.Name}: {warning}"),
         $"this site ({site}) becomes the leader site; writes through it wait for a few seconds, and none is lost",
         "Go Regatta keeps accepting writes: those that reach it afterwards, from its clients or its other follower sites, are lost",
         "revisions jump, watches end with a compaction error, and follower sites that run Go Regatta fetch all tables again",

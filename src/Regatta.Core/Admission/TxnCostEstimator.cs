@@ -53,6 +53,9 @@ public sealed class TxnCostEstimator : IDisposable
     /// </summary>
     internal static ScanBudget ScanBudgetAtApply => new(2 * MaxScanBytes);
 
+    /// <summary>Whether one scan of so many records, whose keys and values have so many bytes in all, exceeds the cost limit.</summary>
+    public static bool ExceedsScanLimit(long records, long bytes) => (records * ScanBudget.RecordCost) + bytes >= MaxScanBytes;
+
     /// <summary>False if the transaction reads only single keys, and so few that it cannot exceed the cost limit.</summary>
     public static bool NeedsEstimate(TxnCommand txn, Limits limits)
     {

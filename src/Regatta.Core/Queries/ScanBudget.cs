@@ -10,7 +10,7 @@ internal struct ScanBudget(long units)
     private const int SeekCost = 4 << 10;
 
     /// <summary>Moving to the next record costs as much as reading this many bytes.</summary>
-    private const int RecordCost = 512;
+    public const int RecordCost = 512;
 
     public static ScanBudget Unlimited => new(long.MaxValue);
 

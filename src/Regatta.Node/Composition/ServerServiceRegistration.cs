@@ -181,7 +181,8 @@ internal static class ServerServiceRegistration
     private static IServiceCollection AddPromotions(this IServiceCollection services) => services
         .Add<SitePromoter>().Add<PromotionChecks>().Add<HandoverRequester>().Add<HandoverHandler>().Add<CatalogueEpochWriter>()
         .Add<EpochConflictTracker>().Add<RecoveryDriver>().Add<StartupCheck>().Add<StartupSiteSurvey>()
-        .Add<TableRevisionInventory>().Add<PromotionCatchUp>().Add<GoRegattaTakeover>().Add<GoTableComparison>();
+        .Add<TableRevisionInventory>().Add<PromotionCatchUp>().Add<GoRegattaTakeover>().Add<GoTableComparison>()
+        .Add<GoTableLimitsCheck>();
 
     private static IServiceCollection AddKeyValue(this IServiceCollection services) => services
         .Add<LeaderSiteRouter>().Add<SessionConsistency>().Add<ReplicationWaiter>().Add<FollowerHistoryCheck>().Add<HotKeyTracker>()

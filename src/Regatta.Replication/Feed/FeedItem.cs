@@ -28,7 +28,11 @@ public abstract record FeedItem
     public sealed record CaughtUp : FeedItem;
 
     /// <summary>Tells the follower to fetch a snapshot, typically because the next revision that it needs has been compacted.</summary>
-    public sealed record UseSnapshot : FeedItem;
+    public sealed record UseSnapshot : FeedItem
+    {
+        /// <summary>Why this site cannot use the changes that it was sent. Null if the sender has asked for the snapshot.</summary>
+        public string? Reason { get; init; }
+    }
 
     /// <summary>The follower has revisions that the leader site does not have.</summary>
     public sealed record LeaderBehind : FeedItem;

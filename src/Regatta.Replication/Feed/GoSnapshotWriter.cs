@@ -36,7 +36,8 @@ public sealed class GoSnapshotWriter : IDisposable
         _tableName = table;
         _view = view;
         _isBackup = isBackup;
-        _cursor = view.Scan(KeyRange.From(default));
+        // The format has no empty key, although a transaction of Go Regatta can write one.
+        _cursor = view.Scan(KeyRange.WithPrefix(default));
         _snappy = new SnappyStream(_compressedOutput, CompressionMode.Compress, leaveOpen: true);
     }
 

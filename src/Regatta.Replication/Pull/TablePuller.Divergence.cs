@@ -123,6 +123,8 @@ public sealed partial class TablePuller
                 + "that does not; check replication.leader-address"),
         _ when comparesHistory && item.Incarnation is { } remote && remote != incarnation => ExplainMismatch(remote, revision),
         _ when group.Reader.IsErased => new PullInterruption(PullState.Snapshot, "this site had erased the table; fetching a snapshot"),
+        FeedItem.UseSnapshot { Reason: { } reason } => new PullInterruption(
+            PullState.Snapshot, $"the changes after revision {revision} cannot be applied here ({reason}); fetching a snapshot"),
         FeedItem.UseSnapshot when revision > 0 && revision == Volatile.Read(ref _divergedRevision) => new PullInterruption(
             PullState.Snapshot,
             $"the leader site's changes up to revision {revision} differ from this site's, and are no longer in its changelog; "

@@ -96,7 +96,7 @@ internal sealed partial class TableRestores(
                 .ToException();
         }
 
-        if (StagedTableNames.Validate(name) is { } problem)
+        if (TableName.ValidateCopy(StagedTableNames.TableOf(name)) is { } problem)
             throw ServerError.Invalid(problem).ToException();
         gate.ThrowIfHoldingWrites();
         if (!gate.IsLeaderSite)

@@ -160,9 +160,9 @@ internal sealed partial class GoTableListSync(
     private void SkipInvalidNames(IReadOnlyList<string> names)
     {
         ImmutableHashSet<string> previous = _skippedInvalidNames;
-        _skippedInvalidNames = [.. names.Where(static name => TableName.Validate(name) is not null)];
+        _skippedInvalidNames = [.. names.Where(static name => TableName.ValidateCopy(name) is not null)];
         foreach (string name in _skippedInvalidNames.Except(previous))
-            LogLeftOut(SanitizeName(name), TableName.Validate(name)!);
+            LogLeftOut(SanitizeName(name), TableName.ValidateCopy(name)!);
     }
 
     /// <summary>A Go Regatta table's name can be long and contain any characters, which is unsafe in logs and errors.</summary>

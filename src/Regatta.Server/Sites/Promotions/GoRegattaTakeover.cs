@@ -15,8 +15,8 @@ namespace Regatta.Server.Sites.Promotions;
 /// </summary>
 /// <remarks>See docs/design/decisions/0041. <see cref="GoWriteForwarder"/> guarantees that no write through this site is lost.</remarks>
 internal sealed class GoRegattaTakeover(
-    GoLeaderSiteClient leader, GoTableComparison comparison, GoWriteForwarder writes, ServedTables served, PeerRpcClient rpc,
-    TimeProvider time)
+    GoLeaderSiteClient leader, GoTableComparison comparison, GoTableLimitsCheck limits, GoWriteForwarder writes, ServedTables served,
+    PeerRpcClient rpc, TimeProvider time)
 {
     private const string NotPromotedMessage = "this site was not promoted";
 
@@ -30,8 +30,8 @@ internal sealed class GoRegattaTakeover(
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(3);
 
     /// <summary>
-    /// Compares all tables with those of the leader site, which runs Go Regatta. A table whose name only Go Regatta allows is marked
-    /// <see cref="PlannedTable.Missing"/>.
+    /// Compares all tables with those of the leader site, which runs Go Regatta, and warns of what this site would refuse later. A
+    /// table whose name this site cannot hold is marked <see cref="PlannedTable.Missing"/>.
     /// </summary>
     /// <param name="compared">The tables to skip, because an earlier plan has already compared them.</param>
     /// <exception cref="ServerException">A table differs, or cannot be compared now.</exception>
@@ -40,7 +40,12 @@ internal sealed class GoRegattaTakeover(
         (ServedTable[] tables, PlannedTable[] missing) = await MatchTablesAsync(deadline);
         PromotionPlan plan = new();
         foreach (ServedTable table in tables.ExceptBy(compared.Select(static row => row.Name), static table => table.Name))
-            plan.Tables.Add(await comparison.CompareAsync(table, deadline));
+        {
+            PlannedTable row = await comparison.CompareAsync(table, deadline);
+            row.Warnings.AddRange(await limits.FindWarningsAsync(table, deadline));
+            plan.Tables.Add(row);
+        }
+
         plan.Tables.AddRange(missing);
         return plan;
     });
@@ -116,7 +121,7 @@ internal sealed class GoRegattaTakeover(
         LeaderSiteTables remote = await leader.ListTablesAsync(deadline);
         if (remote.HistoryId is not null)
             throw new LeaderSiteException(LeaderSiteFailure.Refused, "the site at replication.leader-address does not run Go Regatta");
-        ILookup<bool, string> isAllowed = remote.Names.ToLookup(static name => TableName.Validate(name) is null);
+        ILookup<bool, string> isAllowed = remote.Names.ToLookup(static name => TableName.ValidateCopy(name) is null);
         ServedTableSet local = served.Snapshot;
         string? error = local.Faults.Values.FirstOrDefault()?.Message
             ?? isAllowed[true].Where(name => local.Find(name) is null)
@@ -128,7 +133,7 @@ internal sealed class GoRegattaTakeover(
             throw new LeaderSiteException(LeaderSiteFailure.Refused, error);
         return (
             [.. local.Tables.OrderBy(static table => table.Name, StringComparer.Ordinal)],
-            [.. isAllowed[false].Select(static name => new PlannedTable { Name = name, Missing = TableName.Validate(name) })]);
+            [.. isAllowed[false].Select(static name => new PlannedTable { Name = name, Missing = TableName.ValidateCopy(name) })]);
     }
 
     private async Task SetForwardingPausedAsync(bool isPaused, CancellationToken deadline)

@@ -38,7 +38,7 @@ internal sealed class GoWriteForwarder(
     public async Task<WriteResult> ForwardAsync(ForwardedCall call, TableCommand command, CallDeadline deadline)
     {
         // Go Regatta allows table names that are invalid here. Refuse writes to such tables, because this site could never read them back.
-        if (TableName.Validate(call.Table.DecodeName()) is { } problem)
+        if (TableName.ValidateCopy(call.Table.DecodeName()) is { } problem)
             throw ServerError.NotFound(
                 $"the table name is not valid at this site ({problem}); if the leader site, which runs Go Regatta, has such a table, "
                 + "write to the leader site directly")
