@@ -75,7 +75,7 @@ type GoTable(id: uint64) =
         | _ -> ResponseOp(ResponseRange = ResponseOp.Types.Range())
 
     /// How many keys it deleted, or which branch it took and what came of it.
-    let execute (command: Command) =
+    let rec execute (command: Command) =
         match command.Type with
         | Command.Types.CommandType.Put ->
             put command.Kv
@@ -91,6 +91,11 @@ type GoTable(id: uint64) =
             let succeeded = command.Txn.Compare |> Seq.forall evaluate
             let branch = if succeeded then command.Txn.Success else command.Txn.Failure
             0, succeeded, [ for operation in branch -> perform operation ]
+        | Command.Types.CommandType.Sequence ->
+            for inner in command.Sequence do
+                execute inner |> ignore
+
+            0, true, []
         | _ -> 0, true, []
 
     member _.Id = id
@@ -106,10 +111,10 @@ type GoTable(id: uint64) =
             let outcome = execute command
             applied, outcome)
 
-    /// The records of a snapshot.
+    /// The records of a snapshot, which lacks the empty key.
     member _.Snapshot(name: ByteString) =
         lock gate (fun () ->
-            [ for pair in rows ->
+            [ for pair in rows |> Seq.filter (fun pair -> pair.Key.Length > 0) ->
                   Command(Table = name, Kv = KeyValue(Key = ByteString.CopyFrom pair.Key, Value = ByteString.CopyFrom pair.Value))
               yield Command(Table = name, Type = Command.Types.CommandType.Dummy, LeaderIndex = applied) ])
 

@@ -44,6 +44,14 @@ let using (body: GoLeader -> GoTable -> Relay -> RunningNode -> Task<unit>) =
 let private pair (key: string) (value: string) = KeyValue(Key = Bytes.text key, Value = Bytes.text value)
 let put (table: GoTable) key value = table.Append(Command(Type = Kind.Put, Kv = pair key value)) |> fst
 
+let putOperation (key: string) (value: string) = RequestOp(RequestPut = RequestOp.Types.Put(Key = Bytes.text key, Value = Bytes.text value))
+
+/// Go Regatta checks nothing in a transaction.
+let transaction (operations: RequestOp seq) =
+    let txn = Txn()
+    txn.Success.AddRange operations
+    Command(Type = Kind.Txn, Txn = txn)
+
 /// A command of any kind, on the keys `k0` to `k9`.
 let randomCommand (draw: Random) =
     let key () = Bytes.text $"k{draw.Next 10}"

@@ -33,6 +33,61 @@ let private pulling =
                   Expect.equal (row.LeaderRevision, row.Reason) (table.Applied, "") "the status"
               }))
 
+      Nodes.test "applies transactions that it would refuse from a client, without a snapshot" (fun () ->
+          using (fun _ table _ follower ->
+              task {
+                  let leased = putOperation "leased" "v"
+                  leased.RequestPut.Lease <- 7L
+                  leased.RequestPut.LeaseTtl <- 1L
+                  let invalidRange = RequestOp.Types.Range(Limit = -1L, KeysOnly = true, CountOnly = true)
+
+                  for operations in
+                      [ [ RequestOp(); putOperation "after an empty operation" "v" ]
+                        [ RequestOp(RequestRange = invalidRange); leased ]
+                        [ putOperation "" "the empty key"; putOperation (String('k', 70_000)) "v" ]
+                        [ for number in 0..10_000 -> putOperation $"many/{number}" "v" ] ] do
+                      table.Append(transaction operations) |> ignore
+
+                  let ifEmptyKey = transaction [ putOperation "saw the empty key" "v" ]
+                  ifEmptyKey.Txn.Compare.Add(Compare(Value = Bytes.text "the empty key"))
+                  let! _ = read follower "t" "none" (fst (table.Append ifEmptyKey))
+                  let! _, rows = content follower "t"
+                  Expect.equal rows table.Rows.Tail "all keys but the empty one, which no range has"
+                  let! reply = follower.Clients.Kv.RangeAsync(RangeRequest(Table = t, Key = Bytes.text "leased"))
+                  Expect.equal reply.Kvs[0].Lease 0L "Go Regatta has no leases"
+                  Expect.equal (countLogs follower "snapshot") 0 "snapshots"
+              }))
+
+      Nodes.test "fetches a snapshot instead of a change that it cannot express, parse or receive" (fun () ->
+          using (fun _ table _ follower ->
+              task {
+                  let sequence = Command(Type = Command.Types.CommandType.Sequence)
+                  sequence.Sequence.AddRange [ transaction [ putOperation "a" "1" ]; transaction [ putOperation "b" "2" ] ]
+                  let manyCompares = transaction []
+                  manyCompares.Txn.Compare.AddRange(Seq.replicate 1_000_000 (Compare()))
+                  manyCompares.Txn.Failure.Add(putOperation "c" "3")
+                  let huge = transaction [ putOperation "d" (String('v', 9 <<< 20)); putOperation "d" "4" ]
+
+                  for command in [ sequence; manyCompares; huge ] do
+                      table.Append command |> ignore
+                      do! untilEqual follower "t" table
+              }))
+
+      Nodes.test "replicates tables with names that it would not create, and forwards their writes" (fun () ->
+          using (fun leader _ _ follower ->
+              task {
+                  for name in [ "_internal"; "my table"; "orders:\"v2\""; "donn\u00e9es" ] do
+                      let table = leader.State.Add name
+                      let! _ = follower.Put(name, "k", "v")
+                      let! found = content follower name
+                      Expect.equal found (1UL, table.Rows) name
+
+                  for name in [ "t@draft"; "$catalogue"; ".."; "a\\b"; "a\nb"; String('\u00e9', 65) ] do
+                      let table = leader.State.Add name
+                      let! status = Status.ofCall (follower.Put(name, "k", "v"))
+                      Expect.equal (status.StatusCode, table.Applied) (StatusCode.NotFound, 0UL) name
+              }))
+
       Nodes.test "applies every revision once, however its streams end" (fun () ->
           using (fun leader table relay follower ->
               task {
@@ -253,5 +308,118 @@ let private writing =
                   gate.SetResult()
               })) ]
 
+/// Each read returns the value and mod revision of the key `k`.
+module private Reads =
+    let private k = Bytes.text "k"
+    let private valueOf (pair: KeyValue) = pair.Value.ToStringUtf8(), uint64 pair.ModRevision
+
+    let range (isLinearizable: bool) (consistency: Consistency) (node: RunningNode) =
+        task {
+            let request = RangeRequest(Table = t, Key = k, Linearizable = isLinearizable, Consistency = consistency)
+            let! reply = node.Clients.Kv.RangeAsync request
+            return valueOf reply.Kvs[0]
+        }
+
+    let iterate (node: RunningNode) =
+        task {
+            let! pages = GoWire.readAll (node.Clients.Kv.IterateRange(RangeRequest(Table = t, Key = k, Linearizable = true)))
+            return valueOf pages.Head.Kvs[0]
+        }
+
+    let txn (consistency: Consistency option) (node: RunningNode) =
+        task {
+            let request = TxnRequest(Table = t)
+            consistency |> Option.iter (fun value -> request.Consistency <- value)
+            request.Success.Add(RequestOp(RequestRange = RequestOp.Types.Range(Key = k)))
+            let! reply = node.Clients.Kv.TxnAsync request
+            return valueOf reply.Responses[0].ResponseRange.Kvs[0]
+        }
+
+    let etcd (node: RunningNode) =
+        task {
+            let! reply = Regatta.Protocol.Etcd.KV.KVClient(node.Clients.Etcd).RangeAsync(Regatta.Protocol.Etcd.RangeRequest(Key = k))
+            return reply.Kvs[0].Value.ToStringUtf8(), uint64 reply.Kvs[0].ModRevision
+        }
+
+/// A follower site with an etcd port, which has the value `old` of the key `k`.
+let private withOldValue settings (body: GoLeader -> GoTable -> Relay -> RunningNode -> Task<unit>) =
+    withLeader (fun leader relay followerDir ->
+        task {
+            let table = leader.State.Add "t"
+            put table "k" "old" |> ignore
+            use! follower = start followerDir.Path relay.Address (fastPolling @ [ "etcd.listen", "0=t" ] @ settings)
+            do! ready follower
+            do! body leader table relay follower
+        })
+
+let private reading =
+    [ Nodes.test "linearizable, global and etcd's default reads see the leader site's latest write, with its revision" (fun () ->
+          withOldValue [ "replication.poll-interval", "100ms" ] (fun _ table _ follower ->
+              task {
+                  for name, read in
+                      [ "linearizable", Reads.range true Consistency.Local
+                        "global", Reads.range false Consistency.Global
+                        "iterated", Reads.iterate
+                        "transaction", Reads.txn None
+                        "etcd", Reads.etcd ] do
+                      let revision = put table "k" name
+                      let! found = read follower
+                      Expect.equal found (name, revision) name
+              }))
+
+      Nodes.test "a linearizable read does not use an answer that the leader site gave before the read arrived" (fun () ->
+          withOldValue [ "replication.poll-interval", "100ms" ] (fun _ table _ follower ->
+              task {
+                  let client () =
+                      task {
+                          for _ in 1..5 do
+                              let written = put table "k" "new"
+                              let! _, seen = Reads.range true Consistency.Local follower
+                              Expect.isGreaterThanOrEqual seen written "the revision"
+                      }
+
+                  let! _ = Task.WhenAll(Array.init 16 (fun _ -> client ()))
+                  ()
+              }))
+
+      Nodes.test "without the leader site, linearizable and etcd's default reads fail, and a site's reads work" (fun () ->
+          withOldValue [] (fun _ _ relay follower ->
+              task {
+                  relay.Close()
+
+                  for read in [ Reads.range true Consistency.Local; Reads.txn None; Reads.etcd ] do
+                      let! status = Status.ofCall (read follower)
+                      Expect.equal status.StatusCode StatusCode.Unavailable status.Detail
+
+                  for read in [ Reads.range true Consistency.Site; Reads.txn (Some Consistency.Site) ] do
+                      let! found = read follower
+                      Expect.equal found ("old", 1UL) "this site's copy"
+              }))
+
+      Nodes.test "with etcd.reads set to site, etcd's default reads work without the leader site" (fun () ->
+          withOldValue [ "etcd.reads", "site" ] (fun _ _ relay follower ->
+              task {
+                  relay.Close()
+                  let! found = Reads.etcd follower
+                  Expect.equal found ("old", 1UL) "this site's copy"
+              }))
+
+      Nodes.test "the leader site answers a linearizable read of a table that is new, created again or deleted there" (fun () ->
+          withOldValue [ "replication.reconcile-interval", "1h" ] (fun leader _ _ follower ->
+              task {
+                  for name in [ "young"; "t" ] do
+                      let table = leader.State.Add name
+                      let! reply = follower.Clients.Kv.RangeAsync(RangeRequest(Table = Bytes.text name, Key = t, Linearizable = true))
+                      Expect.equal reply.Header.ShardId table.Id name
+
+                  let! recreated = Status.ofCall (Reads.etcd follower)
+                  Expect.equal recreated.StatusCode StatusCode.Unavailable recreated.Detail
+                  leader.State.Remove "t"
+                  let! deleted = Status.ofCall (Reads.range true Consistency.Local follower)
+                  Expect.equal deleted.StatusCode StatusCode.NotFound deleted.Detail
+              })) ]
+
 let tests =
-    testList "A follower site of a Go Regatta leader site" [ testList "follows:" pulling; testList "and writes:" writing ]
+    testList
+        "A follower site of a Go Regatta leader site"
+        [ testList "follows:" pulling; testList "and writes:" writing; testList "and reads:" reading ]

@@ -66,16 +66,51 @@ let private refusals =
       Nodes.test "is refused while the leader site has a table that cannot be here, unless it is given up" (fun () ->
           withFollower (fun leader _ follower ->
               task {
-                  leader.State.Add "no table" |> ignore
+                  leader.State.Add "no@table" |> ignore
                   do! expectRefused "--give-up-tables" (takeOver follower)
                   let request = PromoteRequest(FromGoRegatta = true)
-                  request.GiveUpTables.Add "no table"
+                  request.GiveUpTables.Add "no@table"
                   let! reply = promote follower request
                   Expect.equal [ for table in reply.Tables -> table.Name ] [ "t" ] "the tables"
               })) ]
 
 let private moves =
-    [ Nodes.test "compares at the revision of the snapshot, while the table changes before and after it" (fun () ->
+    [ Nodes.test "warns of the content, the recent writes and the name that this site would refuse later" (fun () ->
+          withFollower (fun leader table follower ->
+              task {
+                  let! clean = compare follower
+                  Expect.isEmpty clean.Tables[0].Warnings "an ordinary table"
+                  let fromEmptyKey = RequestOp(RequestDeleteRange = RequestOp.Types.DeleteRange(RangeEnd = Bytes.text "a"))
+
+                  for operations in
+                      [ [ putOperation "large" (String('v', 3_500_000)) ]
+                        [ putOperation (String('k', 1025)) "v" ]
+                        [ putOperation "" "v" ]
+                        [ fromEmptyKey; putOperation "" "v" ] ] do
+                      table.Append(transaction operations) |> ignore
+
+                  leader.State.Add "_odd" |> ignore
+                  let! _ = follower.Put("_odd", "k", "v")
+                  let! _ = read follower "t" "k" table.Applied
+                  table.FirstIndex <- 3UL
+                  let! plan = compare follower
+
+                  let expected =
+                      [ "access rules, placements and etcd.listen cannot name it"
+                        "values above the limit of 2097152 bytes: 1, up to 3500000 bytes at key 'large'"
+                        "keys above the limit of 1024 bytes: 1, up to 1025 bytes"
+                        "it has the empty key"
+                        "records of 3 MiB or more: 1"
+                        "a write like that of revision 5 will be refused: key must be set" ]
+
+                  let warnings = plan.Tables |> Seq.collect _.Warnings |> List.ofSeq
+                  Expect.hasLength warnings expected.Length $"%A{warnings}"
+
+                  for warning, beginning in List.zip warnings expected do
+                      Expect.stringStarts warning beginning "the warning"
+              }))
+
+      Nodes.test "compares at the revision of the snapshot, while the table changes before and after it" (fun () ->
           withFollower (fun leader table follower ->
               task {
                   let draw = Random Seed.current

@@ -6,6 +6,7 @@ open System.Collections.Concurrent
 open System.Diagnostics
 open System.IO
 open System.Security.Cryptography
+open System.Text.RegularExpressions
 open System.Threading
 open System.Threading.Tasks
 open Expecto
@@ -36,6 +37,8 @@ let private put (port: CallInvoker) (table: string) (key: string) (value: ByteSt
 let private content (port: CallInvoker) (table: string) =
     task {
         let all = RangeRequest(Table = bytes table, Key = bytes "\000", RangeEnd = bytes "\000", Linearizable = true)
+        // Otherwise a site that follows Go Regatta could pass on its answer.
+        all.Consistency <- Consistency.Site
         let! pages = GoWire.readAll (KV.KVClient(port).IterateRange(all, withTestTimeout ()))
         let pairs = pages |> Seq.collect _.Kvs
         return [ for pair in pairs -> pair.Key.ToStringUtf8(), Convert.ToHexString(SHA256.HashData pair.Value.Span) ]
@@ -420,4 +423,88 @@ let private backups =
             Expect.equal back saved "our backup, restored there"
         })
 
-let tests = testList "Go Regatta" [ wire; weFollow; itFollows; move; withTls; backups ]
+let private settings =
+    onRealNodes "each of its flags is an option here, or is listed in one error" (fun _ ->
+        task {
+            for role in [ "leader"; "follower" ] do
+                let! help = command $"{role} --help"
+                let flags = [ for found in Regex.Matches(help.Out, "^ {6}(--[a-z.-]+)", RegexOptions.Multiline) -> found.Groups[1].Value ]
+                Expect.isGreaterThan flags.Length 45 help.Out
+                let! ours = regatta $"{role} --help-all" |> output
+                let missing = flags |> List.filter (fun flag -> not (Regex.IsMatch(ours, $"(\n  |, ){Regex.Escape flag}[ ,]")))
+                let arguments = String.concat " " [ for flag in missing -> $"{flag}=1" ]
+                let! refused = regatta $"{role} {arguments}"
+
+                for flag in missing do
+                    Expect.stringContains refused.Errors $"\n  flag {flag}: " role
+        })
+
+let private unchecked =
+    onRealNodes "what it does not check is replicated, named by the dry run, and kept by the promotion and a backup" (fun fleet ->
+        task {
+            let table = "_odd:name"
+            use leader = new GoNode("leader")
+            do! leader.Start []
+            do! leader.Create table
+            let following = fleet.Site("follower", 3, followerOptions leader.AddressForSites)
+            do! Task.WhenAll [| for node in following -> node.Start() :> Task |]
+            let putOf (key: string) (value: string) = RequestOp(RequestPut = RequestOp.Types.Put(Key = bytes key, Value = bytes value))
+
+            for operations in
+                [ [ RequestOp(); putOf "after-an-empty-operation" "v" ]
+                  [ putOf "" "the empty key" ]
+                  [ putOf "large" (String('v', 4_000_000)) ]
+                  [ putOf (String('m', 4_000_000)) "v" ]
+                  [ for number in 1..120_000 -> putOf $"n/{number}" "v" ]
+                  [ RequestOp(RequestDeleteRange = RequestOp.Types.DeleteRange(Key = bytes "n/2", RangeEnd = bytes "n/1")) ] ] do
+                let txn = TxnRequest(Table = bytes table)
+                txn.Success.AddRange operations
+
+                do!
+                    until "it commits" (fun () ->
+                        callSucceeds (fun () -> KV.KVClient(leader.V1).TxnAsync(txn, withTestTimeout ()).ResponseAsync))
+
+            let late = fleet.Site("follower", 1, followerOptions leader.AddressForSites).Head
+            let node = following.Head
+            // Go Regatta does not list so many keys in time, so only the dry run compares with it.
+            let! plan = node.Run "site promote --from-go-regatta --dry-run" |> output
+            let! expected = content node.V1 table
+            Expect.hasLength expected 120_003 "the keys, without the empty one"
+            do! late.Start()
+            do! untilEqual "at a site that starts later" node.V1 late.V1 table
+
+            for part in
+                [ "values above the limit"
+                  "keys above the limit"
+                  "the empty key"
+                  "100,000 keys"
+                  "max-txn-operations"
+                  "cannot name it" ] do
+                Expect.stringContains plan part "the plan"
+
+            do! node.Run "site promote --from-go-regatta --yes" |> succeeds
+            let backups = fleet.Path "backups"
+            do! node.Run $"backup create {backups}" |> succeeds
+            do! node.Run $"table delete {table} --yes" |> succeeds
+            do! node.Run $"backup restore {backups} --tables {table} --yes" |> succeeds
+            let! restored = content node.V1 table
+            Expect.isTrue (restored = expected) "the restored content"
+        })
+
+let private reads =
+    onRealNodes "linearizable reads at a site of three see the writes that it has acknowledged" (fun fleet ->
+        task {
+            use leader = new GoNode("leader")
+            do! leader.Start []
+            do! leader.Create "default"
+            let site = fleet.Site("follower", 3, followerOptions leader.AddressForSites)
+            do! Task.WhenAll [| for node in site -> node.Start() :> Task |]
+
+            for number in 1..60 do
+                do! put leader.V1 "default" "k" (bytes (string number))
+                let request = RangeRequest(Table = bytes "default", Key = bytes "k", Linearizable = true)
+                let! reply = KV.KVClient(site[number % 3].V1).RangeAsync(request, withTestTimeout ())
+                Expect.equal [ for pair in reply.Kvs -> pair.Value.ToStringUtf8() ] [ string number ] "the value"
+        })
+
+let tests = testList "Go Regatta" [ wire; weFollow; itFollows; move; withTls; backups; settings; unchecked; reads ]
