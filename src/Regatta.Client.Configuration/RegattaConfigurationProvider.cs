@@ -113,17 +113,17 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         RevisionFreshness watermark = await ReadWatermarkAsync(client, stopping);
         SortedDictionary<string, string> pairs = new(StringComparer.Ordinal);
         ulong revision = 0;
+        CreateWatch request = new() { Table = Table, Key = KeyRange.First, RangeEnd = KeyRange.AfterLast, Progress = true };
         await foreach (RangeResponse page in client.Kv.IterateAsync(
             new RangeRequest { Table = Table, Key = KeyRange.First, RangeEnd = KeyRange.AfterLast }, stopping))
         {
             revision = page.Header.Revision;
+            (request.Epoch, request.StartRevision) = (page.Header.Epoch, revision + 1);
             foreach (KeyValue pair in page.Kvs)
                 pairs[pair.Key.ToStringUtf8()] = pair.Value.ToStringUtf8();
         }
 
         await UpdateAsync(watermark.GetFreshAsOf(revision), hasChanged: true);
-        CreateWatch request =
-            new() { Table = Table, Key = KeyRange.First, RangeEnd = KeyRange.AfterLast, StartRevision = revision + 1, Progress = true };
         await foreach (WatchResponse message in client.Kv.WatchAsync(request, stopping))
         {
             foreach (WatchEvent change in message.Events)

@@ -26,13 +26,18 @@ internal sealed class ResumingWatch(
     // The node's confirmation that it created the watch, from the most recent connection. Null until the watch has started.
     private WatchResponse? _lastCreatedResponse;
     private string? _sentSessionToken;
+    private int _unknownHistoryCount;
+
+    // The revision after which the watch began.
+    private long _watchedAfter;
     private CancellationToken _failoverCancellation;
 
     private bool HasStarted => _lastCreatedResponse is not null;
 
     /// <summary>Streams the watch's messages until cancelled, reconnecting as needed.</summary>
     /// <exception cref="RegattaException">
-    /// The watch was refused, the revisions that it needs have been compacted, or no endpoint could be reached to start it.
+    /// The watch was refused, the revisions that it needs have been compacted, or no endpoint could be reached to start it. Or it has seen
+    /// a forced promotion that no reachable site knows of.
     /// </exception>
     public async IAsyncEnumerable<WatchResponse> RunAsync([EnumeratorCancellation] CancellationToken token)
     {
@@ -126,7 +131,7 @@ internal sealed class ResumingWatch(
         }
         catch (RpcException e)
         {
-            if (FailoverCallRunner.CanFailOver(e, isWrite: false) && (HasStarted || await _startRound.TryAdvanceAsync(e, token)))
+            if (FailoverCallRunner.CanFailOver(e, isWrite: false) && await MayTryAgainAsync(e, token))
             {
                 endpoints.Leave(route);
                 ClientTelemetry.RecordFailover(route, e);
@@ -139,16 +144,34 @@ internal sealed class ResumingWatch(
         }
     }
 
+    /// <summary>
+    /// Counts the failure. A watch that has started waits for its nodes to return. But once all endpoints have had their turn, it does not
+    /// wait for a history that only an operator can settle.
+    /// </summary>
+    private async Task<bool> MayTryAgainAsync(RpcException failure, CancellationToken token)
+    {
+        if (!HasStarted)
+            return await _startRound.TryAdvanceAsync(failure, token);
+        return ErrorDetails.Of(failure).Reason != ErrorReasons.UnknownHistory || ++_unknownHistoryCount <= endpoints.Count;
+    }
+
     private void RecordProgress(WatchResponse message)
     {
         _reconnectBackoff.Reset();
+        _unknownHistoryCount = 0;
         ulong revision = message.Header.Revision;
+        if (!HasStarted)
+            _watchedAfter = (long)revision;
         if (message.Created)
             _lastCreatedResponse = message;
         // Save the table's identity (history ID and incarnation), so that a reconnect can detect that the table was recreated. Skip this
         // until the node has reached the start revision, because a lagging node might still have an older table of the same name.
         if (message.Created ? request.StartRevision == 0 || !message.ChainHash.IsEmpty : revision >= request.StartRevision)
+        {
             (_resumeRequest.HistoryId, _resumeRequest.Incarnation) = (_lastCreatedResponse!.HistoryId, _lastCreatedResponse.Incarnation);
+            // A 1.0.0-rc.2 node sends no epoch.
+            _resumeRequest.Epoch = Math.Max(_resumeRequest.Epoch, message.Header.Epoch);
+        }
 
         if (message.Created)
         {
@@ -171,10 +194,17 @@ internal sealed class ResumingWatch(
             (_resumeRequest.StartRevision, _resumeRequest.SkipEvents, _resumeRequest.ChainHash) = (revision + 1, 0, message.ChainHash);
         }
 
-        // Advance the session, so that later reads at any node see the changes that the watch delivered. Skip messages from before the
-        // watch's start revision: a watch can start in the future, so they might name a revision that the table has not reached.
-        if (!message.Created && revision >= request.StartRevision && _resumeRequest.HistoryId.Length == HistoryIdBytes)
-            session?.Advance(request.Table, new SeenTable(
-                new Guid(_resumeRequest.HistoryId.Span, bigEndian: true), (long)_resumeRequest.Incarnation, (long)revision));
+        if (!message.Created && revision >= request.StartRevision)
+            AdvanceSession((long)revision);
+    }
+
+    /// <summary>Makes later reads at any node see the changes that the watch has delivered.</summary>
+    private void AdvanceSession(long revision)
+    {
+        if (_resumeRequest.HistoryId.Length != HistoryIdBytes)
+            return;
+        Guid history = new(_resumeRequest.HistoryId.Span, bigEndian: true);
+        SeenTable seen = new(history, (long)_resumeRequest.Incarnation, revision) { Epoch = (long)_resumeRequest.Epoch };
+        session?.Advance(request.Table, seen, _watchedAfter);
     }
 }

@@ -77,12 +77,17 @@ public sealed class Session
     }
 
     /// <summary>Advances the session to a revision that a watch has delivered.</summary>
-    internal void Advance(ByteString table, in SeenTable entry)
+    /// <param name="watchedAfter">The revision after which the watch began. No history break lies between it and the entry.</param>
+    internal void Advance(ByteString table, in SeenTable entry, long watchedAfter)
     {
         lock (_gate)
         {
-            if (_parsedToken.HasRoomFor(entry.History, table.Span))
-                SetState(_parsedToken.With(table.Span, entry));
+            if (!_parsedToken.HasRoomFor(entry.History, table.Span))
+                return;
+            // Join keeps the session's revision, so that a node checks at the next call whether a break has discarded it.
+            bool maySkipBreak = _parsedToken.Find(entry.History, table.Span) is { } seen
+                && (seen.Epoch, seen.Revision).CompareTo((entry.Epoch, watchedAfter)) < 0;
+            SetState(maySkipBreak ? _parsedToken.Join(SessionToken.Empty.With(table.Span, entry)) : _parsedToken.With(table.Span, entry));
         }
     }
 

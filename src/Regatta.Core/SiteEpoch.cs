@@ -13,10 +13,24 @@ namespace Regatta.Core;
 /// </param>
 public readonly record struct SiteEpoch(long Number, Guid Site, Guid PromotedBy) : IComparable<SiteEpoch>
 {
+    /// <summary>The highest result of <see cref="GetRank"/>.</summary>
+    public const long MaxRank = (1L << 47) - 1;
+
     /// <summary>
     /// Whether the new leader site took over without a handover, and so might lack some writes of the former leader site.
     /// </summary>
     public bool IsForced => Number > 0 && PromotedBy == Site;
+
+    /// <summary>
+    /// The epoch as one number for clients to carry: <c>Number</c>, followed by the first 16 bits of <c>Site</c>. A later
+    /// epoch has a higher rank, unless both parts are equal.
+    /// </summary>
+    public long GetRank()
+    {
+        Span<byte> site = stackalloc byte[16];
+        Site.TryWriteBytes(site, bigEndian: true, out _);
+        return (Number << 16) | BinaryPrimitives.ReadUInt16BigEndian(site);
+    }
 
     public static bool operator <(SiteEpoch left, SiteEpoch right) => left.CompareTo(right) < 0;
 

@@ -128,4 +128,7 @@ internal enum ErrorKind
 
     /// <summary>This node is cut off from other sites, but another node of its site is not.</summary>
     NodeCutOff = 131,
+
+    /// <summary>The client has seen a forced promotion or another recovery that this node's leader site does not know of.</summary>
+    UnknownHistory = 132,
 }

@@ -35,7 +35,7 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     /// <summary>The broad category that <see cref="Kind"/> belongs to, such as NotFound for TableNotFound.</summary>
     public ErrorKind GeneralKind => Kind switch
     {
-        ErrorKind.NotLeaderSite or ErrorKind.NoLeader or ErrorKind.NodeCutOff => ErrorKind.Unavailable,
+        ErrorKind.NotLeaderSite or ErrorKind.NoLeader or ErrorKind.NodeCutOff or ErrorKind.UnknownHistory => ErrorKind.Unavailable,
         ErrorKind.TableNotFound or ErrorKind.LeaseNotFound or ErrorKind.LeaseEndedInQueue or ErrorKind.NoHistory => ErrorKind.NotFound,
         ErrorKind.KeyMissing or ErrorKind.TooManyOperations or ErrorKind.KeyNotFound or ErrorKind.NodeNotFound => ErrorKind.InvalidArgument,
         ErrorKind.TooLarge or ErrorKind.LeaseExists or ErrorKind.ConditionFailed => ErrorKind.FailedPrecondition,

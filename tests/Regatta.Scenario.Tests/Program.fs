@@ -10,6 +10,7 @@ let private tests =
       RetirementTests.tests
       DiscardedTableTests.tests
       SessionTests.tests
+      OtherHistoryTests.tests
       ArrivalTests.tests
       ForcedPromotionTests.tests
       FallbackTests.tests

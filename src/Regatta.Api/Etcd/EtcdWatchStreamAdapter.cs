@@ -235,6 +235,13 @@ internal sealed class EtcdWatchStreamAdapter(
                     _hubIdsByWatchId.Remove(watch.Id);
                 }
 
+                // etcd's clients report a compaction only for a watch that was created.
+                if (!watch.IsCreated && end.OldestRevision > 0)
+                {
+                    watch.IsCreated = true;
+                    yield return new WatchResponse { Header = CurrentHeader(), WatchId = watch.Id, Created = true };
+                }
+
                 yield return new WatchResponse
                 {
                     Header = CurrentHeader(),
@@ -255,9 +262,7 @@ internal sealed class EtcdWatchStreamAdapter(
                     break;
                 foreach (WatchResponse response in DrainToResponses(watch, changes.Header, changes.HasMore))
                     yield return response;
-                // Skip progress notifications while the watch's start revision is still in the future. They would report the start revision
-                // minus one, which etcd clients would mistake for the table's current revision.
-                if (changes.Events.IsEmpty && watch.WantsProgress && changes.Header.Revision <= CurrentHeader().Revision)
+                if (changes.Events.IsEmpty && watch.WantsProgress)
                     yield return CreateProgressResponse(changes.Header, watch.Id);
                 break;
         }

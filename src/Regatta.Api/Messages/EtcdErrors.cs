@@ -49,6 +49,7 @@ internal static class EtcdErrors
         [ErrorKind.NoHistory] = null,
         [ErrorKind.KeyLeased] = null,
         [ErrorKind.NodeCutOff] = null,
+        [ErrorKind.UnknownHistory] = null,
     }.ToFrozenDictionary();
 
     /// <summary>

@@ -20,6 +20,7 @@ internal static class V1ResponseMapper
         Revision = (ulong)header.Revision,
         RaftTerm = (ulong)header.Term,
         RaftLeaderId = (ulong)header.LeaderNodeId,
+        Epoch = (ulong)header.ForcedEpoch,
     };
 
     [return: NotNullIfNotNull(nameof(record))]
@@ -58,7 +59,10 @@ internal static class V1ResponseMapper
 
     public static ReplyHeader FromProto(ResponseHeader? header) => header is null
         ? default
-        : new((long)header.ShardId, (long)header.ReplicaId, (long)header.Revision, (long)header.RaftTerm, (long)header.RaftLeaderId);
+        : new((long)header.ShardId, (long)header.ReplicaId, (long)header.Revision, (long)header.RaftTerm, (long)header.RaftLeaderId)
+        {
+            ForcedEpoch = (long)header.Epoch,
+        };
 
     public static ReadResult FromProto(RangeResponse reply) =>
         new(FromProto(reply.Header), new RangePage(FromProto(reply.Kvs), reply.More, reply.Count));

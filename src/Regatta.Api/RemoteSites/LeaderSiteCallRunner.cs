@@ -203,8 +203,7 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
 
             // If the leader site has recreated the table, or discarded writes that the client has seen, the client's session is out of
             // date. Update it from the token in the leader site's reply, because this node might not know of the change yet.
-            if (remoteToken.Find(call.HistoryId, call.Table.Span) is { } remoteTable
-                && (remoteTable.Number, remoteTable.Revision).CompareTo((GetSeenTable(call).Number, GetSeenTable(call).Revision)) > 0)
+            if (remoteToken.Find(call.HistoryId, call.Table.Span) is { } remoteTable && remoteTable != GetSeenTable(call))
                 call.ClientCall.Session = call.ClientCall.Session?.With(call.Table.Span, remoteTable);
         }
 

@@ -37,6 +37,7 @@ internal sealed class V1WatchStreamAdapter(IAsyncStreamReader<WatchRequest> requ
         { StartRevision: > long.MaxValue } => "start_revision must be at most 2^63-1",
         { SkipEvents: > int.MaxValue } or { StartRevision: 0, SkipEvents: > 0 } =>
             "skip_events must be at most 2^31-1, and needs start_revision",
+        { Epoch: > SiteEpoch.MaxRank } => "epoch must be the header.epoch of an earlier response",
         { ChainHash.Length: not (0 or 16) } => "chain_hash must have 16 bytes, or none",
         { HistoryId.Length: not (0 or 16) } or { HistoryId.IsEmpty: true, Incarnation: > 0 } =>
             "history_id must have 16 bytes and come with incarnation, or both must be empty",
@@ -49,7 +50,10 @@ internal sealed class V1WatchStreamAdapter(IAsyncStreamReader<WatchRequest> requ
         new WatchSubscription(KeyRange.FromWire(request.Key.Memory, request.RangeEnd.Memory), request.PrevKv),
         new WatchStart((long)request.StartRevision, (long)request.SkipEvents, WireBytes.DecodeChainHash(request.ChainHash)),
         request.Progress,
-        request.HistoryId.IsEmpty ? null : new Incarnation(CommandProtoMapper.Id(request.HistoryId), (long)request.Incarnation));
+        request.HistoryId.IsEmpty ? null : new Incarnation(CommandProtoMapper.Id(request.HistoryId), (long)request.Incarnation))
+    {
+        Epoch = request.HasEpoch ? (long)request.Epoch : null,
+    };
 
     private static WatchResponse ToResponse(WatchMessage message) => message switch
     {

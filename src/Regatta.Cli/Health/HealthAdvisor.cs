@@ -17,9 +17,16 @@ internal sealed class HealthAdvisor(SuggestedConnectionFlags hints)
     /// <param name="leaderSite">The leader site's health report, or null if the leader site is unknown.</param>
     public (string Advice, string Command) GetAdvice(HealthFinding finding, SiteReport site, bool isLocalSite, SiteReport? leaderSite)
     {
+        string leaderOptions = leaderSite is { Endpoint.Length: > 0 } ? hints.ForSite(leaderSite.Endpoint) : "";
+        if (finding.Kind == Kind.UnknownHistory)
+        {
+            return (
+                "If the recovered site still runs, reconnect it. If it is lost for good, give up its writes at the leader site",
+                $"regatta site promote --force --dry-run{leaderOptions}");
+        }
+
         if (finding is { Kind: Kind.Diverged, Table: "" } && !site.Leads)
         {
-            string leaderOptions = leaderSite is { Endpoint.Length: > 0 } ? hints.ForSite(leaderSite.Endpoint) : "";
             return (
                 "If the leader site has lost its disks, stop it and promote another site. "
                     + "If it was rebuilt from a backup, empty this site's data directories except for join/. "

@@ -21,6 +21,7 @@ internal static class ApiServiceRegistration
     public static IServiceCollection AddApi(
         this IServiceCollection services, NodeOptions options, bool followsGoRegatta, OpenChannel? openChannel) => services
         .Add<CallGuard>().Add<StreamShutdownCanceller>().Add<HealthService>().Add<StalenessTrailers>().Add<KvHttpHandlers>()
+        .Add<ResumeTokens>()
         .Add<V1Services>().Add<KvService>().Add<LeaseService>().Add<TablesService>().Add<SiteService>()
         .Add<AccessService>().Add<BackupService>().Add<HistoryService>().Add<ImportService>().Add<MaintenanceService>()
         .Add<QuotaService>().Add<DryRunMethods>()

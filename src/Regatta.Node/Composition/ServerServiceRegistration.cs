@@ -186,7 +186,7 @@ internal static class ServerServiceRegistration
 
     private static IServiceCollection AddKeyValue(this IServiceCollection services) => services
         .Add<LeaderSiteRouter>().Add<SessionConsistency>().Add<ReplicationWaiter>().Add<FollowerHistoryCheck>().Add<HotKeyTracker>()
-        .Add<TrafficCounters>()
+        .Add<ClientHistoryCheck>().Add<WatchStartCheck>().Add<TrafficCounters>()
         .Add<WritePipeline>().Add<LeaderSiteWrites>().Add<ForwardedWrites>().Add<GoWriteForwarder>().Add<WriteOriginStamper>()
         .Add<ReadOnlyCheck>().Add<TableImports>().Add<ImportSnapshotLoader>().Add<TableReplacements>().Add<ReplacedTableReads>()
         .Add<QuotaCheck>().Add<QuotaCache>().Add<QuotaAdmin>().Add<TableSizeMonitor>().Add<WriteRateLimiter>()

@@ -12,5 +12,6 @@ public static class ErrorReasons
     public const string TablesTokenRefused = "TABLES_TOKEN_REFUSED";
     public const string TooLarge = "TOO_LARGE";
     public const string TooManyOperations = "TOO_MANY_OPERATIONS";
+    public const string UnknownHistory = "UNKNOWN_HISTORY";
     public const string UnknownMethod = "UNKNOWN_METHOD";
 }

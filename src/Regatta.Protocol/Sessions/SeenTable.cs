@@ -17,14 +17,20 @@ public readonly record struct SeenTable(Guid History, long Number, long Revision
     /// <summary>A history break always makes a table's revision jump to at least this value.</summary>
     public const long LowestBreak = 100_000_000;
 
+    /// <summary>
+    /// Identifies the latest forced promotion in the history that the client has seen, as in <c>ResponseHeader.epoch</c>. A later promotion
+    /// has a higher value. 0 if there was none, or if <c>Number</c> is <c>NoIncarnation</c>.
+    /// </summary>
+    public long Epoch { get; init; }
+
     /// <summary>Returns the newer of two entries for the same table name and history ID.</summary>
     /// <remarks>
-    /// Normally the later incarnation (the higher <c>Number</c>) wins, even if its revision is lower, because Go Regatta restarts a
-    /// recreated table at revision 0. After a history break, the higher revision wins, because a recovery can bring back an earlier
-    /// incarnation.
+    /// The later epoch wins. Within an epoch, the later incarnation (the higher <c>Number</c>) normally wins, even if its revision is
+    /// lower, because Go Regatta restarts a recreated table at revision 0. After a history break, the higher revision wins, because a start
+    /// from copied data directories can bring back an earlier incarnation.
     /// </remarks>
     internal static SeenTable Max(in SeenTable left, in SeenTable right) =>
         left.GetSortKey().CompareTo(right.GetSortKey()) >= 0 ? left : right;
 
-    private (long, long, long) GetSortKey() => (Revision >= LowestBreak ? Revision : 0, Number, Revision);
+    private (long, long, long, long) GetSortKey() => (Epoch, Revision >= LowestBreak ? Revision : 0, Number, Revision);
 }

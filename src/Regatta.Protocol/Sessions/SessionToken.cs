@@ -14,8 +14,12 @@ namespace Regatta.Protocol.Sessions;
 /// <para>Merging two tokens keeps the newer entry for each table, and is commutative, associative and idempotent.</para>
 /// <para>
 /// The string is base64url without padding. It encodes the format version (1), followed by one section per history ID (the random ID of a
-/// deployment). A section starts with <c>[history ID, 16 bytes][table count, varint]</c>. Its tables follow in sorted order, each as
-/// <c>[XXH3-64 of the name, 8 bytes][creation number, varint][revision, varint]</c>. Fixed-size fields are big-endian.
+/// deployment). A section starts with <c>[history ID, 16 bytes][entry count, varint]</c>. Its entries follow, sorted by epoch and
+/// hash, each as <c>[XXH3-64 of the name, 8 bytes][creation number, varint][revision, varint]</c>. Fixed-size fields are big-endian.
+/// </para>
+/// <para>
+/// An epoch marker, <c>[epoch, 8 bytes][0][epoch, varint]</c>, gives the epoch of the entries after it. It has the form of an entry, so
+/// that 1.0.0-rc.2 keeps it. That version sorts it before the real entries, which then all have the token's latest epoch.
 /// </para>
 /// <para>
 /// <see cref="Join"/> can add a second entry for a table, which holds the lowest revision among the joined tokens. In that entry, the bits
@@ -36,20 +40,28 @@ public sealed class SessionToken
     private const int MaxVarintBytes = 9;
     private const int MaxEncodedBytes = MaxLength / 4 * 3;
 
-    // The maximum number of bytes that one table adds to an encoded token. This includes a history ID and a table count, in case the table
-    // is the first one with that history ID.
-    private const int MaxBytesPerTable = HistoryIdBytes + MaxVarintBytes + NameHashBytes + MaxVarintBytes + MaxVarintBytes;
+    private const int MaxMarkerBytes = NameHashBytes + 1 + MaxVarintBytes;
+
+    // The maximum growth of a token when a table's entry changes: both of its numbers grow, and it needs a new epoch marker.
+    private const int MaxBytesPerUpdate = MaxVarintBytes + MaxVarintBytes + MaxMarkerBytes;
+
+    // The same for a new table, which might also be the first one with its history ID.
+    private const int MaxBytesPerTable = HistoryIdBytes + MaxVarintBytes + NameHashBytes + MaxBytesPerUpdate;
 
     private readonly SortedList<TableKey, SeenTable> _tables;
 
     // Caches the encoded token. No lock is needed, because racing threads store equal values.
     private Metadata.Entry? _cachedMetadataEntry;
 
+    // The tables and epoch markers, in the order of the encoding.
+    private readonly List<EncodedEntry> _encodedEntries;
+
     private readonly int _encodedSize;
 
     private SessionToken(SortedList<TableKey, SeenTable> entries)
     {
         _tables = entries;
+        _encodedEntries = ToEncodedEntries(entries);
         _encodedSize = ComputeSize();
     }
 
@@ -113,7 +125,7 @@ public sealed class SessionToken
     /// Whether an entry for the table can be added or updated without exceeding the token's size limit. Assumes the largest possible entry.
     /// </summary>
     public bool HasRoomFor(Guid history, ReadOnlySpan<byte> table) =>
-        _encodedSize + (Find(history, table) is null ? MaxBytesPerTable : MaxVarintBytes + MaxVarintBytes) <= MaxEncodedBytes;
+        _encodedSize + (Find(history, table) is null ? MaxBytesPerTable : MaxBytesPerUpdate) <= MaxEncodedBytes;
 
     /// <summary>
     /// Returns a token that includes the given entry for a table. If the table already has a newer entry, that one is kept.
@@ -167,7 +179,7 @@ public sealed class SessionToken
             {
                 // We want later merges to keep the lowest revision, but Merge keeps the highest value. So store long.MaxValue minus the
                 // revision.
-                long complement = long.MaxValue - Math.Min(local.Revision, entry.Revision);
+                long complement = long.MaxValue - GetLowestRevision(local, entry);
                 lowestEntries.Add(key with { NameHash = ~key.NameHash }, new SeenTable(key.History, SeenTable.NoIncarnation, complement));
             }
         }
@@ -191,24 +203,23 @@ public sealed class SessionToken
     {
         if (Count == 0)
             return "";
-        byte[] bytes = new byte[1 + (Count * MaxBytesPerTable)];
+        byte[] bytes = new byte[_encodedSize];
         bytes[0] = EncodingVersion;
         int offset = 1;
-        for (int i = 0; i < Count; i++)
+        for (int i = 0; i < _encodedEntries.Count; i++)
         {
-            TableKey key = _tables.GetKeyAtIndex(i);
-            if (i == 0 || key.History != _tables.GetKeyAtIndex(i - 1).History)
+            (TableKey key, long number, long revision) = _encodedEntries[i];
+            if (StartsSection(i))
             {
                 key.History.TryWriteBytes(bytes.AsSpan(offset), bigEndian: true, out _);
                 offset += HistoryIdBytes;
-                offset += WriteVarint(bytes.AsSpan(offset), _tables.Keys.Count(other => other.History == key.History));
+                offset += WriteVarint(bytes.AsSpan(offset), _encodedEntries.Count(other => other.Key.History == key.History));
             }
 
             BinaryPrimitives.WriteUInt64BigEndian(bytes.AsSpan(offset), key.NameHash);
             offset += NameHashBytes;
-            SeenTable entry = _tables.GetValueAtIndex(i);
-            offset += WriteVarint(bytes.AsSpan(offset), entry.Number);
-            offset += WriteVarint(bytes.AsSpan(offset), entry.Revision);
+            offset += WriteVarint(bytes.AsSpan(offset), number);
+            offset += WriteVarint(bytes.AsSpan(offset), revision);
         }
 
         return Base64Url.EncodeToString(bytes.AsSpan(0, offset));
@@ -216,17 +227,42 @@ public sealed class SessionToken
 
     private static ulong HashName(ReadOnlySpan<byte> table) => XxHash3.HashToUInt64(table);
 
+    /// <summary>Returns 0, which precedes every break, if the older entry has the higher revision: its history was then lost.</summary>
+    private static long GetLowestRevision(in SeenTable left, in SeenTable right)
+    {
+        long lowest = Math.Min(left.Revision, right.Revision);
+        bool isOlderHistoryLost = left.Epoch != right.Epoch && SeenTable.Max(left, right).Revision == lowest;
+        return isOlderHistoryLost ? 0 : lowest;
+    }
+
+    private static List<EncodedEntry> ToEncodedEntries(SortedList<TableKey, SeenTable> tables)
+    {
+        KeyValuePair<TableKey, SeenTable>[] sorted = [.. tables];
+        Array.Sort(sorted, static (left, right) =>
+            (left.Key.History, left.Value.Epoch, left.Key.NameHash).CompareTo((right.Key.History, right.Value.Epoch, right.Key.NameHash)));
+        List<EncodedEntry> entries = new(sorted.Length + 1);
+        SeenTable previous = default;
+        foreach ((TableKey key, SeenTable table) in sorted)
+        {
+            if (table.Epoch > 0 && (table.History, table.Epoch) != (previous.History, previous.Epoch))
+                entries.Add(EncodedEntry.MarkerOf(key.History, table.Epoch));
+            entries.Add(new EncodedEntry(key, table.Number, table.Revision));
+            previous = table;
+        }
+
+        return entries;
+    }
+
+    private bool StartsSection(int index) => index == 0 || _encodedEntries[index].Key.History != _encodedEntries[index - 1].Key.History;
+
     private int ComputeSize()
     {
         int size = 1;
-        Guid history = default;
-        for (int i = 0; i < Count; i++)
+        for (int i = 0; i < _encodedEntries.Count; i++)
         {
-            (TableKey key, SeenTable entry) = (_tables.GetKeyAtIndex(i), _tables.GetValueAtIndex(i));
-            if (i == 0 || key.History != history)
-                size += HistoryIdBytes + GetVarintSize(Count);
-            history = key.History;
-            size += NameHashBytes + GetVarintSize(entry.Number) + GetVarintSize(entry.Revision);
+            if (StartsSection(i))
+                size += HistoryIdBytes + GetVarintSize(_encodedEntries.Count);
+            size += NameHashBytes + GetVarintSize(_encodedEntries[i].Number) + GetVarintSize(_encodedEntries[i].Revision);
         }
 
         return size;
@@ -237,25 +273,48 @@ public sealed class SessionToken
         SortedList<TableKey, SeenTable> entries = [];
         while (!bytes.IsEmpty)
         {
-            if (bytes.Length < HistoryIdBytes)
+            if (!TryReadSection(ref bytes, entries))
                 return null;
-            Guid history = new(bytes[..HistoryIdBytes], bigEndian: true);
-            bytes = bytes[HistoryIdBytes..];
-            if (!TryReadVarint(ref bytes, out long tableCount) || tableCount == 0)
-                return null;
-            for (; tableCount > 0; tableCount--)
-            {
-                if (bytes.Length < NameHashBytes)
-                    return null;
-                TableKey key = new(history, BinaryPrimitives.ReadUInt64BigEndian(bytes));
-                bytes = bytes[NameHashBytes..];
-                if (!TryReadVarint(ref bytes, out long number) || !TryReadVarint(ref bytes, out long revision)
-                    || !entries.TryAdd(key, new SeenTable(history, number, revision)))
-                    return null;
-            }
         }
 
         return entries;
+    }
+
+    private static bool TryReadSection(ref ReadOnlySpan<byte> bytes, SortedList<TableKey, SeenTable> tables)
+    {
+        if (bytes.Length < HistoryIdBytes)
+            return false;
+        Guid history = new(bytes[..HistoryIdBytes], bigEndian: true);
+        bytes = bytes[HistoryIdBytes..];
+        if (!TryReadVarint(ref bytes, out long entryCount) || entryCount == 0)
+            return false;
+        for (long epoch = 0; entryCount > 0; entryCount--)
+        {
+            if (ReadEntry(ref bytes, history) is not { } entry)
+                return false;
+            if (entry.IsMarker)
+            {
+                epoch = entry.Revision;
+                continue;
+            }
+
+            SeenTable table = new(history, entry.Number, entry.Revision) { Epoch = entry.Number == SeenTable.NoIncarnation ? 0 : epoch };
+            if (!tables.TryAdd(entry.Key, table))
+                return false;
+        }
+
+        return true;
+    }
+
+    private static EncodedEntry? ReadEntry(ref ReadOnlySpan<byte> bytes, Guid history)
+    {
+        if (bytes.Length < NameHashBytes)
+            return null;
+        TableKey key = new(history, BinaryPrimitives.ReadUInt64BigEndian(bytes));
+        bytes = bytes[NameHashBytes..];
+        return TryReadVarint(ref bytes, out long number) && TryReadVarint(ref bytes, out long revision)
+            ? new EncodedEntry(key, number, revision)
+            : null;
     }
 
     private static int GetVarintSize(long value)
@@ -289,6 +348,14 @@ public sealed class SessionToken
         }
 
         return false;
+    }
+
+    /// <summary>A table or an epoch marker.</summary>
+    private readonly record struct EncodedEntry(TableKey Key, long Number, long Revision)
+    {
+        public bool IsMarker => this == MarkerOf(Key.History, Revision);
+
+        public static EncodedEntry MarkerOf(Guid history, long epoch) => new(new(history, (ulong)epoch), SeenTable.NoIncarnation, epoch);
     }
 
     /// <summary>

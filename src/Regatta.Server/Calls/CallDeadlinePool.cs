@@ -26,7 +26,10 @@ internal sealed class CallDeadlinePool(TimeSpan defaultDeadline, TimeProvider ti
         call.Deadline != DateTime.MaxValue && call.Deadline - time.GetUtcNow().UtcDateTime > LongCallThreshold;
 
     /// <summary>Starts the deadline for waiting, as for a leader or a revision. A long call waits only for the node's default.</summary>
-    public CallDeadline StartWait(Call call) => IsLongCall(call) ? Start(call, DateTime.MaxValue, defaultDeadline) : Start(call);
+    public CallDeadline StartWait(Call call) => IsLongCall(call) ? StartDefault(call) : Start(call);
+
+    /// <summary>Starts the node's default deadline, for one step of a call that can last much longer.</summary>
+    public CallDeadline StartDefault(Call call) => Start(call, DateTime.MaxValue, defaultDeadline);
 
     /// <param name="defaultTimeout">The timeout to use if the client set no deadline.</param>
     public CallDeadline Start(Call call, TimeSpan defaultTimeout) =>

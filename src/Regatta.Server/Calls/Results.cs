@@ -4,7 +4,11 @@ namespace Regatta.Server.Calls;
 
 /// <param name="GroupId">The id of the table's Raft group. A table that is deleted and created again gets a new one.</param>
 /// <param name="LeaderNodeId">The id of the group's Raft leader, or 0 if unknown.</param>
-internal readonly record struct ReplyHeader(long GroupId, long NodeId, long Revision, long Term, long LeaderNodeId);
+internal readonly record struct ReplyHeader(long GroupId, long NodeId, long Revision, long Term, long LeaderNodeId)
+{
+    /// <summary>The <see cref="SiteEpoch.GetRank">rank</see> of the latest forced promotion before the revision, or 0.</summary>
+    public long ForcedEpoch { get; init; }
+}
 
 /// <summary>The result of a write that is durable and has been applied on this node.</summary>
 internal readonly record struct WriteResult(ReplyHeader Header, CommandResult Result);

@@ -17,9 +17,23 @@ internal sealed record RecoveryRecord(
 {
     private const int MaxPromotions = 16;
 
-    public RecoveryRecord AfterPromotion(SiteEpoch epoch, SiteEpoch latestKnown, long bump, BreakFloors? floors) => new(
-        CatalogueRecordCodec.CurrentFormat, ClockOffset + bump, bump, floors,
-        [.. (Promotions ?? []).Append(new ForcedPromotion(epoch.Site, epoch.Number, latestKnown.Number)).TakeLast(MaxPromotions)]);
+    public RecoveryRecord AfterPromotion(SiteEpoch epoch, SiteEpoch latestKnown, long bump, BreakFloors? floors, DateTimeOffset now)
+    {
+        ForcedPromotion promotion = new(epoch.Site, epoch.Number, latestKnown.Number, RevisionClock.RevisionAt(now) + ClockOffset + bump);
+        ForcedPromotion[] latest = [.. (Promotions ?? []).Append(promotion).TakeLast(MaxPromotions)];
+        return new RecoveryRecord(CatalogueRecordCodec.CurrentFormat, ClockOffset + bump, bump, floors, latest);
+    }
+
+    /// <summary>Whether this history can contain a revision that was written in an epoch which has ended.</summary>
+    /// <param name="forcedEpoch">The rank of a forced promotion, or 0 for the time before the first one.</param>
+    public bool MayContain(long forcedEpoch, long revision)
+    {
+        ForcedPromotion[] promotions = Promotions ?? [];
+        if (forcedEpoch > 0 && !promotions.Any(promotion => promotion.GetRank() == forcedEpoch))
+            return false;
+        ForcedPromotion? next = promotions.FirstOrDefault(promotion => promotion.GetRank() > forcedEpoch);
+        return next is not { ClockRevision: > 0 } || revision < Math.Max(next.ClockRevision, HistoryBreak.MinTargetRevision);
+    }
 
     /// <summary>Finds the promotion that has outranked a site's epoch without knowing of it.</summary>
     public ForcedPromotion? FindRival(Guid site, long epoch) =>
@@ -33,4 +47,12 @@ internal sealed record RecoveryRecord(
 /// <param name="Tables">The floors of the tables whose last break was ahead of that clock, by incarnation number.</param>
 internal sealed record BreakFloors(long Default, Dictionary<long, long> Tables);
 
-internal sealed record ForcedPromotion(Guid Site, long Epoch, long LatestKnownEpoch);
+/// <param name="ClockRevision">
+/// The clock's revision at the promotion. Earlier writes lie below it, and the promotion's breaks do not. 0 if 1.0.0-rc.2 wrote the record.
+/// </param>
+internal sealed record ForcedPromotion(
+    Guid Site, long Epoch, long LatestKnownEpoch,
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long ClockRevision = 0)
+{
+    public long GetRank() => new SiteEpoch(Epoch, Site, PromotedBy: Site).GetRank();
+}

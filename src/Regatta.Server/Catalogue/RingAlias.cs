@@ -32,11 +32,6 @@ internal sealed class RingAlias(
 
     public bool IsRemovingStaging(ServedTable table) => staged.GetDecision(table)?.Phase == ReleasePhase.Removing;
 
-    /// <summary>Whether the revision is from after a history break that has reached neither the staged table nor its rings here.</summary>
-    /// <remarks>Rings that no longer exist do not matter, because a new plan moves the table above the revisions of all rings.</remarks>
-    public bool HasMissedBreak(ServedTable table, long revision) =>
-        HistoryBreak.GapImpliesBreak(staged.GetRingTables(table).Append(table).Max(static copy => copy.Group.Reader.Revision), revision);
-
     /// <summary>Returns a reply header with the newest revision that readers of the table can see on this node.</summary>
     public ReplyHeader LatestHeader(ServedTable table) =>
         Resolve(table) is { } choice ? table.Header(choice.ToClientRevision(choice.Source.Group.Reader.Revision)) : table.Header();

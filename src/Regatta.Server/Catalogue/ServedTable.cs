@@ -42,6 +42,14 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
 
     public long OpenedAt { get; init; }
 
+    public Func<ServedTable, long> FindForcedEpoch { private get; init; } = static _ => 0;
+
+    /// <summary>
+    /// The <see cref="SiteEpoch.GetRank">rank</see> of the latest forced promotion in this table's history, or 0. Clients carry it with
+    /// their revision. A planned promotion continues the history, and so does not change it.
+    /// </summary>
+    public long ForcedEpoch => FindForcedEpoch(this);
+
     /// <summary>While this is false, keys that are not yet copied would appear deleted.</summary>
     public bool IsInitialSyncDone => (InitialSyncRevision == 0 || InitialSyncRevision <= Group.Reader.Revision) && !Group.Reader.IsErased;
 
@@ -99,7 +107,8 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
         return this;
     }
 
-    public ReplyHeader Header(long revision) => new(Group.GroupId, nodeId, revision, Group.Term, Group.LeaderNodeId);
+    public ReplyHeader Header(long revision) =>
+        new(Group.GroupId, nodeId, revision, Group.Term, Group.LeaderNodeId) { ForcedEpoch = ForcedEpoch };
 
     public ReplyHeader Header() => Header(Group.Reader.Revision);
 }

@@ -19,6 +19,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     private volatile bool _mayFollowGo = GoRegattaHistoryId.IsGoId(historyId);
     private volatile CachedSiteNodes? _siteNodeCache;
     private volatile CachedBreakFloors? _breakFloorCache;
+    private volatile CachedPromotions _promotionCache = new(CatalogueEpoch: default, Promotions: []);
 
     public ITableGroup Group { get; } = group;
 
@@ -148,6 +149,34 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     /// <summary>The record of the latest recovery, or an empty one.</summary>
     public RecoveryRecord Recovery => FindRecord<RecoveryRecord>(CatalogueKeys.RecoveryKey.Span)
         ?? new RecoveryRecord(CatalogueRecordCodec.CurrentFormat, ClockOffset: 0, Bump: 0);
+
+    /// <inheritdoc cref="ServedTable.ForcedEpoch"/>
+    public long FindForcedEpoch(ServedTable table)
+    {
+        // Until it has been fetched, a table has no history of its own.
+        if (!table.IsInitialSyncDone)
+            return FindForcedEpoch(Epoch.Number);
+        SiteEpoch entered = table.Group.Reader.Epoch;
+        // The table can enter an epoch before this node's catalogue lists it.
+        return entered.IsForced
+            ? entered.GetRank()
+            : FindForcedEpoch(Math.Max(entered.Number, CatalogueKeys.EpochOf(table.Incarnation.Number)));
+    }
+
+    /// <summary>Returns the rank of the latest forced promotion up to an epoch number, or 0. Cheap enough for every read.</summary>
+    public long FindForcedEpoch(long epochNumber)
+    {
+        CachedPromotions parsed = _promotionCache;
+        if (Epoch is var epoch && parsed.CatalogueEpoch != epoch)
+            _promotionCache = parsed = new CachedPromotions(epoch, Recovery.Promotions ?? []);
+        for (int i = parsed.Promotions.Length - 1; i >= 0; i--)
+        {
+            if (parsed.Promotions[i].Epoch <= epochNumber)
+                return parsed.Promotions[i].GetRank();
+        }
+
+        return 0;
+    }
 
     /// <summary>
     /// Returns the revision that the latest recovery requires a table's history break to reach, or 0. Null if no recovery is newer than
@@ -414,6 +443,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
             record = record with { Created = table.CreatedAt, Import = table.Import };
         return new TxnOp.Put(CatalogueKeys.TombstoneKey(table.GroupId), CatalogueRecordCodec.Encode(record), WantPrevious: false);
     }
+
+    private sealed record CachedPromotions(SiteEpoch CatalogueEpoch, ForcedPromotion[] Promotions);
 
     private sealed record CachedBreakFloors(CatalogueVersion Version, BreakFloors? Floors, long RecoveryRevision);
 

@@ -105,21 +105,22 @@ let private exact =
 
               Expect.equal
                   (token.HasRoomFor(history, ReadOnlySpan(bytes $"table-{number}")))
-                  (length + 18 <= 768)
-                  $"for the greatest numbers of a table that is in it, at {length} bytes"
+                  (length + 36 <= 768)
+                  $"for the greatest numbers and a new epoch of a table that is in it, at {length} bytes"
 
               Expect.equal
                   (token.HasRoomFor(history, ReadOnlySpan(bytes "another")))
-                  (length + 51 <= 768)
+                  (length + 69 <= 768)
                   $"for another table, at {length} bytes"
 
               Expect.isGreaterThan (text token).Length (text before).Length "it grows")
 
       testCase "know it at every length near the limit" (fun () ->
           for more in 0..30 do
-              let token = tokenOf [ for name, number, revision in sixtyTables more -> name, SeenTable(histories[0], number, revision) ]
-              let room = 768 - (738 + more)
-              Expect.equal (token.HasRoomFor(histories[0], ReadOnlySpan(bytes "table-1"))) (room >= 18) $"with {room} bytes left")
+              let tables = sixtyTables more |> List.truncate 58
+              let token = tokenOf [ for name, number, revision in tables -> name, SeenTable(histories[0], number, revision) ]
+              let room = 768 - (714 + more)
+              Expect.equal (token.HasRoomFor(histories[0], ReadOnlySpan(bytes "table-1"))) (room >= 36) $"with {room} bytes left")
 
       testCase "are unchanged by revisions that they have already" (fun () ->
           let seen = SeenTable(histories[0], 3L, 9L)
@@ -257,4 +258,33 @@ let private general =
 
               Expect.equal (text token) (Buffers.Text.Base64Url.EncodeToString expected) "the text") ]
 
-let tests = testList "sessions" [ general; testList "session tokens, exactly," exact ]
+let private inEpoch (epoch: int64) (revision: int64) = SeenTable(histories[0], 3L, revision, Epoch = epoch)
+let private entryOf (name: string) (token: SessionToken) = Option.ofNullable (token.Find(histories[0], ReadOnlySpan(bytes name)))
+let private reparsed (text: string) = parse text |> Result.defaultWith failtest
+
+/// An epoch marker, as `referenceToken` would write a table.
+let private marker (epoch: int64) = Array.concat [ BitConverter.GetBytes epoch |> Array.rev; [| 0uy |]; Array.ofList (varint epoch) ]
+
+let private epochs =
+    [ testCase "keep the epoch of each table" (fun () ->
+          let calls = [ "a", inEpoch 0L 5L; "b", inEpoch 70_000L 6L; "c", inEpoch 900_000L 7L; "d", inEpoch 70_000L 8L ]
+          let read = reparsed (text (tokenOf calls))
+          Expect.equal [ for name, _ in calls -> entryOf name read ] [ for _, table in calls -> Some table ] "the entries")
+
+      testCase "prefer the later epoch to the higher revision, and remember that the other history was lost" (fun () ->
+          let lost, kept = inEpoch 0L 900_000_000L, inEpoch 70_000L 200_000_000L
+
+          for first, second in [ lost, kept; kept, lost ] do
+              let joined = reparsed (text ((tokenOf [ "t", first ]).Join(tokenOf [ "t", second ])))
+              Expect.equal (entryOf "t" joined) (Some kept) "the entry"
+              Expect.equal (joined.FindLowest(histories[0], ReadOnlySpan(bytes "t"))) (Nullable 0L) "the lowest revision")
+
+      testCase "have the latest epoch for all tables after 1.0.0-rc.2 has sorted the markers first" (fun () ->
+          // The version, the history id and the count take 18 bytes.
+          let plain = referenceToken [ histories[0], [ "a", 3L, 5L; "b", 3L, 6L ] ]
+          let sorted = Array.concat [ plain[..16]; [| 4uy |]; marker 70_000L; marker 900_000L; plain[18..] ]
+          let read = reparsed (encoded sorted)
+          Expect.equal [ entryOf "a" read; entryOf "b" read ] [ Some(inEpoch 900_000L 5L); Some(inEpoch 900_000L 6L) ] "the entries") ]
+
+let tests =
+    testList "sessions" [ general; testList "session tokens, exactly," exact; testList "session tokens with epochs" epochs ]

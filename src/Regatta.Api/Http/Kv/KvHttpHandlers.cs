@@ -18,7 +18,7 @@ namespace Regatta.Api.Http.Kv;
 internal sealed class KvHttpHandlers(
     ReadPipeline reads, LongPollReads blocking, PagedKeyListings listings, WritePipeline writes, ConditionalWrites conditional,
     LeaseOperations leases, WatchHub watches, ReleaseAckHandler acknowledgements, StalenessTrailers staleness,
-    StreamShutdownCanceller streams, ServerOptions options)
+    StreamShutdownCanceller streams, ResumeTokens tokens, ServerOptions options)
 {
     private static readonly TimeSpan MaxLongPollWait = TimeSpan.FromMinutes(10);
     private static readonly TimeSpan MaxKeyTtl = TimeSpan.FromDays(3650);
@@ -49,7 +49,7 @@ internal sealed class KvHttpHandlers(
 
     public async Task<KvHttpReply> ListAsync(KvHttpRequest request)
     {
-        ListCursor? cursor = request.GetString(HttpParameter.PageCursor) is { Length: > 0 } text ? ResumeTokens.ParseCursor(text) : null;
+        ListCursor? cursor = request.GetString(HttpParameter.PageCursor) is { Length: > 0 } text ? tokens.ParseCursor(text) : null;
         (KeyRange keys, FreshnessRequirement requirement) =
             listings.PlanNextPage(request.Table, request.GetBytes(HttpParameter.Prefix), request.GetReadConsistency(), cursor);
         long limit = request.GetNumber(HttpParameter.Limit, 1, HttpParameter.MaxPageSize) ?? HttpParameter.DefaultPageSize;
@@ -71,7 +71,7 @@ internal sealed class KvHttpHandlers(
         {
             string contentTag = RecordETag.Compute(result.Page!);
             return request.Preconditions.IfNoneMatchTags.FirstOrDefault(
-                    cachedTag => ResumeTokens.ParseListingTag(cachedTag, contentTag) is { } cachedOrigin
+                    cachedTag => tokens.ParseListingTag(cachedTag, contentTag) is { } cachedOrigin
                         && listings.CanResume(request.Table, cachedOrigin))
                 ?? ResumeTokens.FormatListingTag(listings.GetWatchOrigin(request.Table, result.Header, cursor), contentTag);
         }
@@ -112,10 +112,13 @@ internal sealed class KvHttpHandlers(
         string? id = request.GetString(HttpParameter.LastEventId) is { Length: > 0 } lastEventId
             ? lastEventId
             : request.GetString(HttpParameter.AfterEventId);
-        WatchResumePoint? from = id is null ? null : ResumeTokens.ParseEventId(id);
+        WatchResumePoint? from = id is null ? null : tokens.ParseEventId(id);
         WatchCommand.Create watch = new(
             Id: 1, request.Table, new WatchSubscription(keys, WithPrevious: false), from?.Start ?? default, WantsProgress: true,
-            from?.Incarnation);
+            from?.Incarnation)
+        {
+            Epoch = from?.Epoch,
+        };
         return streams.RunAsync(request.Context, token => watches.RunAsync(request.Call, new SseWatchStream(request.Http, watch), token));
     }
 

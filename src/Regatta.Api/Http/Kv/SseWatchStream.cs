@@ -24,6 +24,7 @@ internal sealed class SseWatchStream(HttpContext http, WatchCommand.Create watch
 
     private readonly Queue<WatchCommand> _initialCommands = new([watch, new WatchCommand.Progress(watch.Id)]);
     private Incarnation _tableIncarnation;
+    private long _epoch;
     private WatchStart _resumePosition;
 
     private PipeWriter Output => http.Response.BodyWriter;
@@ -49,6 +50,7 @@ internal sealed class SseWatchStream(HttpContext http, WatchCommand.Create watch
                     (created.Incarnation, new WatchStart(created.Header.Revision + 1, watch.Start.EventsToSkip, created.Chain));
                 break;
             case WatchMessage.Changes changes:
+                _epoch = changes.Header.ForcedEpoch;
                 await StartResponseAsync(cancellationToken);
                 await SendAsync(changes, cancellationToken);
                 break;
@@ -110,5 +112,5 @@ internal sealed class SseWatchStream(HttpContext http, WatchCommand.Create watch
     }
 
     private void Write(string type, KeyEvent data) =>
-        Write(Output, $"id: {ResumeTokens.Format(new WatchResumePoint(_tableIncarnation, _resumePosition))}\nevent: {type}", data);
+        Write(Output, $"id: {ResumeTokens.Format(new WatchResumePoint(_tableIncarnation, _epoch, _resumePosition))}\nevent: {type}", data);
 }

@@ -35,6 +35,7 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
     private bool _isStatusPrinted;
     private bool _tableWasReplaced;
     private ulong _readRevision;
+    private CreateWatch _watchAfterRead = new();
 
     /// <summary>Why the --check command refused the files of <see cref="_readRevision"/>, or null if it did not.</summary>
     private string? _checkFailure;
@@ -77,7 +78,7 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
         {
             _directory.ThrowIfLost();
             bool isRead = await TryStepAsync("keeping the current files", UpdateAsync(waitForKeys: true, token), token);
-            await (isRead ? _watch.RestartAsync(_folder.CreateWatchAfter(_readRevision), token) : _watch.StopAsync());
+            await (isRead ? _watch.RestartAsync(_watchAfterRead, token) : _watch.StopAsync());
             bool isUpdated = isRead && await TryStepAsync("the new files were refused", RejectIfCheckFailedAsync(token), token);
             _isStatusPrinted &= isUpdated;
             // Run a pending --exec hook even if the update failed. The hook can still be pending from before a crash, and it needs only the
@@ -109,7 +110,7 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
         // Bad files are rejected without a delay, because a release does not wait for answers in its last ring.
         if (_options.Splay is { } splay && await WouldReplaceWorkingFilesAsync(snapshot, token))
         {
-            await _watch.RestartAsync(_folder.CreateWatchAfter(snapshot.Revision), token);
+            await _watch.RestartAsync(snapshot.CreateWatch(), token);
             await Task.Delay(splay * Random.Shared.NextDouble(), _invocation.Context.Clock, token);
             snapshot = await ReadKeysAsync(token);
         }
@@ -125,6 +126,7 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
         else if (!_isStatusPrinted)
             _invocation.Warn($"{_folder} has no keys; waiting for the first one", "check --prefix and --table");
         (_readRevision, _isStatusPrinted, _tableWasReplaced) = (snapshot.Revision, true, false);
+        _watchAfterRead = snapshot.CreateWatch();
     }
 
     private async Task<bool> WouldReplaceWorkingFilesAsync(KeyFolderSnapshot snapshot, CancellationToken token)

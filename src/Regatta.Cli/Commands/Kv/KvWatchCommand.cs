@@ -9,6 +9,9 @@ namespace Regatta.Cli.Commands.Kv;
 
 internal static class KvWatchCommand
 {
+    // Three missed progress notifications. The client library reconnects without a word.
+    private static readonly TimeSpan SilenceLimit = TimeSpan.FromSeconds(30);
+
     public static Command Create(CommonCliOptions common)
     {
         ValueOption<ulong> from = new("--from-revision", "REVISION",
@@ -39,23 +42,28 @@ internal static class KvWatchCommand
             };
             StaleWatchWarning staleWarning = new(run);
             BufferedOutput output = new(run.Context.Output);
+            using ITimer silence = run.Context.Clock.CreateTimer(_ => WarnOfSilence(run), null, SilenceLimit, Timeout.InfiniteTimeSpan);
             try
             {
                 await foreach (WatchResponse message in run.Client.Kv.WatchAsync(request, token))
                 {
+                    silence.Change(Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
                     staleWarning.WarnIfStale(message);
                     foreach (WatchEvent change in message.Events)
                         Print(output, format, change);
                     await output.FlushAsync(token);
+                    silence.Change(SilenceLimit, Timeout.InfiniteTimeSpan);
                 }
             }
             catch (OperationCanceledException) when (token.IsCancellationRequested)
             {
                 // Ctrl-C is the normal way to end a watch.
             }
-
         });
     }
+
+    private static void WarnOfSilence(CommandInvocation run) => run.Warn(
+        $"the watch has waited {SilenceLimit.TotalSeconds}s for a node that answers and has reached its revision", "see `regatta status`");
 
     private static void Print(BufferedOutput output, OutputFormat format, WatchEvent change)
     {

@@ -9,7 +9,8 @@ using Regatta.Server.Sites.Routing;
 namespace Regatta.Server.Kv.Reads;
 
 /// <summary>A point in the history of one incarnation of a table, from which a watch can continue at any node of any site.</summary>
-internal sealed record WatchResumePoint(Incarnation Incarnation, WatchStart Start);
+/// <param name="Epoch">The <see cref="ReplyHeader.ForcedEpoch"/> of the revision before the start.</param>
+internal sealed record WatchResumePoint(Incarnation Incarnation, long Epoch, WatchStart Start);
 
 /// <param name="WatchOrigin">Where a watch must start in order to see every change made since the first page was read.</param>
 internal sealed record ListCursor(WatchResumePoint WatchOrigin, ReadOnlyMemory<byte> LastKey);
@@ -53,13 +54,14 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
     }
 
     /// <summary>Returns a listing's origin: the point just after its first page's revision, from which a watch misses no change.</summary>
-    /// <exception cref="ServerException">The earlier pages are from another incarnation of the table.</exception>
+    /// <exception cref="ServerException">The earlier pages are from another incarnation or history of the table.</exception>
     public WatchResumePoint GetWatchOrigin(ByteString table, in ReplyHeader page, ListCursor? cursor)
     {
         Incarnation incarnation = sessions.IncarnationOf(table, page)
             ?? throw ServerError.TableNotFound(table.DecodeName()).ToException();
-        WatchResumePoint origin = cursor?.WatchOrigin ?? new(incarnation, new WatchStart(page.Revision + 1, EventsToSkip: 0, Chain: null));
-        return origin.Incarnation == incarnation ? origin : throw HistoryChangedError.ToException();
+        WatchResumePoint origin = cursor?.WatchOrigin
+            ?? new(incarnation, page.ForcedEpoch, new WatchStart(page.Revision + 1, EventsToSkip: 0, Chain: null));
+        return origin.Incarnation == incarnation && origin.Epoch == page.ForcedEpoch ? origin : throw HistoryChangedError.ToException();
     }
 
     /// <summary>
@@ -68,7 +70,7 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
     /// </summary>
     public bool CanResume(ByteString table, WatchResumePoint origin)
     {
-        if (tables.Find(table) is not { } served || served.Incarnation != origin.Incarnation)
+        if (tables.Find(table) is not { } served || served.Incarnation != origin.Incarnation || served.ForcedEpoch != origin.Epoch)
             return false;
         ITableReader source = alias.GetReadSource(served).Group.Reader;
         long listedRevision = origin.Start.Revision - 1;
@@ -79,8 +81,9 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
 
     /// <summary>
     /// Whether a listing that began at this point must start over, because the point comes from another deployment or precedes the table's
-    /// latest history break. Waiting for this node to catch up would not help.
+    /// latest forced promotion or history break. Waiting for this node to catch up would not help.
     /// </summary>
     private static bool MustRestart(ServedTable table, WatchResumePoint point) =>
-        table.Incarnation.History != point.Incarnation.History || point.Start.Revision < table.Group.Reader.Break.Revision;
+        table.Incarnation.History != point.Incarnation.History || point.Epoch < table.ForcedEpoch
+        || point.Start.Revision < table.Group.Reader.Break.Revision;
 }

@@ -97,9 +97,11 @@ internal sealed class RingReadRouter(
     public static ReadResult ToClientView(StagedReadSource choice, in ReadResult result)
     {
         long revision = choice.ToClientRevision(result.Header.Revision);
+        ReplyHeader header = choice.Table.Header(revision);
         return result with
         {
-            Header = choice.Table.Header(revision),
+            // A result from the leader site can be from a later epoch than this node's table.
+            Header = header with { ForcedEpoch = Math.Max(header.ForcedEpoch, result.Header.ForcedEpoch) },
             Txn = result.Txn is { } txn && txn.Revision != revision ? txn with { Revision = revision } : result.Txn,
             Origin = ClearStalenessIfNotFromRing(choice, result.Origin),
         };

@@ -29,6 +29,9 @@ internal abstract record WatchCommand(long Id)
         /// received a staged release.
         /// </summary>
         public bool WantsValues { get; init; } = true;
+
+        /// <summary>The <see cref="ReplyHeader.ForcedEpoch"/> of the revision before the start. Null if the client sent none.</summary>
+        public long? Epoch { get; init; }
     }
 
     /// <summary>A malformed create request. The stream answers it with the error, in request order, and stays open.</summary>

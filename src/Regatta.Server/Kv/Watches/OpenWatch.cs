@@ -54,6 +54,9 @@ internal sealed partial class OpenWatch
     /// <summary>A start revision that was ahead of the table might come from another incarnation.</summary>
     public required bool StartedInFuture { get; init; }
 
+    /// <summary>Whether the table has yet to reach the revision before the watch's start.</summary>
+    public bool IsWaitingForStart => StartedInFuture && Start.Revision - 1 > LatestHeader.Revision;
+
     /// <summary>Null if the watch is not tracked for release feedback.</summary>
     public ReaderId? ReleaseReaderId { get; set; }
 

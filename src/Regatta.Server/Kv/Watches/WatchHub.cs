@@ -20,9 +20,10 @@ namespace Regatta.Server.Kv.Watches;
 /// <summary>Opens, authorizes and limits this node's watches, with one <c>TableWatches</c> per watched table. Thread-safe.</summary>
 internal sealed class WatchHub(
     ServedTables tables, RingAlias alias, ReleaseFeedbackCollector feedback, Authorizer access, TableCatalogue catalogue,
-    SiteLeadership leadership, ReadFreshnessGate freshness, ServerOptions options, TimeProvider time) : IAsyncDisposable
+    SiteLeadership leadership, ReadFreshnessGate freshness, WatchStartCheck startCheck, ServerOptions options, TimeProvider time)
+    : IAsyncDisposable
 {
-    private const string ReadAgainHint = "read the table again, then watch from that read's revision + 1";
+    public const string ReadAgainHint = "read the table again, then watch from that read's revision + 1";
 
     // Not keyed by group id: if a recovery undoes a table's deletion, a new group is opened under the same id.
     private readonly ConcurrentDictionary<ITableGroup, TableWatches> _watchesByGroup = new();
@@ -57,15 +58,21 @@ internal sealed class WatchHub(
         return (alias.LatestHeader(table), source.MinWatchRevision > 0 ? 0 : compacted);
     }
 
-    /// <summary>The caller must start the watch, and close it when done.</summary>
-    /// <exception cref="ServerException">
-    /// The request is invalid, not allowed or over the watch limit, or the table is unavailable.
-    /// </exception>
-    public OpenWatch Open(Call call, WatchCommand.Create request, Action<OpenWatch> onReady)
+    /// <summary>Checks a request before <see cref="Open"/>. Waits if the client is ahead of this node.</summary>
+    /// <returns>The message that refuses the watch, or null if it may open.</returns>
+    /// <exception cref="ServerException">The request is invalid or not allowed, or this node lacks what the client has seen.</exception>
+    public ValueTask<WatchMessage.Ended?> AdmitAsync(Call call, WatchCommand.Create request)
     {
         RequestValidation.ThrowIfMalformed(request.Table, new RangeQuery(request.Keys.Range, 0, KeysOnly: false, CountOnly: false));
         RequestValidation.ThrowIfOverLimits(request.Keys.Range, options.LimitsOf(request.Table.DecodeName()));
         access.Authorize(call, GetRequiredAccess(request));
+        return startCheck.RunAsync(call, request);
+    }
+
+    /// <summary>Opens a watch that <see cref="AdmitAsync"/> has admitted. The caller must start it, and close it when done.</summary>
+    /// <exception cref="ServerException">The request is over the watch limit, or the table is unavailable.</exception>
+    public OpenWatch Open(Call call, WatchCommand.Create request, Action<OpenWatch> onReady)
+    {
         if (MayArriveLater(request))
             throw ServerError.Unavailable(
                 "cannot start the watch: the table does not exist, or has not reached this node yet; check the table name and try again")

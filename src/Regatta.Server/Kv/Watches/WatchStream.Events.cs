@@ -70,6 +70,10 @@ internal sealed partial class WatchStream
             item = null;
         }
 
+        // Its position is a revision that this node lacks, and an earlier one would take the client back.
+        if (item is WatchItem.Progress && watch.IsWaitingForStart)
+            item = null;
+
         message = item is null ? null : ToMessage(watch, item);
         retainedBytes = Math.Min(Math.Max(retainedBytes, watch.Watch.RetainedBytes), _replyMemory.MaxReplyBytes);
         long bytes = item is WatchItem.Events batch ? Math.Max(ReservationBytes(batch), retainedBytes) : 0;

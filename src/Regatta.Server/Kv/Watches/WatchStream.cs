@@ -116,11 +116,20 @@ internal sealed partial class WatchStream(
         OpenWatch watch;
         try
         {
-            watch = Find(request.Id) is null
-                ? hub.Open(call, request, ready => _sendQueue.Writer.TryWrite(new SendQueueItem(ready, null)))
-                : throw new ServerException(
+            if (Find(request.Id) is not null)
+            {
+                throw new ServerException(
                     ErrorKind.AlreadyExists,
                     $"watch {request.Id} already exists on this stream; use another id, or cancel that watch first");
+            }
+
+            if (await hub.AdmitAsync(call, request) is { } refusal)
+            {
+                await QueueResponseAsync(refusal, cancellationToken);
+                return;
+            }
+
+            watch = hub.Open(call, request, ready => _sendQueue.Writer.TryWrite(new SendQueueItem(ready, null)));
         }
         catch (ServerException e)
         {

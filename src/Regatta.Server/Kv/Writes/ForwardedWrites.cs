@@ -20,6 +20,8 @@ internal sealed class ForwardedWrites(
     public async Task<WriteResult> ForwardAsync(Call call, ByteString table, TableCommand command, CallDeadline deadline)
     {
         ForwardedCall forwarded = router.PrepareForwardedCall(call, table);
+        // Check the session again: while the write waited, the table might have entered a later epoch.
+        sessions.ThrowIfDiscarded(call, table, sessions.GetTokenRevision(call, table));
         if (command is not GrantLeaseCommand)
             router.ThrowIfStalled(table);
         await replies.ReserveForwardedAsync(call, table, command);

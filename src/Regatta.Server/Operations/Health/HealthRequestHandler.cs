@@ -64,7 +64,7 @@ internal sealed class HealthRequestHandler(
         served.Snapshot.Find(table) is { } servedTable && access.AllowsListing(call)
             ? progress.GetLagScore(
                 alias.GetReadSource(servedTable),
-                isBehindClient: alias.LatestHeader(servedTable).Revision < sessions.GetTokenRevision(call, ByteString.CopyFromUtf8(table)))
+                isBehindClient: sessions.IsAheadOfNode(call, ByteString.CopyFromUtf8(table), servedTable))
             : null;
 
     private IEnumerable<TableHealth> DescribeTables(Call call, FollowingResponse replication)

@@ -34,6 +34,8 @@ internal sealed class SiteLeadershipHealthCheck(
         // With this finding in the site's report, any node begins a new epoch on request.
         if (gate.HasPassedStartup && conflicts.Message is { } conflict)
             findings.Add(HealthFindings.Of(Kind.Diverged, conflict));
+        if (conflicts.UnknownHistoryMessage is { } claim)
+            findings.Add(HealthFindings.Of(Kind.UnknownHistory, claim));
         if (gossip.MayHaveLostDisks)
             findings.Add(HealthFindings.Of(Kind.Other, LostDisksMessage));
         if (witnesses.PendingReason is { } waiting)

@@ -278,6 +278,7 @@ internal sealed partial class TableReconciler(
             RequestLimits = options.LimitsOf(table.Name),
             InitialSync = initialSync.Get(table.GroupId),
             FindDamage = () => host.Repairs.GetDamage(table.GroupId),
+            FindForcedEpoch = catalogue.FindForcedEpoch,
             OpenedAt = time.GetTimestamp(),
         };
     }

@@ -51,7 +51,7 @@ internal sealed partial class CatalogueEpochWriter(
             long revision = catalogue.Group.Reader.Revision;
             if (epoch <= catalogue.Epoch)
                 throw OutrankedError();
-            RecoveryRecord record = catalogue.Recovery.AfterPromotion(epoch, leadership.LatestEpoch, bump, floors);
+            RecoveryRecord record = catalogue.Recovery.AfterPromotion(epoch, leadership.LatestEpoch, bump, floors, time.GetUtcNow());
             batch = new ReplicatedBatch(catalogue.Incarnation, revision, [CommandFor(epoch), record.ToCommand(), .. getChanges()]);
         }
         while (!await TryCommitAsync(epoch, batch, deadline));

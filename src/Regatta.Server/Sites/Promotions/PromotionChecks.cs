@@ -27,6 +27,9 @@ internal sealed class PromotionChecks(
     // How long other sites might still report a conflict that a new epoch has resolved.
     private static readonly TimeSpan StaleConflictReportWindow = TimeSpan.FromMilliseconds(HealthDiagnosis.SilenceTimeoutMs);
 
+    // How long the clients of a site that was just lost need to arrive elsewhere, be refused, and appear in a report.
+    private static readonly TimeSpan ClientArrivalWindow = TimeSpan.FromSeconds(5);
+
     private static readonly TimeSpan ReportPollInterval = TimeSpan.FromMilliseconds(100);
 
     private bool IsWorkingLeaderSite => AcceptsAllWrites(new ChangeWaiter()) && !renewal.IsSuperseded;
@@ -39,13 +42,14 @@ internal sealed class PromotionChecks(
     /// <exception cref="ServerException">This site cannot be promoted.</exception>
     public async Task<RecoveryCause?> FindCauseAsync(bool isFromGo, ulong bump, CallDeadline deadline)
     {
+        TimeSpan requestedAt = reports.Uptime;
         await catchUp.ReadBarrierOnAllTablesAsync(deadline);
         // A wrong guess would either break all histories a second time, or leave a site stuck.
-        while (!isFromGo && CauseIf(hasConflict: false) is null && HasConflict() is null)
+        while (!isFromGo && CauseIf(hasConflict: false) is null && HasConflict(requestedAt) is null)
             await Task.Delay(ReportPollInterval, time, deadline.Token);
         RecoveryCause? cause = isFromGo
             ? leadership.IsLeaderSite ? null : RecoveryCause.GoTakeover
-            : CauseIf(HasConflict() is true);
+            : CauseIf(HasConflict(requestedAt) is true);
         if (cause is not null)
             ThrowUnlessEligible(cause);
         return cause;
@@ -104,15 +108,23 @@ internal sealed class PromotionChecks(
         return [.. PromotedTableRows.List(catalogue.Epoch, served.Snapshot.Tables, before, deadline)];
     }
 
-    /// <summary>Whether a site cannot follow this one. Null while reports of that might be outdated, or have yet to arrive.</summary>
-    private bool? HasConflict()
+    private static bool IsConflict(HealthFinding finding) =>
+        finding is { Kind: HealthFinding.Types.Kind.Diverged, Table: "" } or { Kind: HealthFinding.Types.Kind.UnknownHistory };
+
+    /// <summary>A site that has not reported since the request might have been promoted, and then lost.</summary>
+    private bool AwaitsClients(TimeSpan requestedAt) => reports.Uptime < requestedAt + ClientArrivalWindow
+        && catalogue.ReadNodesOfAllSites().Any(node => node.Site != leadership.SiteId && !reports.HasReportedSince(node.Site, requestedAt));
+
+    /// <summary>
+    /// Whether a site or a client cannot follow this site. Null while reports of that might be outdated, or have yet to arrive.
+    /// </summary>
+    private bool? HasConflict(TimeSpan requestedAt)
     {
-        if (conflicts.Message is not null)
+        if (conflicts.Message is not null || conflicts.UnknownHistoryMessage is not null)
             return true;
-        TimestampedReport[] diverged = [.. reports.Recent.Where(static site =>
-            site.Report.Findings.Any(static finding => finding is { Kind: HealthFinding.Types.Kind.Diverged, Table: "" }))];
+        TimestampedReport[] diverged = [.. reports.Recent.Where(static site => site.Report.Findings.Any(IsConflict))];
         if (diverged.Length == 0)
-            return AwaitsFirstReports ? null : false;
+            return AwaitsFirstReports || AwaitsClients(requestedAt) ? null : false;
         if (!catalogue.Epoch.IsForced)
             return true;
         // A node that has restarted must assume that it stopped right after the promotion.

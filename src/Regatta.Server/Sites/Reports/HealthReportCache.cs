@@ -64,6 +64,9 @@ internal sealed class HealthReportCache(TimeProvider time, long maxBytes)
 
     public bool IsRecent(TimestampedReport report) => report.IsRecentAt(Uptime);
 
+    /// <param name="uptime">A value of <see cref="Uptime"/>.</param>
+    public bool HasReportedSince(Guid site, TimeSpan uptime) => _store.BySite.GetValueOrDefault(site)?.CreatedAt >= uptime;
+
     public bool IsSilent(Guid site) => !_store.BySite.TryGetValue(site, out TimestampedReport? report) || !IsRecent(report);
 
     /// <summary>

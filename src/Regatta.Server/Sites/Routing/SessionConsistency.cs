@@ -16,15 +16,13 @@ namespace Regatta.Server.Sites.Routing;
 /// </summary>
 /// <remarks>
 /// A call fails and returns a new token if the table was recreated, or if the session's revision was discarded in a recovery or belongs to
-/// another ring. See G3, G4 and G7 in docs/reference/guarantees.md.
+/// another ring. A node does that only once it has the session's epoch. Until then the call waits, and fails with the token unchanged.
+/// See G3, G4 and G7 in docs/reference/guarantees.md.
 /// </remarks>
 internal sealed class SessionConsistency(
-    ServedTables tables, TableReconciler reconciler, TableCatalogue catalogue, RingAlias alias, CallDeadlinePool deadlines,
-    TimeProvider time)
+    ServedTables tables, TableReconciler reconciler, TableCatalogue catalogue, RingAlias alias, ClientHistoryCheck histories,
+    SiteLeadership leadership, CallDeadlinePool deadlines)
 {
-    private const string MissedRecoveryMessage =
-        "the client has seen the table after a recovery or forced promotion that has not reached this node yet";
-
     private readonly Guid _historyId = catalogue.HistoryId;
 
     /// <summary>
@@ -60,17 +58,22 @@ internal sealed class SessionConsistency(
     /// </summary>
     public bool CanReadReplaced(Call call, ByteString name, ServedTable replaced) => call.Session is not { } session
         || (session.Find(_historyId, name.Span) is { } seen
-            ? seen.Number == replaced.Incarnation.Number && session.FindLowest(_historyId, name.Span) is null
-                && alias.GetReadSource(replaced).Group.Reader is var reader
-                && seen.Revision <= reader.Revision && !reader.MayHaveDiscarded(seen.Revision)
-                && reader.RevisionScheme.OwnsRevision(seen.Revision)
+            ? session.FindLowest(_historyId, name.Span) is null && IsInHistory(seen, replaced)
             : session.HasRoomFor(_historyId, name.Span) && session.OtherHistory(_historyId, name.Span) is null);
 
     public void Record(Call call, ByteString name, in ReplyHeader header)
     {
-        if (call.Session is { } session && IncarnationOf(name, header) is { } incarnation)
-            call.Session = session.With(name.Span, new SeenTable(_historyId, incarnation.Number, header.Revision));
+        if (call.Session is not { } session || IncarnationOf(name, header) is not { } incarnation)
+            return;
+        // A leader site that runs 1.0.0-rc.2 sends no epoch.
+        long localEpoch = tables.Find(name) is { } table && table.Incarnation == incarnation ? table.ForcedEpoch : 0;
+        SeenTable seen = new(_historyId, incarnation.Number, header.Revision) { Epoch = Math.Max(header.ForcedEpoch, localEpoch) };
+        call.Session = session.With(name.Span, seen);
     }
+
+    /// <summary>Whether the session has seen more of the table than this node has.</summary>
+    public bool IsAheadOfNode(Call call, ByteString name, ServedTable table) => call.Session?.Find(_historyId, name.Span) is { } seen
+        && (seen.Epoch > table.ForcedEpoch || seen.Revision > alias.LatestHeader(table).Revision);
 
     /// <summary>Null if the table that produced the reply has since been deleted.</summary>
     public Incarnation? IncarnationOf(ByteString name, in ReplyHeader header)
@@ -138,7 +141,7 @@ internal sealed class SessionConsistency(
         SeenTable? entry = session.Find(_historyId, name.Span);
         if (entry is { Number: > SeenTable.NoIncarnation } seen)
         {
-            if (HasMissedRecovery(tables.Find(name), seen))
+            if (HasMissedRecovery(name, seen))
                 await WaitForRecoveryAsync(call, name, seen);
             // Do not throw here if the table was deleted or cannot be served. The read or write that follows reports that error.
             if (await FindAsync(call, name, seen.Number) is not { } table)
@@ -195,31 +198,52 @@ internal sealed class SessionConsistency(
         table.Revision >= highest && table.Break is var latest
         && lowest >= (highest < latest.Revision ? latest.EarlierBreakRevision : latest.Revision);
 
+    private bool IsInHistory(in SeenTable seen, ServedTable table)
+    {
+        if (seen.Number != table.Incarnation.Number || seen.Epoch > table.ForcedEpoch)
+            return false;
+        ServedTable source = alias.GetReadSource(table);
+        ITableReader reader = source.Group.Reader;
+        if (seen.Revision > reader.Revision || !reader.RevisionScheme.OwnsRevision(seen.Revision))
+            return false;
+        return !reader.MayHaveDiscarded(seen.Revision) && !IsFromOutrankedHistory(seen, source);
+    }
+
     /// <summary>
-    /// Whether the session has seen a recovery that brought back an older incarnation of the table, and this node has not.
+    /// Whether the session comes from a former leader site whose revisions have jumped past the break that replaced them. Such a revision
+    /// looks like one of this table's, or like a future one.
     /// </summary>
-    /// <remarks>
-    /// For example, a table is deleted and created again, and then a forced promotion loses both changes. The old incarnation is back, and
-    /// its revisions jump ahead. The session therefore has an older incarnation than this node, but a higher revision.
-    /// </remarks>
-    private static bool HasMissedRecovery(ServedTable? table, in SeenTable seen) =>
-        table is { FirstRevision: > 0 } && table.Incarnation.Number > seen.Number
-        && seen.Revision > Math.Max(table.FirstRevision, table.Group.Reader.Revision);
+    private bool IsFromOutrankedHistory(in SeenTable seen, ServedTable table)
+    {
+        if (!table.IsInitialSyncDone || seen.Epoch >= table.ForcedEpoch)
+            return false;
+        // The record cannot tell if the table is ahead of the catalogue, or if 1.0.0-rc.2 has written it.
+        long latestBreak = table.Group.Reader.Break.Revision;
+        return (latestBreak > 0 && seen.Revision >= latestBreak) || !catalogue.Recovery.MayContain(seen.Epoch, seen.Revision);
+    }
+
+    /// <summary>Whether the session has seen a recovery that this node has not. The node must then neither serve nor restart it.</summary>
+    private bool HasMissedRecovery(ByteString name, in SeenTable seen)
+    {
+        long epoch = histories.GetEpoch(name);
+        if (seen.Epoch != epoch)
+            return seen.Epoch > epoch;
+        if (tables.Find(name) is not { } table)
+            return false;
+
+        // A start from copied data directories makes a break, but begins no epoch. It can also bring back an older incarnation.
+        long newest = Math.Max(table.FirstRevision, table.Group.Reader.Revision);
+        if (table.Incarnation.Number > seen.Number)
+            return table.FirstRevision > 0 && seen.Revision > newest;
+        // At a follower site such a gap can be lag, and the call might be forwarded. The rings of a staged table also leave gaps.
+        bool isComparable = leadership.IsLeaderSite && !table.Group.Reader.RevisionScheme.IsStaged;
+        return isComparable && HistoryBreak.GapImpliesBreak(newest, seen.Revision);
+    }
 
     private async Task WaitForRecoveryAsync(Call call, ByteString name, SeenTable seen)
     {
-        bool IsRecovered(ChangeWaiter next)
-        {
-            next.Register(tables.TablesPublished);
-            if (tables.Find(name) is not { } table)
-                return false;
-            next.Register(table.Group);
-            return !HasMissedRecovery(table, seen);
-        }
-
-        using CallDeadline deadline = deadlines.Start(call);
-        if (!await ChangeWaiter.TryWaitUntilAsync(IsRecovered, time, deadline.Token))
-            throw deadline.NotArrivedError(MissedRecoveryMessage);
+        using CallDeadline deadline = deadlines.StartWait(call);
+        await histories.WaitForRecoveryAsync(name, () => !HasMissedRecovery(name, seen), deadline);
     }
 
     private async ValueTask<ServedTable?> FindAsync(Call call, ByteString name, long number)
@@ -253,11 +277,13 @@ internal sealed class SessionConsistency(
         // lacks that data, or cannot tell which ring the client uses.
         if (choice is not null && (call.IsFromSite || choice.IsAwaitingRing(revision)))
             return;
-        // After a reset, the client would accept the data of a leader site that does not know of its successor.
-        if (choice?.IsFromOtherRing(revision) == true && alias.HasMissedBreak(table, revision))
-            throw ServerError.Unavailable($"{MissedRecoveryMessage}; try again, or read at another site").ToException();
-        ITableReader reader = (choice?.Source ?? table).Group.Reader;
-        string? reason = reader.MayHaveDiscarded(revision)
+        ServedTable source = choice?.Source ?? table;
+        ITableReader reader = source.Group.Reader;
+        SeenTable? seen = call.Session?.Find(_historyId, name.Span);
+        bool isSessionRevision = seen?.Revision == revision;
+        // The follower site has checked the epoch of a forwarded call. If it runs 1.0.0-rc.2, it does not send one.
+        bool isOutranked = isSessionRevision && !call.IsFromSite && IsFromOutrankedHistory(seen!.Value, source);
+        string? reason = isOutranked || reader.MayHaveDiscarded(revision)
             ? $"revision {revision} may have been discarded in a history break (for example, a forced promotion): "
                 + $"the table continues at revision {reader.Break.Revision}"
             : choice?.IsFromOtherRing(revision) == true ? $"revision {revision} is from another ring, and "
@@ -267,7 +293,7 @@ internal sealed class SessionConsistency(
             return;
         // The rejected revision came either from the session token or from the request's min_revision. Reset the session only in the first
         // case.
-        throw GetTokenRevision(call, name) == revision
+        throw isSessionRevision
             ? ResetAndRefuse(call, name, table, reason)
             : ServerError.FailedPrecondition($"{reason}; repeat the read without min_revision").ToException();
     }
@@ -275,7 +301,11 @@ internal sealed class SessionConsistency(
     private ServerException ResetAndRefuse(Call call, ByteString name, ServedTable table, string reason)
     {
         ServedTable source = call.IsFromSite ? table : alias.GetReadSource(table);
-        SeenTable restart = new(_historyId, table.Incarnation.Number, source.Group.Reader.Break.Revision);
+        long breakRevision = source.Group.Reader.Break.Revision;
+        SeenTable restart = new(_historyId, table.Incarnation.Number, breakRevision)
+        {
+            Epoch = Math.Max(table.ForcedEpoch, source.ForcedEpoch),
+        };
         call.Session = call.Session!.Instead(name.Span, restart);
         return ServerError.FailedPrecondition(
             $"{reason}; start a new session. To reset the session for this table only, "

@@ -233,7 +233,7 @@ let private undone =
             do! next.WaitForReady()
             do! runAll next.Run [ promoteCommand; $"kv put key kept -t deleted --session {keptFile}" ]
             let! written = next.Run $"kv put key kept -t recreated --session {keptFile} -o simple" |> output
-            let watching = watchUntil "kept" lagging "recreated" written
+            do! lagging.Run $"kv watch key -t recreated --from-{written}" |> expectFailure "has not reached this node yet"
             File.WriteAllText(both, string ((tokenIn lostFile).Join(tokenIn keptFile)))
 
             for session in [ keptFile; both ] do
@@ -241,7 +241,8 @@ let private undone =
                     lagging.Run $"kv get key -t recreated --session {session} --timeout 2s"
                     |> expectFailure "has not reached this node yet"
 
-            do! lagging.Run $"kv get key -t deleted --session {keptFile} --timeout 2s" |> expectFailure "leader site"
+            do! lagging.Run $"kv get key -t deleted --session {keptFile} --timeout 2s" |> expectFailure "has not reached"
+            let watching = watchUntil "kept" lagging "recreated" written
             next.Reconnect()
             lagging.Reconnect()
             do! watching
