@@ -86,7 +86,7 @@ let private replacedLeader =
             do! session.ExpectRead(edge, "1")
 
             for _ in 1..2 do
-                do! expectRefused "has not reached this node" (session.ExpectRead(lab, "1"))
+                do! expectRefused "leader site does not know of" (session.ExpectRead(lab, "1"))
 
             [ lab; edge ] |> List.iter _.Reconnect()
             do! untilPrints "Healthy" (fun () -> lab.Run "status")
@@ -100,7 +100,7 @@ let private removalAtReplacedLeader =
             let! lab, edge = splitSites fleet
             let fromLab, fromEdge = Session(), Session()
             do! fromEdge.ExpectRead(edge, "1")
-            do! expectRefused "has not reached this node" (fromEdge.ExpectRead(lab, "1"))
+            do! expectRefused "leader site does not know of" (fromEdge.ExpectRead(lab, "1"))
             // The clock must be well past the promotion's revision.
             do! Task.Delay(TimeSpan.FromSeconds 5., clock ())
             do! lab.Run "release remove default --yes" |> succeeds
@@ -111,7 +111,7 @@ let private removalAtReplacedLeader =
             do! fromLab.ExpectRead(edge, "1")
 
             for _ in 1..2 do
-                do! expectRefused "the session requires" (fromEdge.ExpectRead(lab, "1"))
+                do! expectRefused "leader site does not know of" (fromEdge.ExpectRead(lab, "1"))
         })
 
 let private otherRing =
