@@ -29,6 +29,8 @@ internal static class ManifestSeal
         ChecksummedFile.Write(Path.Combine(directory, FileName), Encoding.UTF8.GetBytes(FormatSeal(name, bytes)));
     }
 
+    public static bool Exists(string directory) => File.Exists(Path.Combine(directory, FileName));
+
     /// <summary>Returns what is wrong if an existing log has lost CURRENT or the seal, and otherwise null.</summary>
     public static string? FindLoss(string directory)
     {

@@ -126,6 +126,16 @@ internal sealed class RaftLogStore : IDisposable
             throw DamageError(directory, loss);
     }
 
+    /// <summary>
+    /// Deletes the files of a log whose creation a crash has interrupted, because RocksDB may refuse them. Call it only if the log cannot
+    /// hold a vote or an entry.
+    /// </summary>
+    public static void DeleteIfHalfCreated(string directory)
+    {
+        if (!ManifestSeal.Exists(directory))
+            Array.ForEach(System.IO.Directory.GetFiles(directory), File.Delete);
+    }
+
     public Task Enqueue(params ReadOnlySpan<LogOp> ops) => _writer.Enqueue(ops);
 
     /// <summary>

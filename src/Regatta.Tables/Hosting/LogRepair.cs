@@ -37,6 +37,8 @@ internal sealed partial class LogRepair(NodeDirectory directory, GroupHostOption
                 throw new InvalidDataException($"{loss}. {RaftLogStore.RecoveryAdvice}");
             if (directory.MustHaveLog)
                 RaftLogStore.ThrowIfFilesAreLost(directory.LogPath);
+            else
+                RaftLogStore.DeleteIfHalfCreated(directory.LogPath);
             log = Open();
             foreach (long _ in log.VerifyChecksumsInSteps())
                 cancellationToken.ThrowIfCancellationRequested();

@@ -141,6 +141,27 @@ let private lifecycle =
                   Expect.stringContains cause.Message log "names the directory"
               }
 
+          taskCase "a log without its seal is created again at the first start, and refused at a later one"
+          <| fun () ->
+              task {
+                  use path = new TemporaryDirectory()
+                  let options = GroupHostOptions(Log = smallLog)
+
+                  let startWithHalfLog () =
+                      task {
+                          use directory = NodeDirectory.Open(path.Path, NodeRole.Leader, 1L, Nullable history)
+                          do! StoredEntries.withStore directory.LogPath (fun _ -> Task.FromResult())
+                          File.Delete(Path.Combine(directory.LogPath, "OPENED"))
+                          Directory.GetFiles(directory.LogPath, "*.log") |> Array.iter File.Delete
+                          let! host = GroupHost.OpenAsync(directory, options, NullLoggerFactory.Instance, TimeProvider.System)
+                          do! host.DisposeAsync()
+                      }
+
+                  do! startWithHalfLog ()
+                  let! cause = refusal (fun () -> startWithHalfLog ())
+                  Expect.stringContains cause.Message "OPENED' is missing" "the later start"
+              }
+
           taskCase "damage that is found in the running log stops a follower's only node, and its next start repairs it"
           <| fun () ->
               task {
