@@ -1,5 +1,6 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
+using Regatta.Core.Changes;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
@@ -146,11 +147,28 @@ internal sealed partial class RingTableReconciler(
             // deleted with the draft, but is never acknowledged. AnnounceDeletionAsync has marked the draft for deletion, so
             // ReadOnlyCheck.ThrowIfDraftRemovedAsync fails that write.
             await table.Group.BarrierBeforeWriteAsync(deadline);
-            if (table.Group.Reader.Revision != expectedRevision)
+            if (MayHaveWritesAfter(table.Group.Reader, expectedRevision.Value))
                 return;
         }
 
         ThrowIfFailed(await catalogue.DeleteAsync(entry, table.Group.Reader.Revision, deadline.Token), deadline);
+    }
+
+    /// <summary>A promotion also takes a revision of each table, but changes no key.</summary>
+    private static bool MayHaveWritesAfter(ITableReader table, long revision)
+    {
+        long newest = table.Revision;
+        IChangeReader changes = table.OpenChanges(Math.Min(revision, newest) + 1, ChangeParts.ChangesAndOrigin);
+        while (revision < newest)
+        {
+            if (changes.Read(1) is not ChangelogRead.Records { Items: [var record, ..] })
+                return true;
+            if (ChangeCodec.Read(record.Record).Changes is not [Change.Epoch or Change.Break])
+                return true;
+            revision = record.Revision;
+        }
+
+        return false;
     }
 
     private static void ThrowIfFailed(in ProposalOutcome outcome, CallDeadline deadline)
