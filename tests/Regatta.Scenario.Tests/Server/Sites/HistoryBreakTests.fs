@@ -10,6 +10,7 @@ open Regatta.Core
 open Regatta.Protocol
 open Regatta.Scenario.Tests.FallbackTests
 open Regatta.Testing
+open Regatta.Testing.Simulation.Groups
 open Regatta.Testing.Sites
 
 /// Eu leads at first. The clients of asia stay there throughout.
@@ -22,21 +23,24 @@ type private Cause =
         Name: string
         /// Whether the keys, leases and history from before `Begin` survive. A replaced table has none of them.
         KeepsEarlierWrites: bool
+        RestartsEu: bool
         /// The writes at eu after this are discarded. The result makes the break, and returns the leader site.
         Begin: Sites -> Task<unit -> Task<Node>>
     }
 
 let private force = "site promote --force --yes"
 
-let private keeping name beginning = { Name = name; KeepsEarlierWrites = true; Begin = beginning }
+let private keeping name beginning = { Name = name; KeepsEarlierWrites = true; RestartsEu = false; Begin = beginning }
 
 let private cutOffEu (sites: Sites) = [ sites.Eu; sites.Us; sites.Asia ] |> List.iter _.Link.Close()
 
 let private promoteUs (sites: Sites) () =
     task {
-        do! loseLeader sites.Eu [ sites.Us; sites.Asia ]
-        [ sites.Us; sites.Asia ] |> List.iter _.Reconnect()
+        sites.Eu.Link.Close()
+        [ sites.Us; sites.Asia ] |> List.iter (fun node -> node.SetDiskSpace DiskSpace.Enough)
+        do! sleep 2000.
         do! sites.Us.Run force |> succeeds
+        sites.Eu.Reconnect()
         return sites.Us
     }
 
@@ -90,8 +94,9 @@ let private causes =
                           return sites.Us
                       }
           })
-      keeping "site recover" (fromOlderDisk true _.Recover())
-      keeping "a copied data directory" (fromOlderDisk false (fun _ -> Task.CompletedTask))
+      { keeping "site recover" (fromOlderDisk true _.Recover()) with RestartsEu = true }
+      { keeping "a copied data directory" (fromOlderDisk false (fun _ -> Task.CompletedTask)) with
+          RestartsEu = true }
       keeping "a restore" (fun sites ->
           task {
               let backups = sites.Fleet.Path "backups"
@@ -100,6 +105,7 @@ let private causes =
           })
       { Name = "import --replace"
         KeepsEarlierWrites = false
+        RestartsEu = false
         Begin = fun sites -> Task.FromResult(runAtEu sites (replaceWith sites.Fleet "kept")) } ]
 
 /// What a row can do. It writes, calls `Begin`, writes what is discarded, and calls `Break`.
@@ -107,6 +113,7 @@ type private Run(sites: Sites, cause: Cause) =
     let mutable makeBreak = fun () -> Task.FromResult sites.Eu
     member _.Sites = sites
     member _.KeepsEarlierWrites = cause.KeepsEarlierWrites
+    member _.RestartsEu = cause.RestartsEu
 
     member _.Begin() =
         task {
@@ -168,7 +175,7 @@ let rec private watchEtcd (node: Node) (start: int64) : Task<int64> =
             return! watchEtcd node start
     }
 
-let private watchV1 (node: Node) (start: int64) =
+let rec private watchV1 (node: Node) (start: int64) : Task<int64> =
     task {
         use call = V1.KV.KVClient(node.V1).Watch(withTestTimeout ())
         let create = V1.CreateWatch(WatchId = 1L, Table = bytes "default", Key = bytes "quiet", StartRevision = uint64 start)
@@ -179,7 +186,12 @@ let private watchV1 (node: Node) (start: int64) =
             let! _ = call.ResponseStream.MoveNext CancellationToken.None
             ended <- Option.ofObj call.ResponseStream.Current.End
 
-        return int64 ended.Value.OldestRevision
+        if ended.Value.Code = int StatusCode.Unavailable then
+            do! sleep 100.
+            return! watchV1 node start
+        else
+            Expect.isGreaterThan ended.Value.OldestRevision 0UL $"a compaction error, not: {ended.Value.Reason}"
+            return int64 ended.Value.OldestRevision
     }
 
 let private revisions (run: Run) (kept: int64) =
@@ -205,6 +217,8 @@ let private watches (run: Run) (kept: int64) =
         let opened = watchBoth run.Sites.Asia (kept + 1L)
         do! run.Begin()
         let! lost = run.Sites.Eu.Put("key", "lost")
+        let openedAtEu = if run.RestartsEu then [] else watchBoth run.Sites.Eu (lost + 1L)
+        do! sleep 100.
         let! leader, _ = run.Break()
 
         let late =
@@ -212,7 +226,7 @@ let private watches (run: Run) (kept: int64) =
                   for seen in [ kept; lost ] do
                       yield! watchBoth node (seen + 1L) ]
 
-        let! compacted = Task.WhenAll(opened @ late)
+        let! compacted = Task.WhenAll(opened @ openedAtEu @ late)
         Expect.all compacted (fun revision -> revision > kept + 1L) "each watch has ended as compacted"
     }
 

@@ -180,6 +180,29 @@ let private arrivesLate =
             do! waitForValue "today" (asia :: us)
         })
 
+let private stagedTable =
+    onlySimulated "a fallback rebuilds the rings that were copied from the discarded table" (fun fleet ->
+        task {
+            let! eu, us, asia = startSites fleet 1
+            let backups, plan = fleet.Path "backups", fleet.Path "plan.yaml"
+            File.WriteAllText(plan, "rings: [ { name: canary, sites: [asia], bake: 1h }, { name: world, bake: 1h } ]")
+            do! runAll eu.Run [ $"release init default --plan {plan}"; $"backup create {backups}"; "kv put key released -t default@draft" ]
+            do! runAll eu.Run [ "release start default --yes"; "release promote default"; "release promote default" ]
+            do! waitForValue "released" (asia :: us)
+            do! asia.Stop()
+            do! replaceWithout [ us ] (fun () -> eu.Run $"backup restore {backups} --tables default --replace --yes")
+            // The new ring arrives, but not the table that it was copied from.
+            us.Head.BlockBarriers("default", TimeSpan.FromSeconds 30.)
+            us.Head.SetDiskSpace DiskSpace.Enough
+            do! untilPrints "yesterday" (fun () -> us.Head.Run "kv get key -t default@world")
+            do! sleep 5000.
+            do! loseLeader eu us
+            do! sleep 30_000.
+            do! us.Head.Run force |> succeeds
+            do! untilPrints "released" (fun () -> us.Head.Run "kv get key -t default@world")
+            do! waitForValue "released" us
+        })
+
 let private planned =
     onlySimulated "a planned promotion waits for the new table, and the leader site accepts writes meanwhile" (fun fleet ->
         task {
@@ -207,4 +230,5 @@ let tests =
           crashed 3
           crashedInPromotion
           arrivesLate
+          stagedTable
           planned ]

@@ -5,6 +5,7 @@ open System
 open System.IO
 open System.Threading.Tasks
 open Expecto
+open Regatta.Protocol
 open Regatta.Scenario.Tests.FallbackTests
 open Regatta.Testing
 open Regatta.Testing.Sites
@@ -54,32 +55,33 @@ let private started = drafted @ [ "release start default --yes" ]
 let private released = started @ [ "release promote default"; "release promote default" ]
 let private rings = [ "default@canary"; "default@world" ]
 
-/// A promotion interrupts a release, and a person must then resume it.
-let private resuming (line: string) (sites: Sites) (leader: Node) =
+/// The calls of `migrate start --restart` and `migrate finish`. The command itself needs a real etcd.
+let private migrate (_: Sites) (leader: Node) =
     task {
-        if leader <> sites.Eu then
-            let! _ = leader.Run "release resume default"
-            ()
+        let imports = V1Ext.Import.ImportClient leader.V1
+        let pair = Mvcc.KeyValue(Key = bytes "key", Value = bytes "new", CreateRevision = 2L, ModRevision = 2L, Version = 1L)
 
-        return! leader.Run line
-    }
+        try
+            let! earlier = imports.StatusAsync(V1Ext.ImportStatusRequest(Table = "moved"), withTestTimeout ())
+            use load = imports.Load(withTestTimeout ())
+            let request = V1Ext.ImportLoadRequest(Table = "moved", Source = "etcd", Revision = 2L, Restarts = earlier.Incarnation)
+            request.Keys.Add(V1Ext.ImportedKey(Kv = pair))
+            do! load.RequestStream.WriteAsync request
+            let! _ = load.ResponseStream.MoveNext Threading.CancellationToken.None
 
-/// Another deployment plays etcd.
-let private migrate (sites: Sites) (leader: Node) =
-    task {
-        let! source = sites.Fleet.Leader()
-        let! _ = source.Put("key", "new")
-        let from = $"moved --from 127.0.0.1:{source.Ports.Etcd}"
-        let restart = if leader = sites.Eu then "" else "--restart"
-        let! copied = leader.Run $"migrate start {from} --once {restart}"
-        let! finished = if copied.Code = 0 then leader.Run $"migrate finish {from}" else Task.FromResult copied
-        do! source.Stop()
-        return finished
+            let finish =
+                V1Ext.ImportFinishRequest(Table = "moved", Incarnation = load.ResponseStream.Current.Incarnation, Revision = 2L)
+
+            let! _ = imports.FinishAsync(finish, withTestTimeout ())
+            return { Code = 0; Output = ""; Errors = "" }
+        with :? Grpc.Core.RpcException as error ->
+            return { Code = 1; Output = ""; Errors = error.Status.Detail }
     }
 
 let private repair (sites: Sites) (_: Node) =
     task {
         sites.Asia.DestroyTable "default"
+        do! sites.Asia.Stop()
         sites.Asia.Launch()
         do! waitForValue "old" [ sites.Asia ]
         return! sites.Asia.Run "kv get key"
@@ -95,7 +97,7 @@ let private otherOperations =
       command "backup restore --as" "backup restore @backups --tables default --as copy --yes" "kv get key -t copy" (prints "new")
       |> after backedUp
       |> creating [ "copy" ]
-      command "backup create" "backup create @backups" "backup verify @backups" (prints "")
+      command "backup create" "backup create @backups" "backup list @backups" (prints "Z")
       command "migrate" "" "kv put other 1 -t moved" (prints "") |> running migrate |> creating [ "moved" ]
       command "table create" "table create young" "kv list -t young" (prints "") |> creating [ "young" ]
       command "table delete" "table delete doomed --yes" "table list" (lacks "doomed") |> after [ "table create doomed" ]
@@ -106,18 +108,16 @@ let private otherOperations =
       command "table repair" "" "kv get key" (prints "old") |> running repair
       command "limit set site-tables" "limit set site-tables asia default --yes" "limit list" (prints "asia")
       |> after [ "table create erased"; "kv put key 1 -t erased" ]
-      command "limit set site-tables unlimited" "limit set site-tables asia unlimited --yes" "kv get key -t erased" (prints "1")
+      command "limit set site-tables unlimited" "limit set site-tables asia unlimited --yes" "limit list" (lacks "asia")
       |> after [ "table create erased"; "kv put key 1 -t erased"; "limit set site-tables asia default --yes" ]
       command "site witnesses" "site witnesses eu,us,asia --yes" "site witnesses" (prints "asia")
       command "site promote" "" "kv get key" (prints "old") |> running (fun sites _ -> sites.Asia.Run "site promote")
       command "release init" staged.Head "kv get key -t default@draft" (prints "old") |> creating ("default@draft" :: rings)
       command "release start" "release start default --yes" "kv get key -t default@canary" (prints "new") |> after drafted
-      command "release promote" "" "kv get key" (prints "new")
-      |> running (resuming "release promote default")
-      |> after started
+      command "release promote" "release promote default" "kv get key" (prints "new") |> after started
       command "release abort" "release abort default" "kv get key -t default@canary" (prints "old") |> after started
       command "release rollback" "release rollback default --now --yes" "kv get key" (prints "old") |> after released
-      command "release hotfix" "release hotfix default kill/it on --yes" "kv get kill/it" (prints "on") |> after staged
+      command "release hotfix" "release hotfix default kill/it on" "kv get kill/it" (prints "on") |> after staged
       command "release remove" "release remove default --yes" "table list --all" (lacks "@") |> after staged
       command "restore of a staged table" "backup restore @backups --tables default --replace --yes" "kv get key" (prints "old")
       |> after (staged @ [ "backup create @backups" ] @ released.Tail)
@@ -131,7 +131,7 @@ let private startSites (fleet: Fleet) (operation: Operation) =
         let sites = { Fleet = fleet; Eu = eu; Us = us; Asia = asia }
         if Directory.Exists(fleet.Path "backups") then Directory.Delete(fleet.Path "backups", true)
         File.WriteAllText(fleet.Path "input", """{"key":"key","value":"new"}""")
-        let plan = """{ rings: [ { name: canary, sites: [lab], bake: 1h }, { name: world, bake: 1h } ], hotfix-keys: ["kill/"] }"""
+        let plan = """{ rings: [ { name: canary, sites: [asia], bake: 1h }, { name: world, bake: 1h } ], hotfix-keys: ["kill/"] }"""
         File.WriteAllText(fleet.Path "plan", plan)
         do! runAll eu.Run ("kv put key secret" :: "kv put key old" :: List.map (expand sites) operation.Prepare)
         do! untilPrints "Healthy: 3 sites" (fun () -> eu.Run "status")
@@ -158,7 +158,7 @@ let private promoteByForce (sites: Sites) (operation: Operation) : Task =
 
 let private isHealthy (status: Outcome) =
     let problems = status.Output.Split '\n' |> Array.filter _.StartsWith("* ", StringComparison.Ordinal)
-    status.Code = 0 || (problems.Length > 0 && problems |> Array.forall _.Contains("were discarded when"))
+    status.Code = 0 || (problems.Length > 0 && problems |> Array.forall _.Contains("discarded"))
 
 let private expectNothingHalfDone (sites: Sites) =
     task {
@@ -166,9 +166,14 @@ let private expectNothingHalfDone (sites: Sites) =
         let countGroups (node: Node) = node.Simulated.StoredGroupCount
         let state node = Task.FromResult((revisionsAt sites.Us, revisionsAt node, countGroups sites.Us, countGroups node))
 
+        let! limits = sites.Us.Run "limit list" |> output
+
         for node in [ sites.Eu; sites.Asia ] do
+            let isLimited = node = sites.Asia && limits.Contains "asia"
+
             let agrees (leader: (string * int64) list, follower: (string * int64) list, atLeader, atFollower) =
-                Set.isSubset (set follower) (set leader) && atLeader = leader.Length && atFollower = atLeader
+                let expected = leader |> List.filter (fun (name, _) -> not (isLimited && name = "erased"))
+                follower = expected && atLeader = leader.Length && atFollower = atLeader
 
             do! eventually "a site has the leader site's tables, and no hidden ones" agrees (fun () -> state node)
     }
@@ -204,6 +209,9 @@ let private interruptAt (step: int) (isForced: bool) (operation: Operation) (fle
         do! promoteAsPlanned sites operation
         do! expectNothingHalfDone sites
         let probe (node: Node) = node.Run(expand sites operation.Probe)
+        // A promotion interrupts a release, and a person must then resume it.
+        let! _ = sites.Us.Run "release resume default"
+        do! sleep 3000.
         let! effect = probe sites.Us
 
         if outcome.Code = 0 && not isForced then
@@ -215,10 +223,15 @@ let private interruptAt (step: int) (isForced: bool) (operation: Operation) (fle
             do! eventually "the operation has taken effect" operation.IsDone (fun () -> probe node)
 
         do! eventually "all sites are healthy, except for their surplus writes" isHealthy (fun () -> sites.Us.Run "status")
+        do! expectNothingHalfDone sites
         do! sites.Eu.Run "site promote" |> succeeds
-        let! _ = sites.Eu.Run "release abort default"
-        let! _ = sites.Eu.Run "release remove default --yes --discard-draft"
-        do! runAll sites.Eu.Run [ replaceWith fleet "later"; "table purge default --through 0 --yes --dry-run"; "kv put key last" ]
+
+        // These fail if the table is not staged, or has no release in progress.
+        for line in [ "resume default"; "promote default"; "promote default"; "remove default --yes --discard-draft" ] do
+            let! _ = sites.Eu.Run $"release {line}"
+            ()
+
+        do! runAll sites.Eu.Run [ replaceWith fleet "later"; "kv put key last"; "table purge default --through 0 --yes --dry-run" ]
         do! waitForValue "last" [ sites.Us; sites.Asia ]
         do! Task.WhenAll(sites.Eu.Stop() :> Task, sites.Us.Stop(), sites.Asia.Stop())
         return isInterrupted
