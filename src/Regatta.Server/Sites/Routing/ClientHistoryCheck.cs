@@ -80,8 +80,10 @@ internal sealed class ClientHistoryCheck(
         {
             await reconciler.CatchUpAsync(deadline);
             // If the client's table is missing, any other shows whether this node hears from the leader site.
-            if ((tables.Find(name) ?? tables.Snapshot.Tables.FirstOrDefault()) is not { } table)
+            IReadOnlyList<ServedTable> served = tables.Snapshot.Tables;
+            if (served.Count == 0)
                 return leadership.IsLeaderSite;
+            ServedTable table = tables.Find(name) ?? served[0];
             await freshness.WaitAsync(AllEarlierWrites, table, deadline);
             if (alias.GetReadSource(table) is var ring && ring != table)
                 await freshness.WaitAsync(AllEarlierWrites, ring, deadline);
