@@ -47,7 +47,7 @@ internal sealed class EtcdForwardedService(EtcdServiceFactory services, SiteRequ
         // Omit the revision from an error reply, because the client might not be authorized to see it.
         reply.Header = V1ResponseMapper.ToResponseHeader(reply.Error is null ? table.Header() : table.Header(0));
         if (reply.Range is not null)
-            reply.CompactRevision = table.Group.Reader.CompactRevision;
+            reply.CompactRevision = table.CompactRevision;
         return reply;
     }
 

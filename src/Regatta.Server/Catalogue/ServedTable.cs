@@ -111,4 +111,7 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
         new(Group.GroupId, nodeId, revision, Group.Term, Group.LeaderNodeId) { ForcedEpoch = ForcedEpoch };
 
     public ReplyHeader Header() => Header(Group.Reader.Revision);
+
+    /// <inheritdoc cref="ITableReader.CompactRevision"/>
+    public long CompactRevision => Group.Reader.CompactRevision;
 }
