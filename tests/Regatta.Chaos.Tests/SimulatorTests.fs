@@ -97,6 +97,7 @@ let tests =
         "simulator"
         [ testCase "random seeds have no findings, and the same traces in another process" repeats
           Tier.medium (testCase "plans that once broke a recovery have no findings" (passAll "recoveries"))
+          Tier.medium (testCase "plans that lose a promotion or replace a table have no findings" (passAll "histories"))
           testCase "each kind of exemption cites an entry of the known limits" citesKnownLimits
           Tier.medium (testCase "the answers of a replaced leader site are exempt only without witnesses" exemptsOnlyWithoutWitnesses)
           Tier.medium (testCase "a batch that was killed continues with the next seed" resumes)

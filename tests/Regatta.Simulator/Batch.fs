@@ -27,10 +27,17 @@ let private safetyStates =
       "write at a replaced leader site"
       "write given up"
       "advice followed"
+      "lost promotion"
+      "session from an unknown history"
+      "session ahead of its node"
+      "session restarted"
+      "watcher started over"
+      "InterruptedRestoreResolver.LogFellBack"
+      "InterruptedRestoreResolver.LogCancelled"
       string SiteRecovered
       for kind in [ Directories; Images ] do
           $"restored {kind}"
-      for moment in [ InventoryAnswered; VoteRefused; LeaseReserved; EpochPromised; EpochBegun; TableMarked ] do
+      for moment in [ InventoryAnswered; VoteRefused; LeaseReserved; EpochPromised; EpochBegun; TableMarked; SnapshotOpened ] do
           $"fault at {moment}"
       "repaired from a peer"
       "repaired from the upstream"

@@ -9,6 +9,7 @@ type KnownLimit =
     | UnrecognizedLeaderSite
     | OlderDisks
     | ClockBehind
+    | BareRevision
     | MissedEvidence
     | ThinLink
     | CutFromRaftLeader
@@ -21,6 +22,7 @@ type KnownLimit =
         | UnrecognizedLeaderSite -> "does not follow the new leader site"
         | OlderDisks -> "starts from older copies of its disks"
         | ClockBehind -> "after a recovery on a machine whose clock is behind"
+        | BareRevision -> "A watch that has only a revision can miss changes"
         | MissedEvidence -> "cannot catch every bad change"
         | ThinLink -> "A node whose own link is thin"
         | CutFromRaftLeader -> "the one that cannot hear a Raft leader"

@@ -22,8 +22,8 @@ type Invocation =
 
     member command.OnExit(action) = command.Exit.Add action
 
-/// Finds calls that end with "table not found" for the table that always exists, and records the revisions that sessions write.
-type private ClientInterceptor(journal: Journal, node: Node, sessionWrites: Dictionary<string * int64, Answer>) =
+/// Finds calls that end with "table not found" for the table that always exists.
+type private ClientInterceptor(journal: Journal, node: Node) =
     inherit Interceptor()
 
     override _.AsyncUnaryCall<'request, 'reply when 'request: not struct and 'request: not null and 'reply: not struct and 'reply: not null>
@@ -37,16 +37,9 @@ type private ClientInterceptor(journal: Journal, node: Node, sessionWrites: Dict
             | :? V1.RangeRequest as range -> range.Table.ToStringUtf8()
             | _ -> ""
 
-        let began = journal.History.Now
-
         let completed () =
             if call.GetStatus().StatusCode = StatusCode.NotFound && table = Layout.permanentTable then
                 journal.Fail("missing table", $"{node.Name} says: {call.GetStatus().Detail}")
-            elif call.ResponseAsync.IsCompletedSuccessfully then
-                match box request, box call.ResponseAsync.Result with
-                | (:? V1.PutRequest as put), (:? V1.PutResponse as reply) when put.Key.ToStringUtf8().StartsWith "session/" ->
-                    sessionWrites[(table, began)] <- journal.Answer(node.Name, table, int64 reply.Header.Revision, float began / 1e6)
-                | _ -> ()
 
         if table <> "" then call.ResponseAsync.GetAwaiter().OnCompleted completed
         call
@@ -60,7 +53,6 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
     let commands = Event<Invocation>()
     let nodesByMachine = Dictionary(dict [ for node in sites |> Seq.collect _.Nodes -> node.Machine, node ])
     let clockRates = if plan.Has Feature.ClockDrift then [ 0.963; 0.963; 1.0; 1.039; 1.039 ] else [ 1.0 ]
-    let sessionWrites = Dictionary<string * int64, Answer>()
     let fullAt = Dictionary<Site, float>()
     let mutable tokens = { Admin = ""; Guests = [] }
 
@@ -70,7 +62,7 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
         { Site = index
           Name = node.Name
           Port = Node.ApiPort
-          V1 = client.Dial(node, Node.ApiPort).Intercept(ClientInterceptor(journal, node, sessionWrites))
+          V1 = client.Dial(node, Node.ApiPort).Intercept(ClientInterceptor(journal, node))
           Etcd = Map [ for table, port in etcdPorts -> table, client.Dial(node, port) ]
           Clock = world.Clock }
 
@@ -102,9 +94,6 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
     member _.PlanOf(site: Site) = plans[site]
     member _.IsTrusted(site: Site) = plans[site].MayLead || not site.UsesTls
     member _.EndpointOf(node: Node) = endpoints |> List.find (fun one -> one.Name = node.Name)
-
-    /// By table and the start of the call.
-    member _.SessionWrites = sessionWrites
 
     /// A node of the plan's sites has applied an entry.
     member val Applied =

@@ -25,6 +25,13 @@ type Commit =
     /// From this commit back to the table's creation.
     member commit.Ancestry = Some commit |> Seq.unfold (Option.map (fun next -> next, next.Parent))
 
+    /// Whether the other commit is this one, or one of its ancestors.
+    member commit.Contains(other: Commit) =
+        commit.Ancestry |> Seq.takeWhile (fun one -> one.Revision >= other.Revision) |> Seq.contains other
+
+    /// A restored table has the epoch of its backup at first. Its incarnation says in which one it was created.
+    member commit.EpochNumber = max commit.Epoch.Number (commit.State.Incarnation.Number >>> 32)
+
     member commit.AsAnswer: Answer =
         { Table = commit.Table
           Revision = commit.Revision

@@ -30,6 +30,7 @@ type Oracle(fleet: Fleet, lineage: Lineage) =
     let agreements = List<float>()
     let witnessChanges = List<float * bool> [ 0.0, false ]
     let sampled = Event<unit>()
+    let lostEpochs = List<SiteEpoch>()
     let mutable latest = SiteEpoch()
     let mutable leaders = [ fleet.Sites.Head ]
 
@@ -81,6 +82,17 @@ type Oracle(fleet: Fleet, lineage: Lineage) =
 
     member _.Leader = leaders.Head
     member _.LatestEpoch = latest
+
+    /// Forgets the promotions of a site that is lost for good, and of which no other site has heard.
+    member _.RecordLoss(site: Site) =
+        let lost, known = lineage.Promotions |> Seq.map _.Epoch |> List.ofSeq |> List.partition (fun epoch -> epoch.Site = site.Id)
+        lostEpochs.AddRange lost
+        latest <- SiteEpoch() :: List.except lostEpochs known |> List.sortWith (fun a b -> a.CompareTo b) |> List.last
+        let leader = if latest.Number = 0L then fleet.Sites.Head else sitesById[latest.Site]
+        leaders <- List.distinct (leader :: List.except [ site ] leaders)
+
+    /// Whether a client may still bring a lost promotion that outranks the latest epoch.
+    member _.IsOutrankedByLoss = lostEpochs.Exists(fun lost -> lost.CompareTo latest > 0)
 
     /// Call this after each change of a link or a process.
     member _.Sample() = sample ()

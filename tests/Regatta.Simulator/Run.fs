@@ -28,16 +28,18 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
         let shell name line = fleet.Run(fleet.Sites |> List.find (fun site -> site.Name = name), line)
         let operator = Operator(fleet.Sites |> List.map _.Name, shell, (fun () -> journal.Seconds), world.Scheduler.Random)
         let nemesis = Nemesis(fleet, oracle, operator, lostWrites, team)
+        let moving = MovingClients(fleet, oracle)
         let agrees = ref true
 
         let settle () =
             task {
-                let! hasSettled = Convergence.settle fleet oracle nemesis operator
+                let! hasSettled = Convergence.settle fleet oracle nemesis operator moving
                 agrees.Value <- hasSettled
             }
 
         ignore (Leadership(fleet, oracle), EpochTrace(fleet, oracle))
         Replicas.monitor fleet oracle
+        Fallbacks.monitor fleet
         operator.Followed.Add(Convergence.checkAdvice fleet oracle)
         do! fleet.Bootstrap()
 
@@ -55,8 +57,8 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
         let applications =
             new Applications(fleet.Endpoints, fleet.Tokens, journal.History, plan.Seed, slowdown, plan.Has Feature.Witnesses)
 
-        let clients =
-            Task.WhenAll(models.Start stop.Token, fleet.Repeat(1.0, stop.Token, LeaseClient.holdLease fleet lineage stop.Token))
+        let leases = fleet.Repeat(1.0, stop.Token, LeaseClient.holdLease fleet lineage stop.Token)
+        let clients = Task.WhenAll(models.Start stop.Token, moving.Start stop.Token, leases)
 
         let probes = if plan.Has Feature.Liveness then Some(Liveness.Probes(fleet, oracle)) else None
         if probes.IsSome then do! fleet.Sleep 1.0
@@ -68,7 +70,7 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
         if agrees.Value && probes.IsSome then do! Liveness.Phase.run fleet oracle probes.Value
         if agrees.Value then do! settle ()
 
-        if agrees.Value && world.Scheduler.Random.Next 8 = 0 then
+        if agrees.Value && not oracle.IsOutrankedByLoss && world.Scheduler.Random.Next 8 = 0 then
             do! Convergence.repeatRecovery fleet oracle nemesis
             do! settle ()
 

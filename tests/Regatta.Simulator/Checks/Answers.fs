@@ -53,7 +53,6 @@ let private checkHistory (fleet: Fleet) (revocations: (string * Answer) list) =
         match entry.Event, answerOf entry with
         // It need not be above any earlier revision, but later ones must be above it.
         | (Written _ | Locked _), Some answer when exemptions.Covers(forkLimits, answer) -> Some { entry with During.Began = 0L }
-        | SessionRead(table, written, _), _ when exemptions.Covers(forkLimits, fleet.SessionWrites[(table, written)]) -> None
         | TokenUsed(_, owner, true), _ when List.exists (isLostFor entry owner) revocations -> None
         | _, answer ->
             Option.iter exemptions.Count answer
@@ -68,9 +67,8 @@ let private checkSessions (journal: Journal) (lineage: Lineage) (models: ModelCl
         for earlier, later in List.pairwise (List.map snd calls) do
             let continues (commit: Commit) = commit.Ancestry |> Seq.exists (fun ancestor -> ancestor.Revision = earlier.Revision)
 
-            if not (journal.Exemptions.Covers(forkLimits, later) || journal.Exemptions.Covers(forkLimits, earlier)) then
-                if not (lineage.Find(later.Table, later.Revision) |> Option.exists continues) then
-                    journal.Fail("sessions", $"{later.Source} at %.3f{later.Began} s lacks revision {earlier.Revision}, and was not told")
+            if not (lineage.Find(later.Table, later.Revision) |> Option.exists continues) then
+                journal.Fail("sessions", $"{later.Source} at %.3f{later.Began} s lacks revision {earlier.Revision}, and was not told")
 
 let check (fleet: Fleet) (oracle: Oracle) (votes: Votes) (models: ModelClients) (revocations: (string * Answer) list) =
     let journal, writes = fleet.Journal, writes fleet models
@@ -80,18 +78,19 @@ let check (fleet: Fleet) (oracle: Oracle) (votes: Votes) (models: ModelClients) 
         [ for write in writes do
               for commit in Option.toList (commitOf write) -> write, commit ]
 
-    /// No write that was acknowledged before `due` has a higher revision or a later epoch.
+    /// No write that was acknowledged before `due` has a higher revision or a later epoch. A fork excuses only those of other epochs,
+    /// and those beyond a break.
     let checkRecent (check: string) (due: float) (answer: Answer) =
-        if not (journal.Exemptions.Covers(forkLimits, answer)) then
-            for own in Option.toList (commitOf answer) do
-                for write, commit in committed do
-                    if
-                        write.Ended < due
-                        && (write.Revision > own.Revision || commit.Epoch.CompareTo own.Epoch > 0)
-                        && write.Table = own.Table
-                    then
-                        let missed = $"revision {write.Revision}, of {write.Source} at %.3f{write.Ended} s"
-                        journal.Fail(check, $"{answer.Source} at %.3f{answer.Began} s gets revision {own.Revision}, after {missed}")
+        let isForked = journal.Exemptions.Covers(forkLimits, answer)
+
+        for own in Option.toList (commitOf answer) do
+            for write, commit in committed do
+                let isLater = write.Revision > own.Revision || commit.Epoch.CompareTo own.Epoch > 0
+                let isSameBranch = commit.Epoch = own.Epoch && commit.State.Break = own.State.Break
+
+                if write.Ended < due && write.Table = own.Table && isLater && (isSameBranch || not isForked) then
+                    let missed = $"revision {write.Revision}, of {write.Source} at %.3f{write.Ended} s"
+                    journal.Fail(check, $"{answer.Source} at %.3f{answer.Began} s gets revision {own.Revision}, after {missed}")
 
     for answer in writes @ select fleet models _.IsReadGlobally _.IsRead do
         checkRecent (if oracle.HadWitnesses answer.Began then "witnesses" else "staleness") answer.Began answer

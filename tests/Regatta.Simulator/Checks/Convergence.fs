@@ -131,7 +131,7 @@ let checkAdvice (fleet: Fleet) (oracle: Oracle) (advice: Advice, outcome: Comman
         fleet.Journal.Fail("advice", $"{advice.At} refuses `regatta {advice.Command}`, which it has advised")
 
     if
-        not isWitnessLost
+        not (isWitnessLost || oracle.IsOutrankedByLoss)
         && (advice.Command.Contains "--without-witnesses"
             || not (mayHavePromised || oracle.HasIncident [ RivalEpochs; HandoverDamaged ]))
     then
@@ -147,14 +147,22 @@ let private nameWitnesses (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) =
     }
 
 /// Ends all faults, and calls the operator for as long as something is wrong. Returns whether the sites then agree.
-let settle (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) (operator: Operator) =
+let settle (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) (operator: Operator) (clients: MovingClients) =
     let journal = fleet.Journal
+    let healedAt = ref 0.0
+
+    let findProblem () =
+        task {
+            let! problem = disagreement fleet oracle
+            let leftOver () = Fallbacks.findHalfDone fleet oracle |> Option.orElseWith (fun () -> clients.FindStranded healedAt.Value)
+            return problem |> Option.orElseWith (fun () -> leftOver () |> Option.map (fun text -> oracle.Leader, text))
+        }
 
     let attempt () =
         task {
             do! nemesis.UndoUnrepairable()
             if operator.Undo.Count > 0 then do! operator.Repair()
-            let! problem = disagreement fleet oracle
+            let! problem = findProblem ()
 
             let! unfinished =
                 if problem.IsNone && journal.Steps.Count > 0 then operator.FindUnfinished oracle.Leader.Name else Task.FromResult None
@@ -184,6 +192,7 @@ let settle (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) (operator: Operato
 
     task {
         do! nemesis.Heal()
+        healedAt.Value <- journal.Seconds
 
         match! converge () with
         | None ->

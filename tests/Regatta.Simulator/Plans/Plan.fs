@@ -18,7 +18,7 @@ type Target =
     /// One of the follower sites that may be promoted, modulo their number.
     | Standby of int
     | Follower of int
-    /// In `When`: the site that is being promoted, hands over or recovers.
+    /// In `When`: the site that is being promoted, hands over, recovers or fetches a snapshot.
     | Actor
     /// In `When`: the site that has answered the Actor.
     | Responder
@@ -35,11 +35,19 @@ type Moment =
     | EpochBegun
     /// The first table has entered the epoch, or had its history break.
     | TableMarked
+    /// A follower site has begun to fetch the snapshot of a table.
+    | SnapshotOpened
 
 /// Nodes can tell that a directory is a copy, but not that a disk image is.
 type CopyKind =
     | Directories
     | Images
+
+type Replacement =
+    /// `backup restore --replace` of the table that always exists.
+    | FromBackup
+    /// `import --replace` of the table that is also recreated.
+    | FromFile
 
 /// How a site is lost.
 type Loss =
@@ -79,6 +87,8 @@ type Step =
     | Force of Target
     /// The leader site is lost, and this site is promoted by force.
     | Failover of Loss * Target
+    /// The site is cut off, promoted by force, and serves its clients for a while. Then it is rebuilt with empty disks.
+    | LosePromotion of Target * seconds: int
     /// The leader site names other witnesses.
     | ChangeWitnesses of choice: int
     /// `site recover` on one disk of the site.
@@ -97,6 +107,7 @@ type Step =
     | RestoreDisks of CopyKind
     | Backup of Target
     | Restore
+    | Replace of Target * Replacement
     | Recreate
     /// A new table, which clients use at once.
     | Create

@@ -168,6 +168,27 @@ type Swarm(seed: int) =
               paced [ damage (oneOf [ Leader; follower (); follower () ]) ]
               paced (oneOf [ [ damage successor; promotion ]; [ promotion; damage (follower ()); Return Former ] ]) ]
 
+    let lostPromotion () =
+        let lost = LosePromotion(Standby 0, random.Next(2, 7))
+
+        oneOf
+            [ paced [ lost ]
+              paced [ lost; oneOf [ Promote(standby ()); Force Leader; Recreate; Replace(Leader, FromBackup) ] ]
+              // The operator promotes a remaining site, before or after the clients have arrived there.
+              paced [ Lose(Leader, loss ()); lost; Force(Standby 1) ]
+              paced [ Force(standby ()); Settle; lost ] ]
+
+    let replacement () =
+        let kind, successor = oneOf [ FromBackup; FromFile ], standby ()
+        let promotion = oneOf [ Failover(loss (), successor); Failover(Killed, successor); Force successor; Promote successor ]
+
+        oneOf
+            [ paced [ Replace(Leader, kind) ]
+              [ Failover(CutOff(state ()), successor), random.Next 3000; Replace(Former, kind), 6000 ]
+              [ When(SnapshotOpened, random.Next 2, promotion), 0; Replace(Leader, kind), 6000 ]
+              [ FillDisks(successor, DiskSpace.Full, 3), 0; Replace(Leader, kind), 2900; promotion, pause () ]
+              [ When(TableMarked, 0, promotion), 0; Replace(Leader, kind), 6000 ] ]
+
     let inspection () = oneOf [ "status --all"; "site list"; "site surplus"; "table hash kept"; "site promote --force --dry-run" ]
 
     /// Each family draws episodes, and is turned on in so many percent of the seeds.
@@ -183,6 +204,9 @@ type Swarm(seed: int) =
           10, relayFaults
           20, diskFaults
           20, formerLeaderReturns
+          // Witnesses hear of every promotion.
+          (if hasWitnesses then 0 else 35), lostPromotion
+          30, replacement
           25, incident hasWitnesses handover
           30, incident hasWitnesses failover
           30, incident hasWitnesses siteRecovery

@@ -51,6 +51,11 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
             if incident <> SiteRecovered then
                 journal.History.Add("operator", journal.History.Now, Wiped(fleet.EndpointOf(node).Site))
 
+    let wipe (site: Site) =
+        record site SiteRebuilt
+        fleet.Configure(site, List.distinct (fleet.UpstreamsOf site @ [ oracle.Leader ]))
+        site.Wipe()
+
     /// The site has lost what it wrote after the copy.
     let exemptLost (taken: DiskCopy) =
         let restoredAt = journal.Seconds
@@ -151,10 +156,13 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
     member _.Rebuild(site: Site, mayWipe: unit -> bool) =
         whileOffline site _.KillAsync() (fun () ->
             // A site that has led may have the only copy of an epoch or a revocation.
-            if not (List.contains site oracle.Leaders) && mayWipe () then
-                record site SiteRebuilt
-                fleet.Configure(site, List.distinct (fleet.UpstreamsOf site @ [ oracle.Leader ]))
-                site.Wipe())
+            if not (List.contains site oracle.Leaders) && mayWipe () then wipe site)
+
+    /// Rebuilds a promoted site of which no other site has heard.
+    member _.Destroy(site: Site) =
+        whileOffline site _.KillAsync() (fun () ->
+            oracle.RecordLoss site
+            wipe site)
 
     member _.Recover(node: Node) =
         whileOffline node.Site _.KillAsync() (fun () ->

@@ -115,6 +115,36 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
             do! run oracle.Leader $"backup restore {backups} --replace --yes"
         }
 
+    let replace (site: Site) (replacement: Replacement) : Task =
+        task {
+            let place = Path.Combine(world.Files, $"replacement-{journal.Steps.Count}")
+
+            match replacement with
+            | FromBackup ->
+                let! saved = fleet.Run(site, $"backup create {place} --tables {Layout.permanentTable}")
+                if saved.Code = 0 then do! run site $"backup restore {place} --tables {Layout.permanentTable} --replace --yes"
+            | FromFile ->
+                File.WriteAllText($"{place}.jsonl", $"""{{"key":"{Layout.prefix}imported","value":"import {journal.Steps.Count}"}}""")
+                do! run site $"import {place}.jsonl --table {Layout.recreatedTable} --replace --yes --max-delete-percent 100"
+        }
+
+    /// The site stays an ordinary promoted one if it has led before, or if another step may have let it reach other sites.
+    let losePromotion (site: Site) (seconds: int) : Task =
+        task {
+            do! Task.WhenAll pending
+            let hasLed, steps = List.contains site oracle.Leaders, journal.Steps.Count
+            let wasIdle = isIdle ()
+            fleet.SetLinks(site, LinkState.Refusing, 0)
+            oracle.Sample()
+            do! force site
+            do! fleet.Sleep(float seconds)
+
+            if site = oracle.Leader && not hasLed && wasIdle && journal.Steps.Count = steps then
+                journal.Reach "lost promotion"
+                do! disks.Destroy site
+                fleet.SetLinks(site, LinkState.Up, 0)
+        }
+
     let recreate (site: Site) : Task =
         task {
             do! run site $"table delete {Layout.recreatedTable} --yes"
@@ -206,6 +236,7 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
         | Promote target -> at target (fun site -> run site "site promote")
         | Force target -> at target force
         | Failover(loss, target) -> at target (fun site -> Task.WhenAll(lose oracle.Leader loss, force site))
+        | LosePromotion(target, seconds) -> at target (fun site -> losePromotion site seconds)
         | ChangeWitnesses choice -> at Leader (fun _ -> nameWitnesses choice)
         | Recover(target, index) -> on target index disks.Recover
         | Rebuild target -> at target (fun site -> disks.Rebuild(site, isIdle))
@@ -217,6 +248,7 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
         | RestoreDisks kind -> at Leader (fun _ -> restoreDisks kind)
         | Backup target -> at target (fun site -> run site $"backup create {backups}")
         | Restore -> at Leader (fun _ -> restore ())
+        | Replace(target, replacement) -> at target (fun site -> replace site replacement)
         | Recreate -> at Leader recreate
         | Create -> at Leader create
         | Revoke guest -> at Leader (fun _ -> revoke guest)
@@ -268,6 +300,7 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
 
         match step with
         | Failover _
+        | LosePromotion _
         | Rebuild _
         | CopyDisks
         | RestoreDisks _

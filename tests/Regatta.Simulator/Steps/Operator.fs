@@ -60,7 +60,7 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
                       | "site" :: name :: _ -> List.filter ((=) name) sites
                       | "a" :: "site" :: _ -> List.except [ site ] sites
                       | "the" :: "leader" :: _ -> leaders
-                      | _ -> if says "run this there" then leaders else [ site ]
+                      | _ -> if says "run this there|its writes at the leader site" then leaders else [ site ]
 
                   if not (says "leader site is lost|other site leads|that site is lost" && List.exists ((<>) site) leaders) then
                       for place in places -> { At = place; Command = command; IsLastResort = says "(is|are) lost" } ]

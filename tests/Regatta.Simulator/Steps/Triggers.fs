@@ -9,6 +9,9 @@ open Regatta.Testing.Simulation.Networking
 
 /// Recognizes the moments of a promotion or recovery from the calls between sites and from what nodes apply.
 type Triggers(fleet: Fleet, oracle: Oracle) =
+    /// See FilesRequest.call.
+    static let snapshotOpen = 24u
+
     let scheduler = fleet.World.Scheduler
     let armed = List<Moment * int ref * (Site * Site -> unit)>()
 
@@ -24,6 +27,8 @@ type Triggers(fleet: Fleet, oracle: Oracle) =
     let answered (caller: Site, node: Node, call: AnsweredCall) =
         match call.Request, call.Reply with
         | :? InventoryRequest, _ -> occur InventoryAnswered caller node.Site
+        | (:? FilesRequest as request), _ when request.Call = snapshotOpen && List.contains (request.Table.ToStringUtf8()) fleet.Tables ->
+            occur SnapshotOpened caller node.Site
         | (:? VoteRequest as request), (:? VoteResponse as reply) when caller <> node.Site ->
             if request.Kind = VoteRequest.Types.Kind.Reserve then
                 occur (if reply.Refusal = "" then LeaseReserved else VoteRefused) caller node.Site

@@ -1,0 +1,117 @@
+namespace Regatta.Simulator
+
+open System.Threading.Tasks
+open Grpc.Core
+open Regatta.Chaos.Operators
+open Regatta.Protocol
+open Regatta.Testing.Simulation
+
+/// A client that takes what it has seen from node to node.
+type IMovingClient =
+    abstract Name: string
+    abstract Table: string
+    /// The last state that it has seen. None: it starts over.
+    abstract Position: Commit option
+    /// When the latest visit began that a node has served, in virtual seconds.
+    abstract ServedAt: float
+    abstract Visit: Node -> Task<unit>
+
+/// A session that carries its token. It must see one history, or be told why it cannot. See docs/design/decisions/0098.
+type MovingSession(fleet: Fleet, oracle: Oracle, table: string) =
+    let journal, lineage = fleet.Journal, oracle.Lineage
+    let name = $"the moving session of {table}"
+    let mutable token = ""
+    let mutable position: Commit option = None
+    let mutable servedAt = -infinity
+
+    let tokenIn (trailers: Metadata) = trailers.GetValue "regatta-session" |> Option.ofObj |> Option.defaultValue token
+    let fail check (node: Node) (text: string) = journal.Fail(check, $"at %.3f{journal.Seconds} s {name} at {node.Name} {text}")
+
+    let send (node: Node) (isWrite: bool) =
+        let endpoint, key = fleet.EndpointOf node, Calls.bytes "moving"
+        let kv, options = V1.KV.KVClient endpoint.V1, Calls.withDeadline endpoint.Clock 3.0 fleet.Tokens.Admin
+        (nonNull options.Headers).Add("regatta-session", token)
+
+        let receive (headerOf: 'a -> V1.ResponseHeader) (call: AsyncUnaryCall<'a>) =
+            task {
+                let! reply = call.ResponseAsync
+                return int64 (headerOf reply).Revision, call.GetTrailers()
+            }
+
+        if isWrite then
+            kv.PutAsync(V1.PutRequest(Table = Calls.bytes table, Key = key), options) |> receive _.Header
+        else
+            kv.RangeAsync(V1.RangeRequest(Table = Calls.bytes table, Key = key), options) |> receive _.Header
+
+    let checkReply (node: Node) (began: float) (revision: int64) (seen: Commit) =
+        let continues (commit: Commit) = commit.State.Incarnation = seen.State.Incarnation && commit.Contains seen
+
+        let problem =
+            if lineage.Find(table, revision) |> Option.exists continues then
+                None
+            else
+                Some $"{name} has seen revision {seen.Revision}, and gets {revision} of another history from {node.Name}"
+
+        journal.Judge("moving session", [], journal.Answer(name, table, revision, began), problem)
+
+    /// Only a break that the session has not seen restarts it, and only one of a history that is not outranked by its own.
+    let checkRestart (node: Node) (seen: Commit) =
+        let isForced (commit: Commit) = commit.Epoch.IsForced
+        let forced = seen.Ancestry |> Seq.tryFind isForced |> Option.fold (fun _ commit -> commit.Epoch.Number) 0L
+        let isCause (first: Commit) = first.IsBreak && not (seen.Contains first) && first.EpochNumber >= forced
+        journal.Reach "session restarted"
+
+        // A recreated table gets its break after its creation.
+        if table = Layout.permanentTable && not (lineage.SegmentsOf table |> Seq.exists (_.First >> isCause)) then
+            fail "needless restart" node $"must start over after revision {seen.Revision}, although no later history has a break"
+
+    let checkRetryable (node: Node) (error: RpcException) =
+        if error.StatusCode <> StatusCode.Unavailable then
+            fail "moving session" node $"gets {error.StatusCode}, which no client repeats: {error.Status.Detail}"
+
+        if tokenIn error.Trailers <> token then
+            fail "moving session" node $"gets another token with the error: {error.Status.Detail}"
+
+    /// Whether the node follows the latest leader site, which has all that the session has seen.
+    let merelyLags (node: Node) (seen: Commit) =
+        let isFollowing = node.Epoch = System.Nullable oracle.LatestEpoch && not (oracle.HasIncident [ DisksRestored; RivalEpochs ])
+        let isKept (led: Commit) = led.State.Incarnation = seen.State.Incarnation && led.Contains seen
+        isFollowing && lineage.At(oracle.Leader, table) |> Option.exists isKept
+
+    let visit (node: Node) =
+        task {
+            let began, isWrite = journal.Seconds, fleet.World.Scheduler.Random.Next 3 = 0
+            let isLag = position |> Option.exists (merelyLags node)
+
+            try
+                let! revision, trailers = send node isWrite
+                position |> Option.iter (checkReply node began revision)
+                token <- tokenIn trailers
+                position <- lineage.Find(table, revision)
+                servedAt <- began
+            with :? RpcException as error ->
+                let says (text: string) = error.Status.Detail.Contains text
+
+                if says "start a new session" then
+                    position |> Option.iter (checkRestart node)
+                    token <- tokenIn error.Trailers
+                    position <- None
+                elif says "leader site does not know of" then
+                    journal.Reach "session from an unknown history"
+                    checkRetryable node error
+
+                    if isLag && merelyLags node position.Value then
+                        fail "moving session" node "is told of another history, but the node lags"
+                elif says "has not reached this node yet" then
+                    journal.Reach "session ahead of its node"
+                    checkRetryable node error
+                elif error.StatusCode = StatusCode.DeadlineExceeded && not isWrite && oracle.UpSince node.Site < began then
+                    fail "silent wait" node $"gets no cause before its deadline: {error.Status.Detail}"
+        }
+
+    interface IMovingClient with
+        member _.Name = name
+        member _.Table = table
+        member _.Position = position
+        member _.ServedAt = servedAt
+        member _.Visit node = visit node
