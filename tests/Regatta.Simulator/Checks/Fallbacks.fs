@@ -36,7 +36,7 @@ let private checkPromotion (fleet: Fleet) (command: Invocation) (table: string) 
         }
 
     command.OnExit(fun outcome ->
-        if outcome.Errors.Contains $"would lose table '{table}': neither this site" then checkRefusal outcome.Errors |> ignore)
+        if outcome.Errors.Contains $"table {table} is missing: neither this site" then checkRefusal outcome.Errors |> ignore)
 
 let monitor (fleet: Fleet) =
     fleet.Commands

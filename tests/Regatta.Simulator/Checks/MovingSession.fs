@@ -78,6 +78,9 @@ type MovingSession(fleet: Fleet, oracle: Oracle, table: string) =
         let isKept (led: Commit) = led.State.Incarnation = seen.State.Incarnation && led.Contains seen
         isFollowing && lineage.At(oracle.Leader, table) |> Option.exists isKept
 
+    /// A fast machine's timers end a call before its time of day reaches the deadline, which can use up the node's margin for the error.
+    let mustAnswer (node: Node) (began: float) = oracle.UpSince node.Site < began && node.Machine.ClockRate <= 1.0
+
     let visit (node: Node) =
         task {
             let began, isWrite = journal.Seconds, fleet.World.Scheduler.Random.Next 3 = 0
@@ -105,7 +108,7 @@ type MovingSession(fleet: Fleet, oracle: Oracle, table: string) =
                 elif says "has not reached this node yet" then
                     journal.Reach "session ahead of its node"
                     checkRetryable node error
-                elif error.StatusCode = StatusCode.DeadlineExceeded && not isWrite && oracle.UpSince node.Site < began then
+                elif error.StatusCode = StatusCode.DeadlineExceeded && not isWrite && mustAnswer node began then
                     fail "silent wait" node $"gets no cause before its deadline: {error.Status.Detail}"
         }
 
