@@ -48,11 +48,13 @@ type Lineage(fleet: Fleet) =
     let commits = Dictionary<struct (string * ChainHash), Commit>()
     let byRevision = Dictionary<struct (string * int64), Commit>()
     let segments = List<Segment>()
+    let highest = Dictionary<struct (Node * string), int64>()
     let committed = Event<Node * AppliedEntry * Commit>()
     let find table (state: AppliedState) = commits.TryFind(struct (table, state.Chain))
 
     let applied (node: Node, entry: AppliedEntry) =
         let table, state = Catalogue.nameOf entry, entry.Store.Applied
+        highest[struct (node, table)] <- max state.Revision (highest.GetValueOrDefault(struct (node, table), 0L))
 
         if state.Revision > entry.Before.Revision && (find table state).IsNone then
             let commit =
@@ -87,6 +89,9 @@ type Lineage(fleet: Fleet) =
 
     /// Only the catalogue uses a revision twice. The result is then the later commit.
     member _.Find(table: string, revision: int64) = byRevision.TryFind(struct (table, revision))
+
+    /// In any table of that name, such as one that the node serves while it fetches the replacement.
+    member _.HighestApplied(node: Node, table: string) = highest.GetValueOrDefault(struct (node, table), 0L)
 
     /// What a node serves. A damaged table counts as missing.
     member _.At(node: Node, table: string) = fleet.IntactTable(node, table) |> Option.bind (fun store -> find table store.Applied)

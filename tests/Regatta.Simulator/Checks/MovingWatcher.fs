@@ -1,7 +1,6 @@
 namespace Regatta.Simulator
 
 open System
-open System.Collections.Generic
 open System.Threading
 open Grpc.Core
 open Regatta.Chaos.Operators
@@ -36,9 +35,6 @@ type MovingWatcher(fleet: Fleet, oracle: Oracle, table: string, resumption: Resu
 
     let journal, lineage = fleet.Journal, oracle.Lineage
     let name = $"the watcher of {table} that resumes {resumption}"
-
-    /// The highest revision that each node has applied.
-    let highest = Dictionary<Node, int64>()
 
     /// None: it must list the table.
     let mutable resume: V1.CreateWatch option = None
@@ -142,7 +138,7 @@ type MovingWatcher(fleet: Fleet, oracle: Oracle, table: string, resumption: Resu
     let checkProgress (node: Node) (revision: int64) =
         let current = fleet.Table(node, table) |> Option.fold (fun _ store -> store.Revision) 0L
 
-        if node.IsServing && revision > max current (highest.GetValueOrDefault(node, 0L)) then
+        if node.IsServing && revision > max current (lineage.HighestApplied(node, table)) then
             journal.Fail(
                 "watch progress",
                 $"at %.3f{journal.Seconds} s {node.Name} reports revision {revision} to {name}, but has {current}"
@@ -187,11 +183,6 @@ type MovingWatcher(fleet: Fleet, oracle: Oracle, table: string, resumption: Resu
 
                 if position () = seen then Option.map2 (checkStillOpen node began) seen own.Value |> ignore
         }
-
-    let applied (node: Node, entry: Groups.AppliedEntry) =
-        if entry.Table.Name.EndsWith table then highest[node] <- max entry.Store.Revision (highest.GetValueOrDefault(node, 0L))
-
-    do fleet.Applied.Add applied
 
     interface IMovingClient with
         member _.Name = name
