@@ -398,6 +398,10 @@ let private farClusters =
             let us, asia = fleet.FollowerSite(eu, 3, named "us"), fleet.FollowerSite(eu, 1, named "asia")
             do! Fleet.Start(eu @ us @ asia)
             do! waitForHealthy 3 eu.Head
+            // This opens the connections. A new one would take three round trips, so its first vote would be nearly expired.
+            do! runAll eu.Head.Run [ "site witnesses eu,us,asia --yes"; "site witnesses --off --yes" ]
+            // The leases from that time run out.
+            do! sleep 6000.
             us @ asia |> List.iter _.Link.Delay(TimeSpan.FromSeconds 1.)
             do! eu.Head.Run "site witnesses eu,us,asia --yes" |> succeeds
             do! Task.WhenAll(eu[2].Stop() :> Task, us[2].Stop(), asia.Head.Stop())
