@@ -42,11 +42,26 @@ internal static partial class GoRegattaConfigFile
         }
     }
 
-    /// <summary>For a format without a parser here, a setting counts as present if the text has all parts of its name.</summary>
-    private static SettingsLayer ReadNames(string path, string text)
+    private static SettingsLayer ReadNames(string path, string text) =>
+        CanParse(path, text) ? NodeConfigFileReader.Parse(path, text) : GuessNames(path, text);
+
+    /// <summary>Go Regatta reads more formats, and more of YAML: several documents, and merge keys.</summary>
+    private static bool CanParse(string path, string text)
     {
-        if (ConfigParser.IsJson(path) || ConfigParser.IsYaml(path))
-            return NodeConfigFileReader.Parse(path, text);
+        try
+        {
+            _ = ConfigParser.Read(path, text);
+            return !text.Contains("<<", StringComparison.Ordinal);
+        }
+        catch (FormatException)
+        {
+            return false;
+        }
+    }
+
+    /// <summary>A setting counts as present if the text has all parts of its name.</summary>
+    private static SettingsLayer GuessNames(string path, string text)
+    {
         HashSet<string> words = new(WordRegex().Matches(text).Select(static word => word.Value), StringComparer.OrdinalIgnoreCase);
         bool IsPresent(string name) => name.Split('.').All(words.Contains);
         return new SettingsLayer([.. GoRegattaSettings.Supported.Where(IsPresent).Select(name => new RawNodeSetting(name, "", path))], [])

@@ -317,6 +317,8 @@ let private ofGoRegatta =
                           [ "config.yaml", "tables:\n  token: x", Some "config.yaml: Go Regatta reads this file"
                             "config.json", """{"maintenance": {"token": "x"}}""", Some "maintenance.token: use tables.token"
                             "config.toml", "[api]\nallowed-cn = 'x'", Some "api.allowed-cn: grant rights"
+                            "config.yaml", "maintenance:\n  token: x\n---\n", Some "maintenance.token: use tables.token"
+                            "config.yaml", "x: &x\n  token: x\nmaintenance:\n  <<: *x", Some "maintenance.token: use tables.token"
                             "config.env", "TABLES.TOKEN=x", Some "config.env: Go Regatta reads this file"
                             "config.json", """{"of": "another program"}""", None ] do
                           let path = Path.Combine(directory, name)
