@@ -46,7 +46,7 @@ internal sealed class InitialSyncStore
     /// damaged. The leader site's tables are complete without one.
     /// </summary>
     /// <param name="catalogueEpoch">The epoch of this node's catalogue.</param>
-    public bool HasLostTargets(SiteEpoch catalogueEpoch) => !_hasFile && !_directory.MayBeLeaderSite(catalogueEpoch);
+    public bool HasLostTargets(SiteEpoch catalogueEpoch) => !_hasFile && !_directory.HasBecomeLeaderSite(catalogueEpoch);
 
     public InitialSyncTarget Get(long groupId)
     {

@@ -73,6 +73,7 @@ internal sealed partial class EpochAnnouncementStore(NodeDirectory directory, IL
     /// Stores that this site leads in an epoch, before it accepts writes. Until the catalogue is flushed, only the Raft log says so
     /// otherwise, and a node that lost its log would take itself for a follower. That flush also makes up for a failure here.
     /// </summary>
+    /// <param name="epoch">0 creates the file at a site that does not lead, so that a missing file always means a loss.</param>
     public void SavePromotion(long epoch)
     {
         try

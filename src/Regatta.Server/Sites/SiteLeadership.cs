@@ -24,6 +24,7 @@ internal sealed partial class SiteLeadership
     {
         (_state, _catalogue, _announcements, _time, _logger) = (initial, catalogue, announcements, time, logger);
         Step(new SiteEvent.Restart(catalogue.Epoch));
+        announcements.SavePromotion(_state.IsLeaderSite ? _state.AppliedEpoch.Number : 0);
         if (announcements.StoredAnnouncement is { } stored)
             Step(EpochAnnouncementStore.ToEvent(stored));
     }

@@ -24,9 +24,12 @@ public sealed partial class NodeDirectory
     /// </summary>
     public string? IdentityLoss { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
-    /// <summary>The latest epoch in which this node's site was promoted, or 0. Unlike the catalogue, it does not need the log.</summary>
-    public long PromotedEpoch =>
-        long.TryParse(MirroredFile.Read(PromotedEpochPath), CultureInfo.InvariantCulture, out long epoch) ? epoch : 0;
+    /// <summary>
+    /// The latest epoch in which this node's site was promoted, or 0 if it never was. Unlike the catalogue, it does not need the log. Null
+    /// if the file is lost, or the node has not finished its first start with this version.
+    /// </summary>
+    public long? PromotedEpoch =>
+        long.TryParse(MirroredFile.Read(PromotedEpochPath), CultureInfo.InvariantCulture, out long epoch) ? epoch : null;
 
     public string LeaderSiteAddressesPath => Path.Combine(Root, "leader-addresses");
 
@@ -34,13 +37,21 @@ public sealed partial class NodeDirectory
 
     private string DamagedLogPath => Path.Combine(QuarantineRoot, "damaged-log");
 
-    /// <summary>Whether this site may be the leader site, if the files of its catalogue are in the given epoch.</summary>
-    public bool MayBeLeaderSite(SiteEpoch flushedEpoch) => flushedEpoch == Identity.PredecessorEpoch || PromotedEpoch > flushedEpoch.Number
-        || (flushedEpoch.Number == 0 ? Identity.LeadsFirstEpoch : flushedEpoch.Site == Identity.SiteId);
+    /// <summary>Whether the files show that this site has become the leader site, if its catalogue's are in the given epoch.</summary>
+    public bool HasBecomeLeaderSite(SiteEpoch flushedEpoch)
+    {
+        if (flushedEpoch == Identity.PredecessorEpoch || PromotedEpoch > flushedEpoch.Number)
+            return true;
+        return flushedEpoch.Number == 0 ? Identity.LeadsFirstEpoch : flushedEpoch.Site == Identity.SiteId;
+    }
 
+    /// <summary>Like <see cref="HasBecomeLeaderSite"/>, but also true if no file shows whether the site was promoted.</summary>
+    public bool MayBeLeaderSite(SiteEpoch flushedEpoch) => PromotedEpoch is null || HasBecomeLeaderSite(flushedEpoch);
+
+    /// <param name="epoch">0 if this site does not lead. A stored epoch never decreases.</param>
     public void SetPromotedEpoch(long epoch)
     {
-        if (epoch > PromotedEpoch)
+        if (PromotedEpoch is not { } stored || epoch > stored)
             MirroredFile.Write(PromotedEpochPath, Encoding.ASCII.GetBytes(epoch.ToString(CultureInfo.InvariantCulture)));
     }
 

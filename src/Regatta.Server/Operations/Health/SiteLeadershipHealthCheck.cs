@@ -48,7 +48,7 @@ internal sealed class SiteLeadershipHealthCheck(
     {
         long discardedIn = groups.ReplacedCopies.Where(static replaced => replaced.History.HasLostRevisions)
             .Select(static replaced => replaced.History.Epoch).DefaultIfEmpty().Max();
-        if (discardedIn > 0 && catalogue.Recovery.FindRival(directory.Identity.SiteId, directory.PromotedEpoch) is { } rival
+        if (discardedIn > 0 && catalogue.Recovery.FindRival(directory.Identity.SiteId, directory.PromotedEpoch ?? 0) is { } rival
             && rival.Epoch <= discardedIn)
         {
             yield return HealthFindings.Of(

@@ -448,6 +448,20 @@ let private onlyCopy =
                 Expect.isTrue (data () = before) "the files are unchanged"
         })
 
+let private lostPromotionFile =
+    onRealNodes "a promoted site of one node that has lost its log, its tables and the file promoted refuses to start" (fun fleet ->
+        task {
+            let! home = fleet.Leader()
+            let! edge = fleet.Follower home
+            do! home.Stop()
+            do! runAll edge.Run [ "site promote --force --yes"; "kv put key acknowledged" ]
+            do! edge.Stop()
+            [ "log"; "tables" ] |> List.iter (fun name -> Directory.Delete(path edge name, true))
+            [ "promoted"; "promoted.mirror" ] |> List.iter (path edge >> File.Delete)
+            edge.Launch()
+            do! waitForLog "Nothing was changed" edge
+        })
+
 let private majority =
     onRealNodes "two damaged nodes of three discard nothing" (fun fleet ->
         task {
@@ -507,5 +521,5 @@ let private dyingDisk =
         })
 
 let tests =
-    let lostLog = testList "lost log" [ lostTail; fence; onlyCopy; majority; restoredPeer; dyingDisk ]
+    let lostLog = testList "lost log" [ lostTail; fence; onlyCopy; lostPromotionFile; majority; restoredPeer; dyingDisk ]
     Tier.medium (testList "damaged files" [ each; several; lostLog ])
