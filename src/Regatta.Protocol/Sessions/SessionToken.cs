@@ -105,6 +105,20 @@ public sealed class SessionToken
     public SeenTable? Find(Guid history, ReadOnlySpan<byte> table) =>
         _tables.TryGetValue(new TableKey(history, HashName(table)), out SeenTable entry) ? entry : null;
 
+    /// <summary>Returns the highest <see cref="SeenTable.Epoch"/> among the tables of a deployment, or 0 if there is none.</summary>
+    public long FindLatestEpoch(Guid history)
+    {
+        long latest = 0;
+        for (int i = 0; i < _tables.Count; i++)
+        {
+            SeenTable table = _tables.GetValueAtIndex(i);
+            if (table.History == history)
+                latest = Math.Max(latest, table.Epoch);
+        }
+
+        return latest;
+    }
+
     /// <summary>
     /// Checks whether the session has seen a table of this name in a different deployment than the one that <c>history</c> identifies.
     /// </summary>

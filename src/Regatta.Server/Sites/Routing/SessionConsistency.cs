@@ -56,10 +56,16 @@ internal sealed class SessionConsistency(
     /// Whether the session can still read from the old copy of a table that a restore has replaced. It can only if it has seen nothing
     /// newer than that copy.
     /// </summary>
-    public bool CanReadReplaced(Call call, ByteString name, ServedTable replaced) => call.Session is not { } session
-        || (session.Find(_historyId, name.Span) is { } seen
-            ? session.FindLowest(_historyId, name.Span) is null && IsInHistory(seen, replaced)
-            : session.HasRoomFor(_historyId, name.Span) && session.OtherHistory(_historyId, name.Span) is null);
+    public bool CanReadReplaced(Call call, ByteString name, ServedTable replaced)
+    {
+        if (call.Session is not { } session)
+            return true;
+        if (HasMissedPromotion(name, session))
+            return false;
+        if (session.Find(_historyId, name.Span) is { } seen)
+            return session.FindLowest(_historyId, name.Span) is null && IsInHistory(seen, replaced);
+        return session.HasRoomFor(_historyId, name.Span) && session.OtherHistory(_historyId, name.Span) is null;
+    }
 
     public void Record(Call call, ByteString name, in ReplyHeader header)
     {
@@ -138,11 +144,11 @@ internal sealed class SessionConsistency(
                     .ToException();
         }
 
+        if (HasMissedRecovery(name, session))
+            await WaitForRecoveryAsync(call, name, session);
         SeenTable? entry = session.Find(_historyId, name.Span);
         if (entry is { Number: > SeenTable.NoIncarnation } seen)
         {
-            if (HasMissedRecovery(name, seen))
-                await WaitForRecoveryAsync(call, name, seen);
             // Do not throw here if the table was deleted or cannot be served. The read or write that follows reports that error.
             if (await FindAsync(call, name, seen.Number) is not { } table)
                 return catalogue.IsRecreatedSinceDeletion(name.DecodeName(), seen.Revision) ? seen.Revision : 0;
@@ -223,8 +229,12 @@ internal sealed class SessionConsistency(
     }
 
     /// <summary>Whether the session has seen a recovery that this node has not. The node must then neither serve nor restart it.</summary>
-    private bool HasMissedRecovery(ByteString name, in SeenTable seen)
+    private bool HasMissedRecovery(ByteString name, SessionToken session)
     {
+        if (HasMissedPromotion(name, session))
+            return true;
+        if (session.Find(_historyId, name.Span) is not { Number: > SeenTable.NoIncarnation } seen)
+            return false;
         long epoch = histories.GetEpoch(name);
         if (seen.Epoch != epoch)
             return seen.Epoch > epoch;
@@ -240,10 +250,18 @@ internal sealed class SessionConsistency(
         return isComparable && HistoryBreak.GapImpliesBreak(newest, seen.Revision);
     }
 
-    private async Task WaitForRecoveryAsync(Call call, ByteString name, SeenTable seen)
+    /// <summary>A promotion changes the history of every table, so it does not matter in which one the session has seen it.</summary>
+    private bool HasMissedPromotion(ByteString name, SessionToken session)
+    {
+        long latest = session.FindLatestEpoch(_historyId);
+        // A table can enter an epoch before the catalogue does.
+        return latest > catalogue.FindForcedEpoch(catalogue.Epoch.Number) && latest > histories.GetEpoch(name);
+    }
+
+    private async Task WaitForRecoveryAsync(Call call, ByteString name, SessionToken session)
     {
         using CallDeadline deadline = deadlines.StartWait(call);
-        await histories.WaitForRecoveryAsync(name, () => !HasMissedRecovery(name, seen), deadline);
+        await histories.WaitForRecoveryAsync(name, () => !HasMissedRecovery(name, session), deadline);
     }
 
     private async ValueTask<ServedTable?> FindAsync(Call call, ByteString name, long number)

@@ -107,6 +107,18 @@ let private lostPromotion (options: string) (place: string) (nodeOf: Sites -> No
             Expect.equal (repeated.Epoch, repeated.Revision) (promoted.Epoch, promoted.Revision) "a repeated command does nothing"
         })
 
+let private otherTable =
+    split "a session from a lost promotion is also refused in a table that it has not used" (fun fleet sites ->
+        task {
+            let options = $"""-t other --session {fleet.Path "us"}"""
+            do! runAll sites.Eu.Run [ "table create other"; "kv put key old -t other --wait-for ap" ]
+
+            for node, call in List.allPairs [ sites.Eu; sites.Ap ] [ "kv get key"; "kv put key lost" ] do
+                do! node.Run $"{call} {options}" |> expectFailure unknownHistory
+
+            do! runAll sites.Eu.Run [ promote; $"kv put key new {options}" ]
+        })
+
 let private forged =
     split "a forged token holds no writes, and chooses neither the epoch nor the revision" (fun fleet sites ->
         task {
@@ -263,6 +275,7 @@ let tests =
         "clients from another history"
         [ lostPromotion "" "at the leader site" _.Eu
           lostPromotion "--bump-revision 1000000000000" "with --bump-revision, at a follower site," _.Ap
+          otherTable
           forged
           replacedAtOldSite
           overlapping
