@@ -162,7 +162,8 @@ internal static class SitePromoteCommand
             return false;
         }
 
-        string[] missingTables = [.. plan.Tables.Where(static table => table.Missing.Length > 0).Select(static table => table.Name)];
+        string[] missingTables =
+            [.. plan.Tables.Where(static table => table.Missing.Length > 0 && !table.IsRebuilt).Select(static table => table.Name)];
         string[] lines = request.FromGoRegatta
             ? SitePromotionPlanText.DescribeTakeoverFromGoRegatta(plan, site)
             : SitePromotionPlanText.Describe(plan, site);

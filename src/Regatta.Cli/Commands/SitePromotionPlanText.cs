@@ -51,6 +51,8 @@ internal static class SitePromotionPlanText
 
     private static string DescribeTable(PlannedTable table)
     {
+        if (table.IsRebuilt)
+            return $"ring {table.Name} has not reached any trusted site that answers, so this site copies it from its staged table again";
         if (table.Missing.Length > 0)
         {
             return $"table {table.Name} is missing: {table.Missing}. "

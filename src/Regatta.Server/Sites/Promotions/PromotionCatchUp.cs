@@ -183,7 +183,7 @@ internal sealed partial class PromotionCatchUp(
 
     private static void ThrowIfLossNotAccepted(PromotionPlan plan, PromoteRequest request)
     {
-        PlannedTable[] lostTables = [.. plan.Tables.Where(static table => table.Missing.Length > 0)];
+        PlannedTable[] lostTables = [.. plan.Tables.Where(static table => table.Missing.Length > 0 && !table.IsRebuilt)];
         if (lostTables.FirstOrDefault(table => !request.GiveUpTables.Contains(table.Name)) is { } first)
         {
             throw ServerError.FailedPrecondition(

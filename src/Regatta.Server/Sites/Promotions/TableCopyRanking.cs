@@ -127,7 +127,10 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
     private PlannedTable CreateRow(InventoryTable table, IReadOnlyDictionary<string, ServerError> faults)
     {
         PlannedTable row = DescribeCopies(table, faults);
-        if (faults.ContainsKey(table.Name) || FindFallback(table) is not { } old)
+        if (faults.ContainsKey(table.Name))
+            return row;
+        row.IsRebuilt = row.Missing.Length > 0 && StagedTableNames.IsRing(table.Name);
+        if (row.IsRebuilt || FindFallback(table) is not { } old)
             return row;
         if (FindRemoteFallback(table) is { Node.Site: var site })
         {

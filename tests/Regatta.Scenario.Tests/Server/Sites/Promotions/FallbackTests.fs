@@ -203,6 +203,27 @@ let private stagedTable =
             do! waitForValue "released" us
         })
 
+let private missingRings =
+    onlySimulated "a forced promotion rebuilds the rings of a restored table if neither has arrived" (fun fleet ->
+        task {
+            let! eu, us, asia = startSites fleet 1
+            let backups, plan = fleet.Path "backups", fleet.Path "plan.yaml"
+            File.WriteAllText(plan, "rings: [ { name: canary, sites: [asia], bake: 1h }, { name: world, bake: 1h } ]")
+            do! runAll eu.Run [ $"release init default --plan {plan}"; $"backup create {backups}" ]
+            do! untilPrints "yesterday" (fun () -> us.Head.Run "kv get key -t default@world")
+            do! asia.Stop()
+            do! replaceWithout [ us ] (fun () -> eu.Run $"backup restore {backups} --replace --yes")
+            do! sleep 5000.
+            do! loseLeader eu us
+            let! promotion = us.Head.Run force
+            Expect.equal promotion.Code 0 promotion.Errors
+            Expect.stringContains promotion.Errors "ring default@world has not reached" "the plan"
+            do! untilPrints "yesterday" (fun () -> us.Head.Run "kv get key -t default@world")
+            do! runAll us.Head.Run [ "kv put key released -t default@draft"; "release start default --yes" ]
+            do! Fleet.Start [ eu; asia ]
+            do! waitForValue "released" [ asia ]
+        })
+
 let private planned =
     onlySimulated "a planned promotion waits for the new table, and the leader site accepts writes meanwhile" (fun fleet ->
         task {
@@ -231,4 +252,5 @@ let tests =
           crashedInPromotion
           arrivesLate
           stagedTable
+          missingRings
           planned ]
