@@ -69,6 +69,10 @@ internal sealed partial class TableReconciler
         }
     }
 
+    /// <summary>Whether the group was opened for a table that replaces another, and nothing of it has arrived.</summary>
+    private bool IsEmptyReplacement(long groupId) =>
+        _runningTables.GetValueOrDefault(groupId) is { Predecessor: not null, Group.Reader.Revision: 0 };
+
     /// <summary>Returns those of the deleted groups whose data nothing needs any more.</summary>
     /// <remarks>
     /// A forced promotion first records a fallback, and then checks that the new table has not arrived. This method runs after the arrival,

@@ -341,6 +341,13 @@ internal sealed partial class TableReconciler(
         {
             try
             {
+                if (IsEmptyReplacement(groupId))
+                {
+                    await host.DropAsync(groupId, cancellationToken);
+                    LogDropped(groupId);
+                    continue;
+                }
+
                 long epoch = catalogue.Epoch.Number;
                 GroupSpec? closedSpec = epoch > 0 && !host.TryGet(groupId, out _) ? FindDiscardedSpec(groupId) : null;
                 LogQuarantined(groupId, await host.QuarantineAsync(groupId, epoch, closedSpec, cancellationToken));

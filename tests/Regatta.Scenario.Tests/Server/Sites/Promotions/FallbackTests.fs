@@ -70,6 +70,7 @@ let private fallsBack =
             do! waitForValue "yesterday" (asia :: us)
             let! next = us.Head.Put("key", "tomorrow")
             Expect.isGreaterThan next lost "the next revision, although the restore was ahead of the clock"
+            Expect.isFalse (us.Head.Log.Contains "moved to quarantine") "the empty new table is kept, and would hold up every purge"
 
             do! eu.Start()
             do! waitForValue "tomorrow" [ eu; asia ]
