@@ -157,7 +157,8 @@ public sealed partial class NodeDirectory
         if (names.Any(static name => name is "log" or "tables"))
             throw new StorageCorruptionException(
                 $"{IdentityPath(root)} is missing, but {root} holds a node's data: restore node.json from a copy, "
-                    + "or give the node an empty data directory.");
+                    + "or give the node an empty data directory. The only node of a leader site would then begin a new history, so "
+                    + "promote another site or restore a backup instead.");
         if (unexpectedName is not null)
             throw new StorageRefusedException(
                 $"{root} is not a data directory and not empty (it holds {unexpectedName}): choose an empty directory.");
