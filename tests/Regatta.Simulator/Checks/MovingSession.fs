@@ -1,8 +1,11 @@
 namespace Regatta.Simulator
 
+open System
+open System.Collections.Generic
 open System.Threading.Tasks
 open Grpc.Core
 open Regatta.Chaos.Operators
+open Regatta.Core
 open Regatta.Protocol
 open Regatta.Testing.Simulation
 
@@ -23,6 +26,9 @@ type MovingSession(fleet: Fleet, oracle: Oracle, table: string) =
     let mutable token = ""
     let mutable position: Commit option = None
     let mutable servedAt = -infinity
+
+    /// The epochs of the nodes that have served it. A read that overlaps a promotion can get the old revision with the new epoch.
+    let met = HashSet<SiteEpoch>()
 
     let tokenIn (trailers: Metadata) = trailers.GetValue "regatta-session" |> Option.ofObj |> Option.defaultValue token
     let fail check (node: Node) (text: string) = journal.Fail(check, $"at %.3f{journal.Seconds} s {name} at {node.Name} {text}")
@@ -74,9 +80,10 @@ type MovingSession(fleet: Fleet, oracle: Oracle, table: string) =
 
     /// Whether the node follows the latest leader site, which has all that the session has seen.
     let merelyLags (node: Node) (seen: Commit) =
-        let isFollowing = node.Epoch = System.Nullable oracle.LatestEpoch && not (oracle.HasIncident [ DisksRestored; RivalEpochs ])
+        let isFollowing = node.Epoch = Nullable oracle.LatestEpoch && not (oracle.HasIncident [ DisksRestored; RivalEpochs ])
         let isKept (led: Commit) = led.State.Incarnation = seen.State.Incarnation && led.Contains seen
-        isFollowing && lineage.At(oracle.Leader, table) |> Option.exists isKept
+        let hasMetLater = met |> Seq.exists (fun epoch -> epoch.CompareTo oracle.LatestEpoch > 0)
+        isFollowing && not hasMetLater && lineage.At(oracle.Leader, table) |> Option.exists isKept
 
     /// A fast machine's timers end a call before its time of day reaches the deadline, which can use up the node's margin for the error.
     let mustAnswer (node: Node) (began: float) = oracle.UpSince node.Site < began && node.Machine.ClockRate <= 1.0
@@ -88,12 +95,15 @@ type MovingSession(fleet: Fleet, oracle: Oracle, table: string) =
 
             try
                 let! revision, trailers = send node isWrite
+                if journal.IsVerbose then journal.Log $"{name} gets revision {revision} from {node.Name}"
                 position |> Option.iter (checkReply node began revision)
                 token <- tokenIn trailers
                 position <- lineage.Find(table, revision)
                 servedAt <- began
+                met.Add(node.Epoch.GetValueOrDefault()) |> ignore
             with :? RpcException as error ->
                 let says (text: string) = error.Status.Detail.Contains text
+                if journal.IsVerbose then journal.Log $"{name} is refused by {node.Name}: {error.Status.Detail}"
 
                 if says "start a new session" then
                     position |> Option.iter (checkRestart node)
