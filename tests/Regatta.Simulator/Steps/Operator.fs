@@ -71,9 +71,10 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
             let! outcome = run advice.At $"{advice.Command} --yes"
 
             // A table can heal between the advice and the command. The refusal counts unless `status` has dropped the advice, too.
+            // Advice with a context is for another site: after a rebuild, the last report of the former one has the same name.
             if outcome.Errors.Contains "there is nothing to adopt" then
                 let! later = status advice.At
-                if later.Messages |> List.exists _.Contains($"{advice.Command} ") then followed.Trigger(advice, outcome)
+                if later.Messages |> List.exists _.Contains($"{advice.Command} --dry-run`") then followed.Trigger(advice, outcome)
             else
                 followed.Trigger(advice, outcome)
 
