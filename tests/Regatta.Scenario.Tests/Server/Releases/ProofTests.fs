@@ -169,8 +169,14 @@ let private afterBreaks =
             let! read =
                 V1.KV.KVClient(lab.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "pay"), withTestTimeout ())
 
+            do! untilPrints "Healthy" (fun () -> lab.Run "status")
+
+            // After the first promotion, status rightly reports the interrupted release.
             for next in [ lab; leader; lab ] do
-                do! untilPrints "Healthy" (fun () -> next.Run "status")
+                for table in [ "default"; "default@draft"; "default@canary"; "default@world" ] do
+                    let read () = next.Run $"kv get pay -t {table} --consistency global"
+                    do! eventually $"the site has caught up in {table}" (fun outcome -> outcome.Code = 0 || outcome.Code = 3) read
+
                 do! next.Run "site promote --force --yes" |> succeeds
 
             do! lab |> waitForStatus "interrupted"
