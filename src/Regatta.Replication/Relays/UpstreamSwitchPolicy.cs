@@ -78,7 +78,7 @@ public sealed class UpstreamSwitchPolicy(TimeSpan margin)
         // much fresher than ours.
         TimeSpan maxStaleness = best.Values.DefaultIfEmpty().Min() + margin;
         best = best.Where(table => table.Value <= maxStaleness || table.Value + margin < local.StalenessOf(table.Key)).ToDictionary();
-        int freshest = usable.MinBy(index => (LaggingTables(index, margin).Length, candidates[index].PreferenceRank));
+        int freshest = usable.MinBy(index => (LaggingTables(index, margin).Length, Rank(index)));
         if (current < 0)
             return (freshest, TimeSpan.Zero);
 
@@ -88,11 +88,18 @@ public sealed class UpstreamSwitchPolicy(TimeSpan margin)
         int[] preferred =
             [.. usable.Where(index => candidates[index].PreferenceRank < candidates[current].PreferenceRank
                 && LaggingTables(index, margin / 2).Length <= lagging.Length)];
-        return preferred.Length > 0 ? (preferred.MinBy(index => candidates[index].PreferenceRank), _failbackDelay) : null;
+        return preferred.Length > 0 ? (preferred.MinBy(Rank), _failbackDelay) : null;
+
+        (int Preference, bool IsSlow) Rank(int index) =>
+            (candidates[index].PreferenceRank, usable.Any(other => IsMuchSlower(candidates[index], candidates[other])));
 
         long[] LaggingTables(int index, TimeSpan threshold) =>
             [.. best.Keys.Where(table => candidates[index].Offer.StalenessOf(table) > best[table] + threshold)];
     }
+
+    /// <summary>A node with a thin link has fresh tables from its peers, but cannot pass them on. Its slow answer shows that.</summary>
+    private bool IsMuchSlower(UpstreamCandidate candidate, UpstreamCandidate other) =>
+        candidate.PreferenceRank == other.PreferenceRank && candidate.Offer.Latency > other.Offer.Latency + (margin / 8);
 
     /// <summary>
     /// Whether an upstream is worth considering. It is ruled out if it offers no tables. It is also ruled out if it is ahead of this node

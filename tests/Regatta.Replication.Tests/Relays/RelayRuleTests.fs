@@ -46,6 +46,17 @@ let private choices =
       "does not return to one that nearly lags", simulateMove [ 0. ] 1 [ offer [ 1.5 ]; offer [ 0. ] ], None ]
     |> List.map (fun (name, actual, expected) -> test $"a node {name}" { Expect.equal actual expected "candidate and second" })
 
+let private slowNode =
+    test "a node that returns to a relay passes over a node of it that answers much more slowly" {
+        let returnsTo (latency: float) =
+            let choice = UpstreamSwitchPolicy(seconds 2.)
+            let first = UpstreamOffer((offer [ 0. ]).StalenessByGroup, Latency = seconds latency)
+            let candidates = [ UpstreamCandidate(0, first); UpstreamCandidate(0, offer [ 0. ]); UpstreamCandidate(1, offer [ 0. ]) ]
+            choice.Choose(offer [ 0. ], candidates, 2, seconds 0., seconds 2.).Value
+
+        Expect.equal (returnsTo 0.1, returnsTo 0.5) (0, 1) "the candidates"
+    }
+
 let private flapping =
     test "a node waits longer each time before it returns to a relay that fails under its load" {
         let choice = UpstreamSwitchPolicy(seconds 2.)
@@ -96,4 +107,4 @@ let private verdicts =
         Expect.equal other [ true; false; false ] "the relay has an earlier incarnation, the same, a later one"
     }
 
-let tests = testList "rules of relays" (flapping :: serving :: verdicts :: choices)
+let tests = testList "rules of relays" (slowNode :: flapping :: serving :: verdicts :: choices)
