@@ -39,7 +39,7 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
 
         ignore (Leadership(fleet, oracle), EpochTrace(fleet, oracle))
         Replicas.monitor fleet oracle
-        Fallbacks.monitor fleet
+        Fallbacks.monitor fleet oracle
         operator.Followed.Add(Convergence.checkAdvice fleet oracle)
         do! fleet.Bootstrap()
 

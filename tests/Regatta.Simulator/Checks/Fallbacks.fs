@@ -23,7 +23,7 @@ let private findServedGroup (fleet: Fleet) (site: Site) (table: string) =
     }
 
 /// A site that serves a table before and after its forced promotion must not be told to give that table up.
-let private checkPromotion (fleet: Fleet) (command: Invocation) (table: string) =
+let private checkPromotion (fleet: Fleet) (command: Invocation) (table: string) (mayBeDeleted: string -> bool) =
     let before = findServedGroup fleet command.Site table
 
     let checkRefusal (errors: string) =
@@ -31,17 +31,22 @@ let private checkPromotion (fleet: Fleet) (command: Invocation) (table: string) 
             let! after = findServedGroup fleet command.Site table
             let! earlier = before
 
-            if after.IsSome && after = earlier then
+            if after.IsSome && after = earlier && not (mayBeDeleted table) then
                 fleet.Journal.Fail("fallback", $"{command.Site.Name} serves {table}, but is told to give it up: {errors}")
         }
 
     command.OnExit(fun outcome ->
         if outcome.Errors.Contains $"table {table} is missing: neither this site" then checkRefusal outcome.Errors |> ignore)
 
-let monitor (fleet: Fleet) =
-    fleet.Commands
-    |> Event.filter _.IsForcedPromotion
-    |> Event.add (fun command -> List.iter (checkPromotion fleet command) Layout.tables)
+/// A site can still serve a table that was deleted since the sites last agreed. No promotion may fall back to that one.
+let monitor (fleet: Fleet) (oracle: Oracle) =
+    let deletedAt = Collections.Generic.Dictionary<string, float>()
+    let mayBeDeleted table = deletedAt.TryFind table |> Option.exists (fun time -> oracle.AgreementAfter time = fleet.Journal.Seconds)
+
+    fleet.Commands.Add(fun command ->
+        for table in Layout.tables do
+            if command.Line.StartsWith $"table delete {table} " then deletedAt[table] <- fleet.Journal.Seconds
+            if command.IsForcedPromotion then checkPromotion fleet command table mayBeDeleted)
 
 /// Describes a restore or replacement that began before the latest promotion, and that the leader site's catalogue still lists.
 let findHalfDone (fleet: Fleet) (oracle: Oracle) =
