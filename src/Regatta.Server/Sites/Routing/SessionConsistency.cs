@@ -228,6 +228,18 @@ internal sealed class SessionConsistency(
         return (latestBreak > 0 && seen.Revision >= latestBreak) || !catalogue.Recovery.MayContain(seen.Epoch, seen.Revision);
     }
 
+    /// <summary>
+    /// Whether the session has seen another table with this incarnation number. A leader site that starts from older copies of its disks
+    /// can use the number of a lost table again. The new table then starts above the session's revision.
+    /// </summary>
+    private bool IsFromLostTable(in SeenTable seen, ServedTable table)
+    {
+        if (seen.Revision == 0 || seen.Revision >= table.Group.Reader.Break.Revision)
+            return false;
+        // A node that had the lost table keeps its ServedTable, so only the catalogue has the new first revision.
+        return catalogue.Find(table.Name) is { } entry && entry.IncarnationNumber == seen.Number && seen.Revision < entry.FirstRevision;
+    }
+
     /// <summary>Whether the session has seen a recovery that this node has not. The node must then neither serve nor restart it.</summary>
     private bool HasMissedRecovery(ByteString name, SessionToken session)
     {
@@ -301,7 +313,8 @@ internal sealed class SessionConsistency(
         bool isSessionRevision = seen?.Revision == revision;
         // The follower site has checked the epoch of a forwarded call. If it runs 1.0.0-rc.2, it does not send one.
         bool isOutranked = isSessionRevision && !call.IsFromSite && IsFromOutrankedHistory(seen!.Value, source);
-        string? reason = isOutranked || reader.MayHaveDiscarded(revision)
+        bool isFromLostTable = isSessionRevision && choice is null && IsFromLostTable(seen!.Value, table);
+        string? reason = isOutranked || isFromLostTable || reader.MayHaveDiscarded(revision)
             ? $"revision {revision} may have been discarded in a history break (for example, a forced promotion): "
                 + $"the table continues at revision {reader.Break.Revision}"
             : choice?.IsFromOtherRing(revision) == true ? $"revision {revision} is from another ring, and "
