@@ -81,6 +81,12 @@ internal sealed class ReadScheduler(int maxConcurrency)
     public ValueTask RunAsync(Func<long, bool> advance, bool isLarge, CancellationToken cancellationToken) =>
         RunAsync(advance, isLarge, reservation: null, cancellationToken);
 
+    /// <summary>
+    /// Waits after the long reads, and after all work that the thread pool has queued. The caller may then work for about a millisecond.
+    /// However many callers wait, they add only a few items to the thread pool's queue.
+    /// </summary>
+    public ValueTask WaitForTurnAsync(CancellationToken cancellationToken) => RunAsync(static _ => true, isLarge: true, cancellationToken);
+
     /// <summary>Runs a read that collects records and cannot be restarted. It pauses while other reads hold too much memory.</summary>
     public async ValueTask CollectAsync(Func<long, bool> advance, bool isLarge, CancellationToken cancellationToken)
     {

@@ -11,13 +11,13 @@ namespace Regatta.Server.Kv.Watches;
 /// Manages the watches of one table on this node (guarantee G8). Watches that have caught up share one changelog reader, which decodes each
 /// new revision once and delivers its events to the matching watches. The reader runs only while it has watches. Thread-safe.
 /// </summary>
-internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncDisposable
+internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, TimeProvider time) : IAsyncDisposable
 {
     private static readonly TimeSpan RevisionRewindCheckInterval = TimeSpan.FromSeconds(1);
 
     private const int PageBytes = 256 << 10;
 
-    // If a revision contains more events than this, the shared changelog reader does not deliver it. Each watch reads it on its own.
+    // If a revision contains more events than this, the shared changelog reader does not deliver it. The watches catch up instead.
     private const int MaxSharedEventsPerRevision = 4096;
 
     private readonly Lock _gate = new();
@@ -31,6 +31,7 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
     private readonly List<WatchEvent> _revisionEvents = [];
     private RevisionEventDecoder _decoder = new(null);
     private Task _changelogTailTask = Task.CompletedTask;
+    private CatchUpScanner? _scanner;
     private bool _isRunning;
     private bool _isDisposed;
 
@@ -51,6 +52,7 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
     public async ValueTask DisposeAsync()
     {
         Task tail;
+        CatchUpScanner scanner = Scanner;
         lock (_gate)
         {
             _isDisposed = true;
@@ -59,8 +61,19 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
         }
 
         await _stopping.CancelAsync().ConfigureAwait(false);
-        await tail.ConfigureAwait(false);
+        await Task.WhenAll(tail, scanner.Completion).ConfigureAwait(false);
         _stopping.Dispose();
+    }
+
+    internal CatchUpOptions CatchUp => catchUp;
+
+    internal CatchUpScanner Scanner
+    {
+        get
+        {
+            lock (_gate)
+                return _scanner ??= new CatchUpScanner(this, catchUp, time, _stopping.Token);
+        }
     }
 
     /// <summary>The revision of the table's latest history break, or 0 if there is none. A watch cannot continue across a break.</summary>
@@ -261,7 +274,7 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
                     // This revision is too large to share, so each watch must read it on its own. Stop the shared reader before releasing
                     // the lock, or a watch could join in mid-revision and miss the first events.
                     _toDetach.AddRange(AllWatches());
-                    DetachMarkedWatches();
+                    DetachMarkedWatches(haveEvents: false);
                     return _isRunning = false;
                 }
 
@@ -303,7 +316,7 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
         // differ.
         if (_awaitingHistoryCheck.Count > 0)
             _toDetach.AddRange(_awaitingHistoryCheck.Where(watch => watch.NextRevision <= _decoder.Revision));
-        DetachMarkedWatches();
+        DetachMarkedWatches(haveEvents: false);
         foreach (WatchEvent change in _revisionEvents)
         {
             _groupsByKeyRange.FindContaining(change.Key.Span, _matchingGroups);
@@ -319,15 +332,15 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
         foreach (WatchGroup watches in _groupsWithEvents)
             watches.Dispatch(_toDetach);
         _groupsWithEvents.Clear();
-        DetachMarkedWatches();
+        DetachMarkedWatches(haveEvents: true);
     }
 
     /// <summary>Removes the watches in <see cref="_toDetach"/> from the shared reader. Each then reads the changelog on its own.</summary>
-    private void DetachMarkedWatches()
+    private void DetachMarkedWatches(bool haveEvents)
     {
         foreach (Watch watch in _toDetach)
         {
-            watch.MarkUnsynced(_decoder);
+            watch.MarkUnsynced(_decoder, haveEvents);
             Remove(watch);
         }
 

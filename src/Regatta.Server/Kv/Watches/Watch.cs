@@ -6,15 +6,18 @@ using Regatta.Storage;
 namespace Regatta.Server.Kv.Watches;
 
 /// <summary>
-/// A watch on a key range of a table. It first catches up by reading the changelog, one page per call of <see cref="Next"/>. After that,
+/// A watch on a key range of a table. It first catches up from the changelog, with the help of a <see cref="CatchUpScanner"/>. After that,
 /// <see cref="TableWatches"/> pushes new events into its queue. If the queue overflows, the watch goes back to reading the changelog. A
 /// slow client therefore uses little memory, delays no one, and misses no event that is still in the changelog.
 /// </summary>
 /// <remarks><see cref="Next"/> must not be called concurrently. All other members are thread-safe.</remarks>
-internal sealed class Watch
+internal sealed partial class Watch
 {
     private const int MaxQueuedBatches = 1024;
     private const int ChangelogPageBytes = 64 << 10;
+
+    // A read of this many bytes returns exactly one record.
+    private const int OneRecord = 1;
 
     // Small queued batches are merged into one message of up to this size. The merged batch must be serialized again, but that is cheaper
     // than sending several messages.
@@ -112,8 +115,8 @@ internal sealed class Watch
         Math.Max(_leftoverEvents is null ? 0 : _leftoverBufferBytes, _decoder.RetainedBytes) + (_previousValueReader?.CachedBytes ?? 0)
             is > 2 * MaxBytesWithPrevious and var bytes ? bytes : 0;
 
-    /// <summary>Used by <see cref="TableWatches"/> while holding its lock.</summary>
-    internal bool IsClosed { get; set; }
+    /// <summary>Set by <see cref="TableWatches"/> while holding its lock.</summary>
+    internal bool IsClosed { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary><see cref="TableWatches"/> reads this while holding its own lock.</summary>
     internal long NextRevision => Volatile.Read(ref _nextRevision);
@@ -183,6 +186,7 @@ internal sealed class Watch
         long sentCount = _lastBatchStart.Revision == first.Number ? _lastBatchStart.EventCount : 0;
         Watch restarted = new(_tableWatches, new WatchSubscription(Keys, _previousValueReader is not null), new WatchStart(
             first.Number, sentCount, first.PreviousChain), _onReady);
+        restarted._readsNextPageAlone = true;
         lock (_gate)
             (restarted._isProgressDue, restarted._minProgressRevision) = (_isProgressDue, _minProgressRevision);
         return restarted;
@@ -211,6 +215,8 @@ internal sealed class Watch
 
             if (_endReason is { } end)
                 return new WatchItem.Ended(end);
+            if (_isAwaitingScan)
+                return null;
             isSynced = _isSynced;
         }
 
@@ -319,7 +325,10 @@ internal sealed class Watch
         {
             for (int pages = 0; pages < MaxPagesPerCall; pages++)
             {
-                ChangelogRead page = ReadPage();
+                int maxBytes = PlanRead();
+                if (maxBytes == 0)
+                    return null;
+                ChangelogRead page = OpenChangelog().Read(maxBytes);
                 // Check for a history break after the read, because the read itself might have crossed one.
                 if (_tableWatches.HistoryBreakRevision is var breakRevision && _nextRevision < breakRevision
                     && page is not ChangelogRead.Compacted)
@@ -328,7 +337,7 @@ internal sealed class Watch
                 {
                     case ChangelogRead.Records { Items: [var first, ..] } when !_decoder.ContinuesHistory(first):
                         return EndWith(HistoryMismatch());
-                    case ChangelogRead.Records { Items: var records } when DecodeEvents(records) is { } events:
+                    case ChangelogRead.Records { Items: var records } when DecodeEvents(records, maxBytes) is { } events:
                         // Try to switch from reading the changelog to having TableWatches push the events. Do not wait for the end of the
                         // changelog, because under steady writes the watch might never reach it.
                         if (_decoder.IsRevisionComplete
@@ -369,7 +378,7 @@ internal sealed class Watch
         }
     }
 
-    private ChangelogRead ReadPage()
+    private IChangeReader OpenChangelog()
     {
         if (_changelogReader is null)
         {
@@ -377,7 +386,7 @@ internal sealed class Watch
             _decoder = new RevisionEventDecoder(_previousChain);
         }
 
-        return _changelogReader.Read(ChangelogPageBytes);
+        return _changelogReader;
     }
 
     /// <summary>
@@ -386,7 +395,7 @@ internal sealed class Watch
     /// </summary>
     private WatchEndReason HistoryMismatch() => _isHistoryVerified ? new WatchEndReason.Replaced() : new WatchEndReason.OtherHistory();
 
-    private WatchItem.Events? DecodeEvents(ImmutableArray<StoredChange> records)
+    private WatchItem.Events? DecodeEvents(ImmutableArray<StoredChange> records, int maxBytes)
     {
         List<WatchEvent> decoded = [];
         foreach (StoredChange record in records)
@@ -395,6 +404,8 @@ internal sealed class Watch
         if (_decoder.IsRevisionComplete)
             (_nextRevision, _previousChain) = (_decoder.Revision + 1, _decoder.Chain);
         ImmutableArray<WatchEvent> matching = [.. decoded.Where(ShouldDeliver)];
+        if (maxBytes != OneRecord)
+            _readsNextPageAlone = !matching.IsEmpty && matching.Length * ScanResult.DenseRatio >= decoded.Count;
         // Copy a small part of a large record, or the events would keep all of it in memory.
         if (records[0].Record.Length is > ChangelogPageBytes and var length
             && matching.Sum(static change => (long)change.MemoryBytes) < length / 2)
@@ -439,12 +450,14 @@ internal sealed class Watch
         lock (_gate)
         {
             _isSynced = true;
+            _isAwaitingScan = false;
+            _scanResult = null;
             if (_isProgressDue)
                 ScheduleLocked();
         }
     }
 
-    /// <summary>Called by <see cref="TableWatches"/> while holding its lock.</summary>
+    /// <summary>Whether the first record of a revision continues the history that the watch has seen.</summary>
     internal bool IsContinuedBy(StoredChange record)
     {
         lock (_gate)
@@ -479,7 +492,8 @@ internal sealed class Watch
     /// first queued event, or at the shared reader's revision if the queue was empty. Called by <see cref="TableWatches"/> while holding
     /// its lock.
     /// </summary>
-    internal void MarkUnsynced(RevisionEventDecoder decoder)
+    /// <param name="hasEvents">Whether the revision at which the watch resumes is known to have events for it.</param>
+    internal void MarkUnsynced(RevisionEventDecoder decoder, bool hasEvents)
     {
         lock (_gate)
         {
@@ -490,6 +504,7 @@ internal sealed class Watch
             if (revision > _nextRevision || (revision == _nextRevision && _previousChain is null))
                 (_nextRevision, _previousChain) = (revision, previousChain);
             _isSynced = false;
+            _readsNextPageAlone = hasEvents;
             _undeliveredBatches.Clear();
             ScheduleLocked();
         }

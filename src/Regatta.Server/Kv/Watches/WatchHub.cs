@@ -9,6 +9,7 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Events;
 using Regatta.Server.Kv.Readers;
+using Regatta.Server.Kv.Reads;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Staleness;
@@ -20,7 +21,8 @@ namespace Regatta.Server.Kv.Watches;
 /// <summary>Opens, authorizes and limits this node's watches, with one <c>TableWatches</c> per watched table. Thread-safe.</summary>
 internal sealed class WatchHub(
     ServedTables tables, RingAlias alias, ReleaseFeedbackCollector feedback, Authorizer access, TableCatalogue catalogue,
-    SiteLeadership leadership, ReadFreshnessGate freshness, WatchStartCheck startCheck, ServerOptions options, TimeProvider time)
+    SiteLeadership leadership, ReadFreshnessGate freshness, WatchStartCheck startCheck, ReadScheduler scheduler, ServerOptions options,
+    TimeProvider time)
     : IAsyncDisposable
 {
     public const string ReadAgainHint = "read the table again, then watch from that read's revision + 1";
@@ -31,6 +33,8 @@ internal sealed class WatchHub(
 
     /// <summary>The maximum total size, in bytes, of one revision's events when they must be sent in a single message.</summary>
     public long MaxRevisionBytes => Math.Min(256 << 20, options.HeapBytes / 12);
+
+    public CatchUpOptions CatchUp { get; } = new(scheduler.WaitForTurnAsync);
 
     public WatchBufferBudget BufferBudget { get; } = new(options.HeapBytes / 6);
 
@@ -285,6 +289,6 @@ internal sealed class WatchHub(
                 _watchesByGroup.TryRemove(deleted, out _);
         }
 
-        return _watchesByGroup.GetOrAdd(table.Group, static (group, clock) => new TableWatches(group, clock), time);
+        return _watchesByGroup.GetOrAdd(table.Group, group => new TableWatches(group, CatchUp, time));
     }
 }

@@ -8,6 +8,8 @@ internal sealed partial class WatchStream
 {
     private async ValueTask WriteNextAsync(OpenWatch watch, CancellationToken cancellationToken)
     {
+        if (watch.Watch.IsCatchingUp)
+            await hub.CatchUp.WaitForTurn(cancellationToken);
         // Events from the small in-memory queue need no reservation.
         if (!watch.Watch.ReadsFromQueue)
             await _replyMemory.ReserveForReadAsync(cancellationToken);

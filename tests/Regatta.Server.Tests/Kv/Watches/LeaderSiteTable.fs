@@ -40,6 +40,12 @@ type LeaderSiteTable private (random: Random, incarnation: Core.Incarnation, sta
     /// Happens after each read of the changelog with the keys that range deletes removed, before its reader gets on.
     member val AfterRead: unit -> unit = ignore with get, set
 
+    /// The changelog records that all readers have read.
+    member val RecordsRead = 0 with get, set
+
+    /// The revision that the table reports for its latest history break.
+    member val BreakRevision = 0L with get, set
+
     /// The first revision that is still in the changelog.
     member val Oldest = 1L with get, set
 
@@ -76,6 +82,8 @@ type LeaderSiteTable private (random: Random, incarnation: Core.Incarnation, sta
         let rnd = Rnd(uint64 (random.NextInt64()))
         table.Apply((Gen.sampleWithSeed rnd 50 1 (Spec.Generate.command state))[0])
 
+    member table.Put(key: string) = table.Apply(Spec.Command.Put { Key = Spec.Bytes.OfText key; Value = Spec.Bytes.Empty; PrevKv = false })
+
     /// Puts so many keys in one revision, or deletes a range of them if they are there.
     member table.WriteMany(count: int) =
         let struct (state, _, _) = states[states.Count - 1]
@@ -110,6 +118,7 @@ type LeaderSiteTable private (random: Random, incarnation: Core.Incarnation, sta
     interface Core.ITableReader with
         member _.Revision = reader.Revision
         member _.Epoch = reader.Epoch
+        member table.Break = Core.HistoryBreak(Revision = table.BreakRevision)
         member _.Get(key, withValue) = reader.Get(key, withValue)
         member _.OpenView() = reader.OpenView()
 
@@ -135,7 +144,9 @@ type LeaderSiteTable private (random: Random, incarnation: Core.Incarnation, sta
                         let read = changes.Read maxBytes
 
                         match read with
-                        | :? Core.ChangelogRead.Records as records -> next.Value <- records.Items[records.Items.Length - 1].Revision + 1L
+                        | :? Core.ChangelogRead.Records as records ->
+                            next.Value <- records.Items[records.Items.Length - 1].Revision + 1L
+                            table.RecordsRead <- table.RecordsRead + records.Items.Length
                         | _ -> ()
 
                         if parts >= Core.ChangeParts.WithRemovedKeys then table.AfterRead()

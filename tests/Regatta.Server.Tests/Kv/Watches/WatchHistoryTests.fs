@@ -87,7 +87,7 @@ let tests =
                   for seed in Seed.current .. Seed.current + 49 do
                       let table, fork = forked seed
                       let differs = [ 1L .. 20L ] |> List.find (fun at -> snd (fork.At at) <> snd (table.At at))
-                      let watches = TableWatches(fork, fork.Time)
+                      let watches = TableWatches(fork, Turns.WithoutScans, fork.Time)
 
                       for start in 2L .. 20L do
                           let watch = watches.Watch(everything, WatchStart(start, 0L, Nullable(snd (table.At(start - 1L)))), ignore)
@@ -111,7 +111,7 @@ let tests =
                           let table, fork = forked seed
                           // Without a changelog, too.
                           if seed % 2 = 0 then fork.Oldest <- fork.Revision + 1L
-                          let watches = TableWatches(fork, fork.Time)
+                          let watches = TableWatches(fork, Turns.WithoutScans, fork.Time)
                           let follow start (knownChain: Core.ChainHash) = follow watches false start (Nullable knownChain)
                           let wrong = follow 21L (snd (table.At 20L))
                           let right = follow 21L (snd (fork.At 20L))
@@ -135,7 +135,7 @@ let tests =
                       for seed in Seed.current .. Seed.current + 9 do
                           let table, fork = forked seed
                           let group = Replaceable table
-                          let watches = TableWatches(group, table.Time)
+                          let watches = TableWatches(group, Turns.WithoutScans, table.Time)
                           let plain = follow watches false 21L (Nullable())
                           let replacing = follow watches true 21L (Nullable())
                           // A watch that has sent nothing yet is bound to no history.
@@ -160,7 +160,7 @@ let tests =
           testCaseTask "a watch stays with the shared reader after its first event, and one that has caught up joins it at once" (fun () ->
               task {
                   let table, _ = forked Seed.current
-                  let watches = TableWatches(table, table.Time)
+                  let watches = TableWatches(table, Turns.WithoutScans, table.Time)
                   let first = follow watches false 21L (Nullable(snd (table.At 20L)))
                   written table 1
                   Expect.isTrue first.ReadsFromQueue "the first revision has proved its history"
@@ -174,7 +174,7 @@ let tests =
               task {
                   let table, fork = forked Seed.current
                   let group = Replaceable table
-                  let watches = TableWatches(group, table.Time)
+                  let watches = TableWatches(group, Turns.WithoutScans, table.Time)
                   let oldWatch = watches.Watch(everything, WatchStart(1L, 0L, Nullable()), ignore)
                   oldWatch.Start()
 
@@ -194,7 +194,7 @@ let tests =
               task {
                   let table, _ = forked Seed.current
                   let group = Replaceable table
-                  let watches = TableWatches(group, table.Time)
+                  let watches = TableWatches(group, Turns.WithoutScans, table.Time)
                   let oldWatch = follow watches false 21L (Nullable())
                   let restored = table.Restore 10L
                   group.Table <- restored
@@ -210,7 +210,7 @@ let tests =
           testCaseTask "a watch with a future start does not prevent others from being fed, and does not go back itself" (fun () ->
               task {
                   let table, _ = forked Seed.current
-                  let watches = TableWatches(table, table.Time)
+                  let watches = TableWatches(table, Turns.WithoutScans, table.Time)
                   let futureWatch = follow watches false 1_000L (Nullable())
                   let near = follow watches false 21L (Nullable())
                   near.RequestProgress()

@@ -125,7 +125,18 @@ let private run seed =
     task {
         let random = Random seed
         let table = LeaderSiteTable(random, Core.Incarnation(Guid(Array.init 16 byte), 1L))
-        let watches = TableWatches(table, table.Time)
+        let turns = Turns table
+        let pick (choices: 'a list) = List.randomChoiceWith random choices
+
+        let options =
+            CatchUpOptions(
+                turns.Options.WaitForTurn,
+                MaxSoloBytes = pick [ 0L; 0L; 300L; turns.Options.MaxSoloBytes ],
+                MaxScanBytes = pick [ 1L; 500L; turns.Options.MaxScanBytes ],
+                MaxMatches = pick [ 1; 3; turns.Options.MaxMatches ]
+            )
+
+        let watches = TableWatches(table, options, table.Time)
         // Others write between a reader's look and its next step.
         let large = ref 0
 
@@ -155,6 +166,7 @@ let private run seed =
                 clients.Add(
                     Client(table, watches, Seen.randomRange random, start, random.Next 2 = 0, Nullable(), (fun () -> random.Next 5 > 0))
                 )
+            | draw when draw < 60 -> turns.Step() |> ignore
             | draw when draw < 90 && clients.Count > 0 ->
                 let client = clients[random.Next clients.Count]
                 if client.IsReady then client.Read()
@@ -171,8 +183,8 @@ let private run seed =
         for client in clients do
             client.RequestProgress()
 
-            while client.IsReady do
-                client.Read()
+            while client.IsReady || turns.Step() do
+                if client.IsReady then client.Read()
 
         for client in clients do
             match client.Ended with
@@ -232,4 +244,5 @@ let tests =
               })
           |> Tier.medium
 
+          CatchUpTests.tests
           WatchHistoryTests.tests ]
