@@ -19,7 +19,7 @@ internal sealed record CompareOptions
           --go-regatta PATH   Go Regatta, for the part of that name.
           --nats PATH         nats-server: adds its key-value store with a mirror to the part quiet.
           --secure            TLS on all ports and access rules, on both sides. For puts, gets, tables, latency and quiet; not for NATS.
-          --only PART,...     puts, gets, tables, watches, locks, leases, latency, idle, large, quiet, go-regatta. [all]
+          --only PART,...     puts, gets, tables, watches, locks, leases, crowds, restart, latency, idle, large, quiet, go-regatta. [all]
           --pairs N           Runs of each load on each side. [5]
           --seconds S         Duration of a run. [5]
           --warmup S          Load before the first run. A build that is not native needs 10 for its JIT. [2]

@@ -45,6 +45,8 @@ internal sealed partial class Comparison(CompareOptions options, string peerName
             ["watches"] = () => WithSitesAsync(etcdApi, WatchesAsync),
             ["locks"] = () => WithSitesAsync(etcdApi, LocksAsync),
             ["leases"] = () => WithSitesAsync(etcdApi, LeasesAsync),
+            ["crowds"] = () => WithSitesAsync(etcdApi with { Nodes = 1 }, CrowdsAsync),
+            ["restart"] = () => WithSitesAsync(etcdApi, RestartAsync),
             ["latency"] = () => WithSitesAsync(new(), LatencyAsync),
             ["idle"] = IdleTablesAsync,
             ["large"] = LargeTableAsync,

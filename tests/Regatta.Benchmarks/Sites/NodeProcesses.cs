@@ -50,13 +50,10 @@ internal abstract class NodeProcesses : IAsyncDisposable
         int.Parse(await RunAsync("sh", "-c", "du -sm \"$0\" 2>/dev/null | cut -f1", Directory), CultureInfo.InvariantCulture);
 
     /// <summary>Kills a node, and starts it again with an empty log.</summary>
-    public async Task RestartAsync(int node)
-    {
-        using Process old = _nodes[node];
-        old.Kill();
-        await old.WaitForExitAsync();
-        _nodes[node] = Process.Start(old.StartInfo)!;
-    }
+    public Task RestartAsync(int node) => RestartAsync(node, "-KILL");
+
+    /// <summary>Like <see cref="RestartAsync(int)"/>, but asks the node to stop.</summary>
+    public Task RestartInOrderAsync(int node) => RestartAsync(node, "-TERM");
 
     public virtual async ValueTask DisposeAsync()
     {
@@ -90,6 +87,14 @@ internal abstract class NodeProcesses : IAsyncDisposable
         string script = $"exec nice -n {niceness} env \"$@\" >{_nodes.Count}.log 2>&1";
         _nodes.Add(Process.Start(
             new ProcessStartInfo("sh", ["-c", script, "sh", .. environment, Program, .. arguments]) { WorkingDirectory = Directory })!);
+    }
+
+    private async Task RestartAsync(int node, string signal)
+    {
+        using Process old = _nodes[node];
+        await RunAsync("sh", "-c", $"kill {signal} {old.Id}");
+        await old.WaitForExitAsync();
+        _nodes[node] = Process.Start(old.StartInfo)!;
     }
 
     /// <summary>Repeats a call until a node answers it.</summary>

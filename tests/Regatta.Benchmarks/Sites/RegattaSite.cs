@@ -54,6 +54,8 @@ internal sealed class RegattaSite : Site
 
     public IEnumerable<string> DataDirectories => Enumerable.Range(0, _peers.Count).Select(node => $"{Directory}/{node}");
 
+    public override ImmutableArray<IPEndPoint> EtcdEndpoints => [.. _extraEndpoints];
+
     public Uri ReplicationAddress => new($"{Scheme}://{_replication[0]}");
 
     /// <summary>The name of a table of <see cref="PrepareSpreadLoadAsync"/>.</summary>

@@ -1,3 +1,4 @@
+using System.Collections.Immutable;
 using System.Net;
 using Google.Protobuf;
 using Grpc.Core;
@@ -11,6 +12,9 @@ namespace Regatta.Benchmarks.Sites;
 internal abstract class Site(string program, int nodes, SiteCertificates? tls) : NodeProcesses(program, nodes)
 {
     private bool _hasRules;
+
+    /// <summary>Where each node serves etcd's API.</summary>
+    public virtual ImmutableArray<IPEndPoint> EtcdEndpoints => Endpoints;
 
     protected SiteCertificates? Tls => tls;
 
