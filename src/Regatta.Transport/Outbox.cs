@@ -4,8 +4,8 @@ using System.Text;
 namespace Regatta.Transport;
 
 /// <summary>
-/// Queues the outgoing requests and replies of one connection, and tracks the calls that await a reply. Thread-safe, but only one write
-/// loop may take frames.
+/// Queues the outgoing requests and replies of one connection, and tracks the calls that await a reply. Thread-safe, but only one
+/// writer at a time may take frames.
 /// </summary>
 /// <remarks>
 /// A single lock guards all state. It is held while a frame is copied, so that a call's buffer is never read after the call is cancelled.
@@ -15,14 +15,19 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     /// <summary>Once this many Raft groups have flow-control state, the state of idle groups is dropped.</summary>
     private const int MaxIdleGroups = 1024;
 
+    // One-way messages have a queue of their own, so that Raft's never wait for a backlog of calls. The receiver ignores the number.
+    private const long OneWayGroup = long.MaxValue;
+
     private readonly Lock _gate = new();
     private readonly RoundRobinQueue _sendQueue = new(options.MaxFrameBytes);
     private readonly Dictionary<long, CallAdmission> _admissionByGroup = [];
     private readonly Dictionary<uint, OutgoingCall> _pendingCalls = [];
-    private TaskCompletionSource<bool>? _writerSignal;
     private uint _lastCallId;
     private string? _closeReason;
     private string? _refusalReason;
+
+    /// <summary>Is told about queued frames, with no lock held. Set it before the first call.</summary>
+    public PeerWriter? Writer { get; set; }
 
     /// <summary>The number of pending calls, including cancelled calls whose reply has not arrived yet.</summary>
     public int PendingCallCount
@@ -47,7 +52,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         if (cancellationToken.IsCancellationRequested)
             return Task.FromCanceled<ReadOnlyMemory<byte>>(cancellationToken);
         OutgoingCall call;
-        TaskCompletionSource<bool>? signal;
+        bool hasFrames;
         lock (_gate)
         {
             if ((_closeReason ?? _refusalReason) is { } reason)
@@ -56,11 +61,12 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
             _pendingCalls.Add(call.Id, call);
             if (GetAdmission(group).AdmitOrQueue(call))
                 _sendQueue.Add(call.Message);
-            signal = TakeWriterSignal();
+            hasFrames = !_sendQueue.IsEmpty;
             call.RegisterCancellation(cancellationToken);
         }
 
-        signal?.SetResult(false);
+        if (hasFrames)
+            Writer?.Schedule();
         return call.Task;
     }
 
@@ -76,7 +82,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     /// </summary>
     public void Cancel(OutgoingCall call, CancellationToken cancellationToken)
     {
-        TaskCompletionSource<bool>? signal = null;
+        bool hasFrames = false;
         lock (_gate)
         {
             if (!call.TryMarkCompleted())
@@ -87,51 +93,46 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
             {
                 _pendingCalls.Remove(call.Id);
                 AdmitWaiting(admission);
-                signal = TakeWriterSignal();
+                hasFrames = !_sendQueue.IsEmpty;
             }
         }
 
-        signal?.SetResult(false);
+        if (hasFrames)
+            Writer?.Schedule();
         TransportMetrics.PeerCallsFailed.Add(1);
         call.TrySetCanceled(cancellationToken);
     }
 
     /// <summary>
     /// Sends a one-way message without blocking, or drops it if the connection is down. If the connection is idle, the message is sent at
-    /// once on the caller's thread. It is not delayed for batching, because callers already batch their messages.
+    /// once on the caller's thread. It never waits for the thread pool.
     /// </summary>
-    public void Post(PeerMethod method, ReadOnlyMemory<byte> message) => Reply(FrameKind.Message, 0, 0, method, message);
+    public void Post(PeerMethod method, ReadOnlyMemory<byte> message)
+    {
+        if (TryQueue(new OutgoingMessage(FrameKind.Message, OneWayGroup, 0, method, message, call: null)))
+            Writer?.WriteNow();
+    }
 
     /// <summary>
     /// Queues a reply, or drops it if the connection is down. Replies cannot pile up, because the peer limits its requests in flight.
     /// </summary>
     public void Reply(FrameKind kind, long group, uint id, PeerMethod method, ReadOnlyMemory<byte> body)
     {
-        TaskCompletionSource<bool>? signal;
-        lock (_gate)
-        {
-            if (_closeReason is not null)
-                return;
-            _sendQueue.Add(new OutgoingMessage(kind, group, id, method, body, call: null));
-            signal = TakeWriterSignal();
-        }
-
-        signal?.SetResult(kind == FrameKind.Message);
+        if (TryQueue(new OutgoingMessage(kind, group, id, method, body, call: null)))
+            Writer?.Schedule();
     }
 
     public void SendKeepAlive(FrameKind kind)
     {
-        TaskCompletionSource<bool>? signal;
         lock (_gate)
         {
             if (kind == FrameKind.Ping)
                 _sendQueue.AddPing();
             else
                 _sendQueue.AddPong();
-            signal = TakeWriterSignal();
         }
 
-        signal?.SetResult(false);
+        Writer?.WriteNow();
     }
 
     /// <summary>
@@ -148,17 +149,18 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     {
         OutgoingCall? call;
         bool shouldComplete;
-        TaskCompletionSource<bool>? signal;
+        bool hasFrames;
         lock (_gate)
         {
             if (!_pendingCalls.Remove(id, out call))
                 return;
             shouldComplete = call.TryMarkCompleted();
             Release(call);
-            signal = TakeWriterSignal();
+            hasFrames = !_sendQueue.IsEmpty;
         }
 
-        signal?.SetResult(false);
+        if (hasFrames)
+            Writer?.Schedule();
         if (!shouldComplete)
             return;
         if (kind == FrameKind.Reply)
@@ -168,14 +170,9 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     }
 
     /// <summary>Returns false if there is nothing to write.</summary>
-    /// <param name="ready">
-    /// If there is nothing to write, set to a task that completes when a frame is queued. Awaiting it resumes the caller on the thread that
-    /// queued the frame. A result of true allows the caller to write on that thread; false means that it must yield first.
-    /// </param>
-    public bool TryWrite(IBufferWriter<byte> output, out int bytes, out Task<bool>? ready)
+    public bool TryWrite(IBufferWriter<byte> output, out int bytes)
     {
         bytes = 0;
-        ready = null;
         lock (_gate)
         {
             // Write nothing after Close: the calls have failed, so their callers might be reusing the request buffers.
@@ -188,11 +185,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
                     break;
             }
 
-            if (bytes > 0)
-                return true;
-            _writerSignal ??= new TaskCompletionSource<bool>();
-            ready = _writerSignal.Task;
-            return false;
+            return bytes > 0;
         }
     }
 
@@ -226,6 +219,17 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     {
         TransportMetrics.PeerCallsFailed.Add(1);
         call.TrySetException(cause);
+    }
+
+    private bool TryQueue(OutgoingMessage message)
+    {
+        lock (_gate)
+        {
+            if (_closeReason is not null)
+                return false;
+            _sendQueue.Add(message);
+            return true;
+        }
     }
 
     /// <summary>Marks a call as sent, or forgets it if it was cancelled before its last frame. Call with the lock held.</summary>
@@ -277,10 +281,4 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
 
         return _lastCallId;
     }
-
-    /// <summary>
-    /// Returns the signal that wakes the write loop, or null if the loop is awake or has nothing to write. Call with the lock held, and
-    /// complete the signal after releasing the lock.
-    /// </summary>
-    private TaskCompletionSource<bool>? TakeWriterSignal() => _sendQueue.IsEmpty ? null : Interlocked.Exchange(ref _writerSignal, null);
 }

@@ -1,5 +1,4 @@
 using System.Buffers;
-using System.IO.Pipelines;
 using System.Net;
 
 namespace Regatta.Transport;
@@ -8,9 +7,13 @@ namespace Regatta.Transport;
 /// Runs the read, write and keepalive loops of an established connection to another node. Any thread may send RPCs or call
 /// <see cref="Close"/>.
 /// </summary>
+/// <remarks>
+/// The read and write loops have their own threads, so that Raft's messages pass while clients' work fills the thread pool (decision 0105).
+/// </remarks>
 internal sealed class PeerConnection : IDisposable
 {
-    private const int MaxUnflushedBytes = 256 << 10;
+    // The read buffer holds the largest frame and this much more.
+    private const int ReadAheadBytes = 16 << 10;
 
     // How long pending calls get to finish once the peer's certificate is no longer trusted. New calls, including Raft heartbeats, are
     // refused during this time, so it must be shorter than an election timeout.
@@ -20,6 +23,7 @@ internal sealed class PeerConnection : IDisposable
     private readonly PeerNetworkOptions _options;
     private readonly TimeProvider _time;
     private readonly Outbox _outbox;
+    private readonly PeerWriter _writer;
     private readonly Inbox _inbox;
     private readonly DuplicateNodeDetector _cloneCheck;
     private readonly PeriodicTimer _keepAliveTimer;
@@ -36,6 +40,8 @@ internal sealed class PeerConnection : IDisposable
         _lastReceivedAt = time.GetTimestamp();
         _keepAliveTimer = new PeriodicTimer(options.PingInterval, time);
         _outbox = new Outbox(peerId, options);
+        _writer = new PeerWriter(_outbox, socket);
+        _outbox.Writer = _writer;
         _cloneCheck = new DuplicateNodeDetector(peerId, socket.RemoteEndPoint, _outbox, _closed.Task, time);
         RequestServer server = new(peerId, options, handler, _outbox, incomingCalls, log, _closing.Token);
         _inbox = new Inbox(options, _outbox, server, _cloneCheck.OnPong);
@@ -74,12 +80,17 @@ internal sealed class PeerConnection : IDisposable
     public async Task<string> RunAsync(Task? trustLost, CancellationToken stopping)
     {
         await using CancellationTokenRegistration registration = stopping.UnsafeRegister(_ => Close("this node is stopping"), null);
-        Task loops = Task.WhenAll(RunLoopAsync(WriteLoopAsync), RunLoopAsync(ReadLoopAsync), RunLoopAsync(KeepAliveLoopAsync),
-            trustLost is null ? Task.CompletedTask : RunLoopAsync(() => DrainAsync(trustLost)));
+        Task loops = Task.WhenAll(
+            CloseAfterAsync(RunOnOwnThread("peer writer", _writer.Run)),
+            CloseAfterAsync(RunOnOwnThread("peer reader", ReadLoop)),
+            CloseAfterAsync(KeepAliveLoopAsync()),
+            trustLost is null ? Task.CompletedTask : CloseAfterAsync(DrainAsync(trustLost)));
         await _closed.Task.ConfigureAwait(false);
         await _closing.CancelAsync().ConfigureAwait(false);
-        _socket.Dispose();
+        _writer.Stop(_closeReason!);
+        _socket.Tcp.Shutdown();
         await loops.ConfigureAwait(false);
+        _socket.Dispose();
         return _closeReason!;
     }
 
@@ -90,16 +101,22 @@ internal sealed class PeerConnection : IDisposable
         _closing.Dispose();
     }
 
-    /// <summary>Runs one of the connection's loops, and closes the connection when that loop ends for any reason.</summary>
-    private async Task RunLoopAsync(Func<Task<string>> loop)
+    private static Task<string> RunOnOwnThread(string name, Func<string> loop) => Task.Factory.StartNew(
+        () =>
+        {
+            Thread.CurrentThread.Name = name;
+            return loop();
+        },
+        CancellationToken.None,
+        TaskCreationOptions.LongRunning | TaskCreationOptions.RunContinuationsAsynchronously,
+        TaskScheduler.Default);
+
+    /// <summary>Closes the connection when one of its loops ends for any reason.</summary>
+    private async Task CloseAfterAsync(Task<string> loop)
     {
         try
         {
-            Task<string> running = Task.Run(loop);
-            await ((Task)running).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            // Switch to the thread pool before closing. The write loop can run inline on a thread that called Outbox.Post, and that thread
-            // must not tear down the connection.
-            Close(await running.ConfigureAwait(ConfigureAwaitOptions.ForceYielding));
+            Close(await loop.ConfigureAwait(false));
         }
         catch (OperationCanceledException) when (_closing.IsCancellationRequested)
         {
@@ -111,46 +128,22 @@ internal sealed class PeerConnection : IDisposable
         }
     }
 
-    /// <summary>
-    /// Runs on the thread pool, except that when <see cref="Outbox.Post"/> wakes it, the first flush runs on the posting thread.
-    /// </summary>
-    private async Task<string> WriteLoopAsync()
+    private string ReadLoop()
     {
-        PipeWriter output = _socket.Output;
+        byte[] buffer = new byte[ReadAheadBytes + _options.MaxFrameBytes];
+        int length = _socket.TakeInputAfterHandshake(buffer);
         while (true)
         {
-            Task<bool>? ready = null;
-            while (output.UnflushedBytes <= MaxUnflushedBytes && _outbox.TryWrite(output, out int bytes, out ready))
-            {
-                TransportMetrics.PeerFrames.Add(1);
-                TransportMetrics.PeerBytes.Add(bytes);
-            }
-
-            if (output.UnflushedBytes > 0)
-            {
-                TransportMetrics.PeerFlushes.Add(1);
-                await output.FlushAsync().ConfigureAwait(false);
-            }
-
-            if (ready is not { IsCompleted: false } || !await ready.WaitAsync(_closing.Token).ConfigureAwait(false))
-                await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
-        }
-    }
-
-    private async Task<string> ReadLoopAsync()
-    {
-        PipeReader input = _socket.Input;
-        while (true)
-        {
-            ReadResult result = await input.ReadAsync().ConfigureAwait(false);
-            Volatile.Write(ref _lastReceivedAt, _time.GetTimestamp());
-            ReadOnlySequence<byte> buffer = result.Buffer;
-            while (Frame.TryRead(ref buffer, _options.MaxFrameBytes, out Frame frame, out ReadOnlySequence<byte> body))
+            ReadOnlySequence<byte> unread = new(buffer, 0, length);
+            while (Frame.TryRead(ref unread, _options.MaxFrameBytes, out Frame frame, out ReadOnlySequence<byte> body))
                 _inbox.Receive(frame, body);
-            bool isTruncated = !buffer.IsEmpty;
-            input.AdvanceTo(buffer.Start, buffer.End);
-            if (result.IsCompleted)
-                return isTruncated ? "the connection ended in the middle of a frame" : "the other side closed the connection";
+            unread.CopyTo(buffer);
+            length = (int)unread.Length;
+            int count = _socket.Stream.Read(buffer.AsSpan(length));
+            if (count == 0)
+                return length > 0 ? "the connection ended in the middle of a frame" : "the other side closed the connection";
+            Volatile.Write(ref _lastReceivedAt, _time.GetTimestamp());
+            length += count;
         }
     }
 

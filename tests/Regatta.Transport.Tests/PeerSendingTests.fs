@@ -27,9 +27,8 @@ type private OutboxFixture(setting: SiteConfig) =
     member _.Next() =
         let output = ArrayBufferWriter<byte>()
         let mutable bytes = 0
-        let mutable ready: Task<bool> | null = null
 
-        if outbox.TryWrite(output, &bytes, &ready) then
+        if outbox.TryWrite(output, &bytes) then
             let mutable buffer = ReadOnlySequence<byte>(output.WrittenMemory)
             let mutable frame = Frame()
             let mutable body = ReadOnlySequence<byte>()
@@ -87,6 +86,12 @@ let tests =
                       Expect.equal (groupFrames |> List.map _.HasMore) [ true; true; false; false ] "whole messages, one after the other"
                       Expect.equal (groupFrames |> List.map _.Length) [ frameBytes; frameBytes; frameBytes; 10 ] "all of each"
               }
+
+          testCase "a one-way message does not wait for the calls to the node" (fun () ->
+              let sending = OutboxFixture(defaultConfig [ 1L; 2L ])
+              sending.Call(0L, 16 * frameBytes) |> ignore
+              sending.Outbox.Post(PeerMethod.Frame, ReadOnlyMemory [| 1uy |])
+              Expect.equal (sending.Drain() |> List.findIndex (fun frame -> frame.Kind = FrameKind.Message)) 1 "frames before it")
 
           taskCase "replies alternate with requests"
           <| fun () ->

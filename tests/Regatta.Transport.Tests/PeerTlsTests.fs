@@ -12,7 +12,7 @@ open Regatta.Testing.TaskFixtures
 open Regatta.Transport.Tests.PeerFixtures
 
 /// A new certificate of a CA for these hosts, issued so many days ago for one day, with the CA "ours" to trust.
-let private certificate (issued: IssuedCertificates) authority hosts age =
+let certificate (issued: IssuedCertificates) authority hosts age =
     let name = Guid.NewGuid().ToString "N"
     issued.Issue(authority, name, hosts, age)
     Some(issued.Store(Some name, "ours", age))
@@ -30,7 +30,7 @@ let private ofOrganization (site: string) (host: string) (issued: IssuedCertific
     File.WriteAllText(files.Key, key)
     Some(issued.Store(Some host, "ours"))
 
-let private withCertificates body =
+let withCertificates body =
     task {
         let directory = Directory.CreateTempSubdirectory "regatta-tls-"
 
