@@ -2,6 +2,7 @@ using Microsoft.Extensions.Logging;
 using Regatta.RaftLog.Engines;
 using Regatta.RaftLog.Log;
 using Regatta.Tables.Disks;
+using Regatta.Tables.Proposals;
 
 namespace Regatta.Tables;
 
@@ -17,6 +18,8 @@ internal sealed record GroupContext(
     TimeProvider Time)
 {
     public SiteDiskTracker Disks { get; } = new(Members, Disk, Time);
+
+    public LogAdmission Admission { get; } = new(Time);
 
     public INodeConsensus Consensus { get; } = Options.Engine.Start(
         new EngineContext(NodeId, Members, Log, ScratchPath, FailStop, Options, Loggers, Time));
@@ -39,8 +42,8 @@ internal sealed record GroupContext(
     /// <summary>Called with a group's id after a commit or a membership change. May run on any thread and must be cheap.</summary>
     public Action<long> OnCommitOrMemberChange { get; init; } = static _ => { };
 
-    /// <summary>Returns a task that completes when the node's memtables have room for more writes.</summary>
-    public Func<Task> WaitForMemtableRoom { get; init; } = static () => Task.CompletedTask;
+    /// <summary>Given a table's unflushed bytes, returns a task that completes when the node's memtables have room for more.</summary>
+    public Func<long, Task> WaitForMemtableRoom { get; init; } = static _ => Task.CompletedTask;
 
     /// <summary>Called with a group's id after its leader has changed. May run on any thread and must be cheap.</summary>
     public Action<long> OnLeaderChanged { get; init; } = static _ => { };

@@ -7,10 +7,12 @@ open Regatta.Tables.Tests
 let private tests =
     [ BatcherTests.tests
       BatcherCancellationTests.tests
+      AdmissionTests.tests
       LingerTests.tests
       RevisionPaceTests.tests
       CommitNoticeTests.tests
       HeartbeatTests.tests
+      BusyPoolTests.tests
       BarrierTests.tests
       TableGroupLifecycleTests.tests
       HostedGroupTests.tests

@@ -26,4 +26,8 @@ public enum ProgressState
 /// commit.
 /// </param>
 public readonly record struct Progress(
-    int Node, long MatchIndex, long Next, ProgressState State, long SentCommit, bool IsFollowing, bool HasConfirmedMembership);
+    int Node, long MatchIndex, long Next, ProgressState State, long SentCommit, bool IsFollowing, bool HasConfirmedMembership)
+{
+    /// <summary>Whether the leader holds new entries back. See <see cref="RaftCore.PauseReplication"/>.</summary>
+    public bool IsPaused { get; init; }
+}

@@ -98,6 +98,28 @@ public sealed partial class RaftCore
                 };
     }
 
+    /// <summary>
+    /// Takes back the entries from <paramref name="firstUnsent"/> on, which the caller has not sent to a follower, and holds them back
+    /// until <see cref="ResumeReplication"/>. The follower still learns the commit index. Does nothing to a probe.
+    /// </summary>
+    public void PauseReplication(int node, long firstUnsent)
+    {
+        int position = ProgressIndexOf(node);
+        if (position < 0 || _progress[position].State != ProgressState.Replicate)
+            return;
+        Progress follower = _progress[position];
+        long next = Math.Max(follower.MatchIndex + 1, Math.Min(follower.Next, firstUnsent));
+        _progress[position] = follower with { Next = next, SentCommit = Math.Min(follower.SentCommit, next - 1), IsPaused = true };
+    }
+
+    /// <summary>Ends a <see cref="PauseReplication"/>.</summary>
+    public void ResumeReplication(int node)
+    {
+        int position = ProgressIndexOf(node);
+        if (position >= 0)
+            _progress[position] = _progress[position] with { IsPaused = false };
+    }
+
     /// <summary>Reminds the followers that need a snapshot to fetch one, because their previous attempt may have failed.</summary>
     /// <returns>False if no follower needs a snapshot.</returns>
     public bool OfferSnapshots()
@@ -147,7 +169,8 @@ public sealed partial class RaftCore
     };
 
     private bool HasInFlightCapacity(Progress follower) =>
-        follower.State == ProgressState.Probe || follower.Next - follower.MatchIndex <= _flowControlOptions.MaxEntriesInFlight;
+        follower.State == ProgressState.Probe
+        || (!follower.IsPaused && follower.Next - follower.MatchIndex <= _flowControlOptions.MaxEntriesInFlight);
 
     private Progress SendAppend(Progress follower)
     {

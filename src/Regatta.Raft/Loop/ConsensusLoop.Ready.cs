@@ -9,6 +9,7 @@ public sealed partial class ConsensusLoop
 {
     private void ProcessReady()
     {
+        ResumeThrottledGroups();
         (_groupsWithOutput, _groupsBeingProcessed) = (_groupsBeingProcessed, _groupsWithOutput);
         foreach (LoopGroup group in _groupsBeingProcessed)
         {
@@ -26,6 +27,20 @@ public sealed partial class ConsensusLoop
         }
 
         CompleteLeadershipChecks();
+    }
+
+    /// <summary>Runs before any other group sends, so that the groups take turns in a peer's window.</summary>
+    private void ResumeThrottledGroups()
+    {
+        foreach (Peer peer in _peers)
+        {
+            while (peer.TakeResumableGroup() is { } group)
+            {
+                group.Core.ResumeReplication(peer.NodeId);
+                if (IsRunning(group))
+                    ProcessReady(group);
+            }
+        }
     }
 
     private void ProcessReady(LoopGroup group)
@@ -148,43 +163,49 @@ public sealed partial class ConsensusLoop
                 Math.Min(message.Index, group.LastReceivedFromLeader.Term == message.Term ? group.LastReceivedFromLeader.Index : 0));
         }
 
-        bool isReplicating = message.Kind == MessageKind.Append && GetProgressState(group.Core, message.To) == ProgressState.Replicate;
-        if (message.Entries.IsEmpty)
+        Progress? follower = message.Kind == MessageKind.Append ? FindProgress(group.Core, message.To) : null;
+        bool isReplicating = follower is { State: ProgressState.Replicate };
+        // Drop a message that follows entries which were taken back. The follower would refuse it.
+        if (isReplicating && message.Index >= follower?.Next)
+            return;
+        int sentCount = SendEntries(group, peer, message);
+        if (sentCount < message.Entries.Length)
         {
-            // While entries are being pipelined, an empty AppendEntries only updates the commit index and needs no reply.
-            peer.Add(group.Id, message, [], needsReply: !isReplicating);
+            group.Core.PauseReplication(message.To, firstUnsent: message.Index + 1 + sentCount);
+            peer.Throttle(group);
         }
-        else if (!peer.ThrottleIfFull(group, _options.MaxBytesInFlight))
-        {
-            SendEntries(group, peer, message);
-        }
-        else if (!isReplicating)
-        {
-            // The peer has too much unacknowledged data to take more entries. Send the AppendEntries without them, because we still need a
-            // reply to learn that the peer accepts us as leader.
-            peer.Add(group.Id, message with { Entries = [] }, []);
-        }
+
+        // While entries are being pipelined, an empty AppendEntries only updates the commit index and needs no reply. A probe needs one
+        // even without its entries, so that we learn that the peer accepts us as leader.
+        if (sentCount == 0)
+            peer.Add(group.Id, message with { Entries = [] }, [], needsReply: !isReplicating);
     }
 
-    private static ProgressState? GetProgressState(RaftCore core, int node)
+    private static Progress? FindProgress(RaftCore core, int node)
     {
         foreach (ref readonly Progress progress in core.Progress)
         {
             if (progress.Node == node)
-                return progress.State;
+                return progress;
         }
 
         return null;
     }
 
-    private void SendEntries(LoopGroup group, Peer peer, Message message)
+    /// <summary>Sends entries while the peer's window has room. A small message also passes a full window.</summary>
+    /// <returns>How many of the message's entries were sent.</returns>
+    private int SendEntries(LoopGroup group, Peer peer, Message message)
     {
         int sentCount = 0;
-        while (sentCount < message.Entries.Length)
+        while (sentCount < message.Entries.Length && !peer.IsFull)
         {
-            if (sentCount > 0 && peer.ThrottleIfFull(group, _options.MaxBytesInFlight))
-                return;
-            if (peer.OutgoingFrameBytes + ReadEntries(group, message, sentCount) > MaxFrameBytes)
+            long roomBytes = peer.WindowRoomBytes;
+            if (roomBytes <= 0 && sentCount > 0)
+                break;
+            long bytes = ReadEntries(group, message, sentCount, Math.Clamp(roomBytes, LatencyWindow.SmallBytes, MaxFrameBytes));
+            if (roomBytes <= 0 && bytes > LatencyWindow.SmallBytes)
+                break;
+            if (peer.OutgoingFrameBytes + bytes > MaxFrameBytes)
                 peer.Flush(_time.GetTimestamp());
             Message part = sentCount == 0 && _entryBuffer.Count == message.Entries.Length
                 ? message
@@ -197,18 +218,20 @@ public sealed partial class ConsensusLoop
             peer.Add(group.Id, part, CollectionsMarshal.AsSpan(_entryBuffer));
             sentCount += _entryBuffer.Count;
         }
+
+        return sentCount;
     }
 
-    /// <summary>Reads as many entries as fit into a frame, and at least one.</summary>
+    /// <summary>Reads as many entries as fit into <paramref name="maxBytes"/>, and at least one.</summary>
     /// <returns>The total size of the entries read, in bytes.</returns>
-    private long ReadEntries(LoopGroup group, Message message, int from)
+    private long ReadEntries(LoopGroup group, Message message, int from, long maxBytes)
     {
         _entryBuffer.Clear();
         long bytes = 0;
-        for (int i = from; i < message.Entries.Length; i++)
+        for (int i = from; i < message.Entries.Length && bytes < maxBytes; i++)
         {
             ReadOnlyMemory<byte> content = group.Replica.Read(message.Index + 1 + i);
-            if (_entryBuffer.Count > 0 && bytes + content.Length > MaxFrameBytes)
+            if (_entryBuffer.Count > 0 && bytes + content.Length > maxBytes)
                 break;
             _entryBuffer.Add(content);
             bytes += content.Length;

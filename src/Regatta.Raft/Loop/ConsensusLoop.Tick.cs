@@ -24,8 +24,6 @@ public sealed partial class ConsensusLoop
         foreach (Peer peer in _peers)
         {
             peer.ShouldRequestAck |= now > AddTime(peer.AckRequestedAt, _options.HeartbeatInterval);
-            foreach (LoopGroup group in peer.TakeResumableGroups(_options.MaxBytesInFlight))
-                OnMessagesLost(group, peer);
             (bool, bool) liveness = (IsAlive(peer, now), IsWithinElectionTimeout(peer.LastAckedFrameSentAt, now));
             if (liveness != peer.Liveness)
                 _groupsNeedingTimeoutCheck.UnionWith(_groups.Values);
@@ -72,7 +70,7 @@ public sealed partial class ConsensusLoop
     /// </summary>
     private long GetNextTickAt(long now)
     {
-        bool isBusy = _groupsNeedingTimeoutCheck.Count > 0 || Array.Exists(_peers, static peer => peer.HasThrottledGroups);
+        bool isBusy = _groupsNeedingTimeoutCheck.Count > 0;
         long next = AddTime(now, isBusy ? _options.HeartbeatInterval / TicksPerHeartbeat : MaxTickInterval);
         foreach (Peer peer in _peers)
         {

@@ -54,7 +54,7 @@ public sealed partial class ConsensusLoop
         ArgumentNullException.ThrowIfNull(peers);
         _nodeId = node;
         (_options, _time, _wakeLoopThread, _trace) = (options, time, wake, trace);
-        _peers = [.. peers.Select(static peer => new Peer(peer))];
+        _peers = [.. peers.Select(NewPeer)];
     }
 
     /// <summary>The time until <see cref="Step"/> must run to serve timers, even if no input arrives.</summary>
@@ -229,15 +229,18 @@ public sealed partial class ConsensusLoop
             MarkHasOutput(group);
     }
 
+    private Peer NewPeer(IPeerSender sender) => new(sender, _options.MaxBytesInFlight, _time);
+
     private void ReplacePeers(IPeerSender[] senders)
     {
         Peer[] oldPeers = _peers;
-        _peers = [.. senders.Select(sender => Array.Find(oldPeers, peer => peer.NodeId == sender.Node) ?? new Peer(sender))];
+        _peers = [.. senders.Select(sender => Array.Find(oldPeers, peer => peer.NodeId == sender.Node) ?? NewPeer(sender))];
         _groupsNeedingTimeoutCheck.UnionWith(_groups.Values);
         foreach (Peer peer in _peers.Except(oldPeers))
         {
             foreach (LoopGroup group in _groups.Values)
             {
+                group.Core.ResumeReplication(peer.NodeId);
                 peer.AddStartNotice(group.Id);
                 OnMessagesLost(group, peer);
             }

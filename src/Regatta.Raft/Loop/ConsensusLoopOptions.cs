@@ -22,6 +22,7 @@ public sealed record ConsensusLoopOptions
 
     /// <summary>
     /// The limit on bytes sent to one node and not yet acknowledged. Above this limit, the leader pauses sending entries to that node.
+    /// Large entries pause sooner if the node is slow: see <see cref="LatencyWindow"/>.
     /// </summary>
     public long MaxBytesInFlight { get; init; } = 16 << 20;
 

@@ -7,7 +7,7 @@ namespace Regatta.Raft.Loop;
 /// Frames also serve as heartbeats, so one exchange of frames covers all Raft groups. Only the loop's thread may use this class, except for
 /// <see cref="LastAckedFrameSentAt"/>.
 /// </summary>
-internal sealed class Peer(IPeerSender sender)
+internal sealed class Peer(IPeerSender sender, long maxBytesInFlight, TimeProvider time)
 {
     private const int MaxOldSessions = 8;
 
@@ -17,9 +17,13 @@ internal sealed class Peer(IPeerSender sender)
     /// <summary>A random, non-zero session id, by which the peer detects that this node has restarted.</summary>
     private readonly ulong _localSession = BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(sizeof(ulong))) | 1;
 
-    private readonly Queue<(long Sequence, long SentAt, int Bytes)> _unackedFrames = new();
+    // The peer syncs all that has arrived at once, and meanwhile neither answers heartbeats nor serves its own tables.
+    private readonly LatencyWindow _window = new(time, slack: TimeSpan.FromMilliseconds(100), maxBytesInFlight);
+
+    private readonly Queue<SentFrame> _unackedFrames = new();
     private readonly Queue<ulong> _oldRemoteSessions = new();
     private readonly HashSet<LoopGroup> _throttledGroups = [];
+    private readonly Queue<LoopGroup> _resumeOrder = new();
     private readonly FrameBuffer _outgoingFrame = new();
     private long _sentSequence;
     private ulong _remoteSession;
@@ -57,7 +61,13 @@ internal sealed class Peer(IPeerSender sender)
     /// </summary>
     public (bool IsAlive, bool HasAcked) Liveness { get; set; }
 
-    public bool HasThrottledGroups => _throttledGroups.Count > 0;
+    /// <summary>How many more bytes of large entries the peer may get now. Zero or less if they must wait.</summary>
+    public long WindowRoomBytes => _window.LimitBytes - BytesInFlight;
+
+    /// <summary>Whether even small entries must wait.</summary>
+    public bool IsFull => BytesInFlight >= maxBytesInFlight;
+
+    private long BytesInFlight => _unackedBytes + _outgoingFrame.WrittenCount;
 
     /// <returns>False if the frame must be ignored because a newer one has already been received.</returns>
     public bool TryAccept(in FrameHeader header, long now, out bool hasLostFrames)
@@ -75,9 +85,10 @@ internal sealed class Peer(IPeerSender sender)
         IsAckDue |= isGap || (header.Flags & FrameFlags.AckRequested) != 0;
         if (header.AckedSession == _localSession)
         {
-            while (_unackedFrames.TryPeek(out (long Sequence, long SentAt, int Bytes) oldest) && oldest.Sequence <= header.AckedSequence)
+            while (_unackedFrames.TryPeek(out SentFrame oldest) && oldest.Sequence <= header.AckedSequence)
             {
                 _ackedFrameSentAt = oldest.SentAt;
+                _window.RecordArrival(oldest.Bytes, oldest.BytesInFlight, oldest.SentAt, now);
                 _unackedBytes -= _unackedFrames.Dequeue().Bytes + _evictedUnackedBytes;
                 _evictedUnackedBytes = 0;
             }
@@ -93,23 +104,20 @@ internal sealed class Peer(IPeerSender sender)
 
     public int OutgoingFrameBytes => _outgoingFrame.WrittenCount;
 
-    /// <summary>A throttled group is added to a waiting list, so that it can be resumed later.</summary>
-    public bool ThrottleIfFull(LoopGroup group, long maxBytes)
+    /// <summary>Makes a group wait for room in the window. The waiting groups take turns.</summary>
+    public void Throttle(LoopGroup group)
     {
-        if (_unackedBytes + _outgoingFrame.WrittenCount <= maxBytes)
-            return false;
-        _throttledGroups.Add(group);
-        return true;
+        if (_throttledGroups.Add(group))
+            _resumeOrder.Enqueue(group);
     }
 
-    /// <summary>Returns no groups until the unacknowledged bytes have fallen to half of <c>maxBytes</c>.</summary>
-    public LoopGroup[] TakeResumableGroups(long maxBytes)
+    /// <summary>Returns the group that has waited longest, or null if none waits or the window is full.</summary>
+    public LoopGroup? TakeResumableGroup()
     {
-        if (_throttledGroups.Count == 0 || _unackedBytes > maxBytes / 2)
-            return [];
-        LoopGroup[] groups = [.. _throttledGroups];
-        _throttledGroups.Clear();
-        return groups;
+        if (WindowRoomBytes <= 0 || !_resumeOrder.TryDequeue(out LoopGroup? group))
+            return null;
+        _throttledGroups.Remove(group);
+        return group;
     }
 
     /// <summary>
@@ -126,8 +134,8 @@ internal sealed class Peer(IPeerSender sender)
         // If the peer is disconnected, the frame will be dropped, so do not count its bytes as in flight. The peer will notice the gap in
         // the sequence numbers.
         int length = sender.IsConnected ? bytes.Length : 0;
-        _unackedFrames.Enqueue((_sentSequence, now, length));
         _unackedBytes += length;
+        _unackedFrames.Enqueue(new SentFrame(_sentSequence, now, length, _unackedBytes));
         if (_unackedFrames.Count > MaxTrackedUnackedFrames)
             _evictedUnackedBytes += _unackedFrames.Dequeue().Bytes;
         if (ShouldRequestAck)
@@ -154,4 +162,7 @@ internal sealed class Peer(IPeerSender sender)
             _oldRemoteSessions.Dequeue();
         _remoteSession = session;
     }
+
+    /// <param name="BytesInFlight">The unacknowledged bytes when the frame was sent, including its own.</param>
+    private readonly record struct SentFrame(long Sequence, long SentAt, int Bytes, long BytesInFlight);
 }

@@ -12,6 +12,13 @@ public sealed unsafe class LogDatabase : IDisposable
     /// <summary>The size in bytes of the largest write batch whose buffer is reused. A larger one is freed after the write.</summary>
     private const int MaxRetainedBatchBytes = 4 << 20;
 
+    /// <summary>
+    /// For all databases on the log's disk. A flush or compaction waits for each small piece of its file before it submits the next one.
+    /// Otherwise a slow disk would queue the whole file, and the log's next sync would wait for it (G14).
+    /// </summary>
+    internal static readonly string[] BackgroundWriteSettings =
+        ["bytes_per_sync=256K", "strict_bytes_per_sync=true", "writable_file_max_buffer_size=256K"];
+
     private readonly string _directory;
     private readonly nint _database;
     private readonly nint _family;
@@ -23,7 +30,7 @@ public sealed unsafe class LogDatabase : IDisposable
     public LogDatabase(string directory, long blockCacheBytes, ReadOnlySpan<string> settings)
     {
         nint cache = rocksdb_cache_create_lru((nuint)blockCacheBytes);
-        nint options = RocksOptions.Create(cache, settings);
+        nint options = RocksOptions.Create(cache, [.. BackgroundWriteSettings, .. settings]);
         nint[] families = [0];
         _directory = directory;
         _database = rocksdb_open_column_families(options, directory, 1, ["default"], [options], families, out nint error);

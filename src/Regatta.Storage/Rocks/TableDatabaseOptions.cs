@@ -61,8 +61,7 @@ internal sealed class TableDatabaseOptions : IDisposable
             // Use one shard for the open-file cache. Each shard keeps at least one file open, so the default 64 would exceed the table's
             // limit.
             "table_cache_numshardbits=0",
-            // Sync incrementally, because syncing a large file all at once would delay the Raft log's syncs on the same disk.
-            "bytes_per_sync=1M",
+            .. LogDatabase.BackgroundWriteSettings,
             // A compaction would allocate 70 MB at once, and could fill the disk before the node can abort it.
             "allow_fallocate=false",
             // Each table has only one writer, so concurrent memtable writes are not needed.

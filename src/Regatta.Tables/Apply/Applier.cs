@@ -19,6 +19,9 @@ internal sealed class Applier : IThreadPoolWorkItem
 {
     private const int BytesPerThrottleCheck = 32 << 10;
 
+    // After this many bytes, the applier lets the thread pool's other work go first, such as the appliers of other tables (G14).
+    private const int BytesPerTurn = 256 << 10;
+
     private readonly Lock _applyLock = new();
     private readonly EntryLog _log;
     private readonly IGroupStorage _groupStorage;
@@ -36,6 +39,7 @@ internal sealed class Applier : IThreadPoolWorkItem
     private bool _isStopped;
     private long _lastSnapshotInstallIndex;
     private long _bytesSinceThrottleCheck;
+    private long _bytesInTurn;
     private bool _wasJustThrottled;
     private Task? _memtableRoomWait;
 
@@ -124,10 +128,18 @@ internal sealed class Applier : IThreadPoolWorkItem
     void IThreadPoolWorkItem.Execute()
     {
         int scheduleCount;
+        _bytesInTurn = 0;
         do
         {
             scheduleCount = Volatile.Read(ref _pendingScheduleCount);
-            ApplyAllCommitted();
+            while (TryApplyBatch())
+            {
+                if (_bytesInTurn < BytesPerTurn)
+                    continue;
+                ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
+                return;
+            }
+
             if (Interlocked.Exchange(ref _memtableRoomWait, null) is { } pause)
             {
                 // _pendingScheduleCount stays above zero, so Schedule() starts no second run during the pause.
@@ -254,6 +266,7 @@ internal sealed class Applier : IThreadPoolWorkItem
         foreach (StoredEntry entry in entries)
         {
             ReadOnlyMemory<byte> payload = entry.IsConfiguration ? default : entry.Payload;
+            _bytesInTurn += payload.Length;
             _batchEntries.Add(new CommittedEntry(first + _batchEntries.Count, entry.Term, payload, entry.Proposal?.Waiters));
         }
 

@@ -50,7 +50,7 @@ internal sealed partial class TableGroup : ITableGroup
             log, storage, _progress, _viewRequests, context.FailStop, spec.Name, context.GetSiteId(), context.Options.MaxApplyBatchBytes,
             index => context.RequestSnapshot(new SnapshotCatchUpRequest(spec.GroupId, 0, index)))
         {
-            WaitForMemtableRoom = context.WaitForMemtableRoom,
+            WaitForMemtableRoom = () => context.WaitForMemtableRoom(UnflushedBytes),
         };
         _flusher = new GroupFlusher(log, storage, context.Options, context.Time);
         _log.OnCommit = () =>
@@ -80,8 +80,8 @@ internal sealed partial class TableGroup : ITableGroup
             RequestSnapshot = (leader, index) => context.RequestSnapshot(new SnapshotCatchUpRequest(spec.GroupId, leader, index)),
         });
         _batcher = new ProposalBatcher(
-            context.Options, context.Time, () => Reader.Revision, _consensus.ReplicateAsync, GetProposalRefusal, _consensus.BroadcastCommit,
-            _consensus.Schedule);
+            context.Options, context.Time, context.Admission, () => Reader.Revision, _consensus.ReplicateAsync, GetProposalRefusal,
+            _consensus.BroadcastCommit, _consensus.Schedule);
         _leadershipCheckBarrier = new ReadBarrier(ConfirmLeadershipAsync);
         _readIndexBarrier = new ReadBarrier(WaitForReadIndexAsync);
         LeaderChangeCancellation leadership = new();

@@ -51,7 +51,7 @@ public sealed class GroupHost : IGroupHost
             RequestSnapshot = OnSnapshotNeeded,
             OnHistoryVerified = OnHistoryVerified,
             OnCommitOrMemberChange = OnCommitOrMemberChange,
-            WaitForMemtableRoom = () => Maintenance!.WaitForMemtableRoomAsync(),
+            WaitForMemtableRoom = unflushedBytes => Maintenance!.WaitForMemtableRoomAsync(unflushedBytes),
             OnLeaderChanged = OnLeaderChanged,
         };
         PeerRpc = network ?? (ISitePeerRpc)new SingleNodeSite(context.NodeId);

@@ -94,7 +94,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
     public Task FlushMemtablesAsync() => _memtableFlusher.FlushUntilWithinLimitAsync();
 
     /// <inheritdoc cref="MemtableFlusher.ThrottleAsync"/>
-    public Task WaitForMemtableRoomAsync() => _memtableFlusher.ThrottleAsync(_context.Time);
+    public Task WaitForMemtableRoomAsync(long unflushedBytes) => _memtableFlusher.ThrottleAsync(unflushedBytes, _context.Time);
 
     public async ValueTask DisposeAsync()
     {

@@ -41,14 +41,19 @@ internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet g
 
     /// <summary>
     /// Makes the caller wait for a flush if the memtables exceed their limit by a quarter, which means that periodic flushes are not
-    /// keeping up.
+    /// keeping up. A table with less than a quarter of an equal share does not wait, because it is not the cause (G14).
     /// </summary>
-    public async Task ThrottleAsync(TimeProvider time)
+    /// <param name="unflushedBytes">Those of the caller's table.</param>
+    public async Task ThrottleAsync(long unflushedBytes, TimeProvider time)
     {
-        long excess = environment.WriteBufferUsage - (environment.Options.WriteBufferBytes * 5 / 4);
-        if (excess > 0 && excess > MinFlushBytes * groups.Slots.Count())
-            await ((Task)FlushUntilWithinLimitAsync()).WaitAsync(MaxThrottleDelay, time)
-                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        long limit = environment.Options.WriteBufferBytes;
+        long excess = environment.WriteBufferUsage - (limit * 5 / 4);
+        if (excess <= 0)
+            return;
+        int tableCount = groups.Slots.Count();
+        if (excess <= MinFlushBytes * tableCount || unflushedBytes * tableCount < limit / 4)
+            return;
+        await ((Task)FlushUntilWithinLimitAsync()).WaitAsync(MaxThrottleDelay, time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
     private async Task<bool> FlushAsync()

@@ -7,7 +7,9 @@ namespace Regatta.Tables.Proposals;
 /// <summary>
 /// The proposals that share one Raft log entry, in the order of its commands. Completes them when the entry is applied or fails.
 /// </summary>
-internal sealed class ProposalBatch(ProposalBatcher batcher, Proposal[] proposals) : IProposalWaiters
+/// <param name="grant">Null for a small entry.</param>
+internal sealed class ProposalBatch(ProposalBatcher batcher, Proposal[] proposals, LogAdmission admission, LogGrant? grant, long proposedAt)
+    : IProposalWaiters
 {
     private readonly TaskCompletionSource _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private int _isCompleted;
@@ -37,6 +39,9 @@ internal sealed class ProposalBatch(ProposalBatcher batcher, Proposal[] proposal
     {
         if (Interlocked.Exchange(ref _isCompleted, 1) == 0)
         {
+            if (failure == GroupFailure.None)
+                admission.RecordApplied(grant, proposedAt);
+            admission.Release(grant);
             batcher.Complete(proposals, failure, reason);
             _completion.SetResult();
         }

@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using Regatta.Core;
 using Regatta.Core.Codecs;
 using Regatta.RaftLog;
@@ -8,11 +9,12 @@ namespace Regatta.Tables.Proposals;
 /// <summary>
 /// Batches concurrent writes into Raft log entries, so that they share one disk sync. While one entry is being committed, new writes queue
 /// up to form the next one, which is proposed as soon as that commit completes. The writes of one entry succeed or fail independently.
-/// Thread-safe.
+/// A large entry first waits for the node's <see cref="LogAdmission"/>. Thread-safe.
 /// </summary>
-internal sealed class ProposalBatcher : IThreadPoolWorkItem
+internal sealed partial class ProposalBatcher : IThreadPoolWorkItem
 {
     private readonly GroupOptions _options;
+    private readonly TimeProvider _time;
     private readonly Func<ReadOnlyMemory<byte>, ProposalBatch, Task> _propose;
     private readonly Func<TableCommand, ProposalOutcome?> _getRefusal;
     private readonly Action _onIdle;
@@ -20,7 +22,7 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
     private readonly BatchLinger _linger;
     private readonly RevisionThrottle _throttle;
     private readonly Lock _gate = new();
-    private readonly Queue<Proposal> _queuedProposals = new();
+    private readonly ProposalQueue _queuedProposals = new();
     private readonly List<Proposal> _batchBeingBuilt = [];
     private readonly List<Task> _inFlightEntries = [];
 
@@ -46,6 +48,7 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
     public ProposalBatcher(
         GroupOptions options,
         TimeProvider time,
+        LogAdmission admission,
         Func<long> getRevision,
         Func<ReadOnlyMemory<byte>, ProposalBatch, Task> propose,
         Func<TableCommand, ProposalOutcome?> getRefusal,
@@ -53,6 +56,9 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
         Action<IThreadPoolWorkItem> schedule)
     {
         _options = options;
+        _time = time;
+        _admission = admission;
+        _share = new LogShare(TryAcceptGrant);
         _propose = propose;
         _getRefusal = getRefusal;
         _onIdle = onIdle;
@@ -101,11 +107,10 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
         {
             if (_closedOutcome is { } closed)
                 return Refused(closed);
-            if (_pendingCount >= _options.MaxPendingWrites
-                || (_pendingCount > 0 && _pendingBytes + proposal.EncodedBytes > _options.MaxPendingBytes))
+            if (!HasRoomFor(proposal))
                 return Failed(GroupFailure.Overloaded, "Too many writes are waiting for this table; nothing was written, try again later.");
             if (_queuedProposals.Count >= 2 * _options.MaxPendingWrites)
-                RemoveCancelled();
+                _queuedProposals.RemoveCancelled();
             _pendingCount++;
             _pendingBytes += proposal.EncodedBytes;
             _queuedProposals.Enqueue(proposal);
@@ -169,8 +174,9 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
         bool shouldSchedule;
         lock (_gate)
         {
-            bool isLingering = !_isPaused && _closedOutcome is null && _linger.TryStart(_pendingCount, _queuedProposals.Count);
-            shouldSchedule = !isLingering && !_isPaused && _queuedProposals.Count > 0;
+            bool mayLinger = !_isPaused && _closedOutcome is null && !_isAwaitingGrant && _grant is null;
+            bool isLingering = mayLinger && _linger.TryStart(_pendingCount, _queuedProposals.Count);
+            shouldSchedule = !isLingering && !_isPaused && CanBuildEntry();
             _isEntryInProgress = isLingering || shouldSchedule;
         }
 
@@ -205,15 +211,14 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
     /// <summary>Refuses new writes and fails the queued ones. Entries that are already proposed are not affected.</summary>
     public void Close(GroupFailure failure, string reason)
     {
-        Proposal[] queued;
+        List<Proposal> queued;
         lock (_gate)
         {
             _closedOutcome ??= ProposalOutcome.Failed(failure, reason);
-            queued = [.. _queuedProposals.Where(proposal => proposal.Stage == ProposalStage.Waiting)];
-            _queuedProposals.Clear();
+            queued = _queuedProposals.TakeAll();
         }
 
-        Complete(queued, failure, reason);
+        Complete(CollectionsMarshal.AsSpan(queued), failure, reason);
     }
 
     /// <summary>
@@ -244,9 +249,10 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
             return;
         }
 
-        DequeueBatch();
+        LogGrant? grant = DequeueBatch();
         if (_batchBeingBuilt.Count == 0)
         {
+            _admission.Release(grant);
             EndEntryBuild(null);
             AllowNextEntry();
             return;
@@ -266,6 +272,7 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
         catch (Exception e) when (e is ArgumentException or OutOfMemoryException)
         {
             FailAll(proposals, e);
+            _admission.Release(grant);
             EndEntryBuild(null);
             AllowNextEntry();
             return;
@@ -273,7 +280,7 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
 
         MarkEncoded(proposals);
         RaftMetrics.ProposedCommands.Add(proposals.Length);
-        ProposalBatch batch = new(this, proposals);
+        ProposalBatch batch = new(this, proposals, _admission, grant, _time.GetTimestamp());
         Task? replication = null;
         try
         {
@@ -348,40 +355,6 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
         proposal.Stage = ProposalStage.Done;
         _pendingCount--;
         _pendingBytes -= proposal.EncodedBytes;
-    }
-
-    /// <summary>Keeps the queue from growing while the log is stalled. The caller must hold the lock.</summary>
-    private void RemoveCancelled()
-    {
-        Proposal[] live = [.. _queuedProposals.Where(static proposal => proposal.Stage == ProposalStage.Waiting)];
-        _queuedProposals.Clear();
-        foreach (Proposal proposal in live)
-            _queuedProposals.Enqueue(proposal);
-    }
-
-    private void DequeueBatch()
-    {
-        _batchBeingBuilt.Clear();
-        long bytes = 0;
-        lock (_gate)
-        {
-            _activeEntryBuildCount++;
-            // Take nothing if Pause() was called after this run was scheduled. The writes stay queued until Resume().
-            while (!_isPaused && _batchBeingBuilt.Count < _options.MaxEntryCommands && _queuedProposals.TryPeek(out Proposal? proposal))
-            {
-                bool isLive = proposal.Stage == ProposalStage.Waiting;
-                bool isFull = bytes + proposal.EncodedBytes > _options.MaxEntryBytes || proposal.Command is InstallCommand
-                    || (_batchBeingBuilt.Count > 0 && _batchBeingBuilt[0].Command is InstallCommand);
-                if (isLive && _batchBeingBuilt.Count > 0 && isFull)
-                    return;
-                _queuedProposals.Dequeue();
-                if (!isLive)
-                    continue;
-                proposal.Stage = ProposalStage.Encoding;
-                bytes += proposal.EncodedBytes;
-                _batchBeingBuilt.Add(proposal);
-            }
-        }
     }
 
     /// <summary>

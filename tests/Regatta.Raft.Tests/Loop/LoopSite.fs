@@ -44,6 +44,9 @@ type Replica(node: int, group: int64) =
 
     member val IsDiskFull = false with get, set
 
+    /// The size in which this node sends each entry.
+    member val EntryBytes = 8 with get, set
+
     member _.Propose(number: int64) = waiting.Enqueue number
 
     interface IReplica with
@@ -76,7 +79,9 @@ type Replica(node: int, group: int64) =
 
             replica.HasWork <- true
 
-        member _.Read index = ReadOnlyMemory(BitConverter.GetBytes entries[int index - 1])
+        member replica.Read index =
+            ReadOnlyMemory(Array.append (BitConverter.GetBytes entries[int index - 1]) (Array.zeroCreate (replica.EntryBytes - 8)))
+
         member replica.OnCommitted index = replica.Committed <- index
         member _.OnLeadershipChanged _ = ()
         member _.OnAckSentToLeader(_, _) = ()

@@ -310,6 +310,48 @@ let tests =
               let next = site.Leader(1, List.except [ oldLeader ] site.Nodes)
               Expect.isTrue (next.IsSome && next <> Some oldLeader) $"the next leader: {next}")
 
+          testCase "a slow follower gets large entries a few at a time and in turns, and a small entry passes them" (fun () ->
+              let site = started 9
+              let leader = leaderOf site 1
+              let small, flooded = 1, [ 4; 7 ]
+              let slow, fast = leader % 3 + 1, (leader + 1) % 3 + 1
+              let count group = site.Replica(slow, group).Entries.Length - 1
+              Expect.allEqual (flooded |> List.map (leaderOf site)) leader "one node leads the three groups"
+
+              for group in flooded do
+                  site.Replica(leader, group).EntryBytes <- 500_000
+
+                  for number in 1L .. 10L do
+                      propose site group number
+
+              let exchange () =
+                  for node in [ leader; fast; leader ] do
+                      site.Step node
+                      site.Deliver()
+
+              exchange ()
+              propose site small 1L
+              exchange ()
+              site.Step slow
+              Expect.equal (count small) 1 "small entries in the first sync"
+              Expect.isLessThanOrEqual (List.sumBy count flooded) 3 "large entries in the first sync"
+
+              let slowSync _ =
+                  let before = List.sumBy count flooded
+                  site.Clock.Advance 300L
+                  site.Deliver()
+                  exchange ()
+                  site.Step slow
+                  List.sumBy count flooded - before
+
+              Expect.equal (List.init 6 slowSync) [ 2; 1; 1; 1; 1; 1 ] "large entries in later syncs, as the window shrinks"
+
+              Expect.all (List.map count flooded) (fun entries -> entries >= 3) "each group has had its turns"
+              site.Run 1000
+
+              for group in flooded do
+                  Expect.equal (expectConverged site group) [ 0L .. 10L ] "all entries")
+
           testCase "leaders stay while other nodes are too slow for the entries of all groups" (fun () ->
               let site = LoopSite(60, optionsWith 500L true)
               site.Run 3000

@@ -60,7 +60,16 @@ let tests =
               let failing = Func<_, _, Task>(fun _ _ -> raise (OutOfMemoryException()))
 
               let batcher =
-                  Proposals.ProposalBatcher(options, TimeProvider.System, (fun () -> 0L), failing, (fun _ -> Nullable()), ignore, ignore)
+                  Proposals.ProposalBatcher(
+                      options,
+                      TimeProvider.System,
+                      Proposals.LogAdmission TimeProvider.System,
+                      (fun () -> 0L),
+                      failing,
+                      (fun _ -> Nullable()),
+                      ignore,
+                      ignore
+                  )
 
               let call = batcher.ProposeAsync(put 1 1, CancellationToken.None)
               Expect.throwsT<OutOfMemoryException> (batcher :> IThreadPoolWorkItem).Execute "the node learns of it"

@@ -20,7 +20,7 @@ open Regatta.RaftLog.Tests.Fixtures
 type PendingEntry = { Payload: byte array; Waiters: IProposalWaiters; Ended: TaskCompletionSource }
 
 /// Keeps proposed entries until the test completes them.
-type FakeLog(options: GroupOptions, time: TimeProvider) =
+type FakeLog(options: GroupOptions, time: TimeProvider, admission: LogAdmission) =
     let proposals = new BlockingCollection<PendingEntry>()
     let mutable refusal = Nullable<ProposalOutcome>()
 
@@ -37,6 +37,7 @@ type FakeLog(options: GroupOptions, time: TimeProvider) =
         ProposalBatcher(
             options,
             time,
+            admission,
             (fun () -> 0L),
             (fun payload batch -> propose payload batch),
             (fun _ -> refusal),
@@ -44,6 +45,7 @@ type FakeLog(options: GroupOptions, time: TimeProvider) =
             (fun work -> ThreadPool.UnsafeQueueUserWorkItem(work, false) |> ignore)
         )
 
+    new(options, time) = FakeLog(options, time, LogAdmission time)
     new(options) = FakeLog(options, TimeProvider.System)
     member _.Batcher = batcher
 

@@ -35,6 +35,7 @@ let private revisionsPerSecond (start: DateTimeOffset) (first: int64) (command: 
         ProposalBatcher(
             options,
             time,
+            LogAdmission time,
             revision,
             (fun _ batch -> commit batch),
             (fun _ -> Nullable()),
