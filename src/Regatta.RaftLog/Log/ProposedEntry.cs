@@ -24,7 +24,7 @@ internal interface IProposalWaiters : ICommandResultSink
 
     void AllowNextEntry();
 
-    /// <summary>Called when the entry is committed but not yet applied. The next entry can now be proposed.</summary>
+    /// <summary>Called, perhaps twice, when the entry is committed but not yet applied. The next entry can now be proposed.</summary>
     void OnCommitted();
 
     /// <summary>Called when the entry has been applied and its changes are visible to readers.</summary>

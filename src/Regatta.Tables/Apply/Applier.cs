@@ -267,6 +267,7 @@ internal sealed class Applier : IThreadPoolWorkItem
         {
             ReadOnlyMemory<byte> payload = entry.IsConfiguration ? default : entry.Payload;
             _bytesInTurn += payload.Length;
+            entry.Proposal?.Waiters.OnCommitted();
             _batchEntries.Add(new CommittedEntry(first + _batchEntries.Count, entry.Term, payload, entry.Proposal?.Waiters));
         }
 

@@ -4,8 +4,8 @@ namespace Regatta.Tables.Proposals;
 
 /// <summary>
 /// Shares a node's Raft log between the tables that it leads (G14). Small entries pass at once. Large ones need room in a
-/// <see cref="LatencyWindow"/>, from their proposal until they are applied. So a flood waits here, where others can overtake it, and not
-/// in the log. Thread-safe.
+/// <see cref="LatencyWindow"/>, from their proposal until their table begins to apply them. So a flood waits here, where others can
+/// overtake it, and not in the log. Thread-safe.
 /// </summary>
 /// <remarks>Waiting tables get equal bytes, by start-time fair queueing. See docs/design/decisions/0105.</remarks>
 internal sealed class LogAdmission(TimeProvider time)
@@ -61,9 +61,9 @@ internal sealed class LogAdmission(TimeProvider time)
         }
     }
 
-    /// <summary>Records that an entry was applied, to size the window.</summary>
+    /// <summary>Records that an entry was committed, to size the window.</summary>
     /// <param name="grant">Null for a small entry.</param>
-    public void RecordApplied(LogGrant? grant, long proposedAt)
+    public void RecordCommitted(LogGrant? grant, long proposedAt)
     {
         lock (_gate)
         {

@@ -12,6 +12,7 @@ internal sealed class ProposalBatch(ProposalBatcher batcher, Proposal[] proposal
     : IProposalWaiters
 {
     private readonly TaskCompletionSource _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private int _isCommitted;
     private int _isCompleted;
     private int _isNextEntryAllowed;
 
@@ -22,7 +23,16 @@ internal sealed class ProposalBatch(ProposalBatcher batcher, Proposal[] proposal
 
     public void SetResultAt(int position, CommandResult result) => proposals[position].Result = result;
 
-    public void OnCommitted() => AllowNextEntry();
+    public void OnCommitted()
+    {
+        if (Interlocked.Exchange(ref _isCommitted, 1) == 0)
+        {
+            admission.RecordCommitted(grant, proposedAt);
+            admission.Release(grant);
+        }
+
+        AllowNextEntry();
+    }
 
     public void OnApplied() => Complete(GroupFailure.None, null);
 
@@ -39,8 +49,6 @@ internal sealed class ProposalBatch(ProposalBatcher batcher, Proposal[] proposal
     {
         if (Interlocked.Exchange(ref _isCompleted, 1) == 0)
         {
-            if (failure == GroupFailure.None)
-                admission.RecordApplied(grant, proposedAt);
             admission.Release(grant);
             batcher.Complete(proposals, failure, reason);
             _completion.SetResult();

@@ -56,10 +56,15 @@ let private fullFollower =
         site.Run 1000
         Expect.equal (expectConverged site 1) (before @ [ 1L .. 5L ]) "without a further write")
 
-let private random seed =
+let private random (entryBytes: int) seed =
     let draw = Random(seed: int)
-    let site = started 5
+    let site = LoopSite(5, optionsWith (if entryBytes = 8 then options.MaxBytesInFlight else 2L * int64 entryBytes) true)
     let mutable last = 0L
+    site.Run 3000
+
+    for node in site.Nodes do
+        for group in site.Groups do
+            site.Replica(node, group).EntryBytes <- entryBytes
 
     for _ in 1 .. Scale.pick 400 20_000 do
         match draw.Next 20 with
@@ -390,4 +395,7 @@ let tests =
                   Expect.throwsT<IO.InvalidDataException> (fun () -> loop.Receive(2, ReadOnlyMemory bytes)) $"{bytes.Length} bytes")
 
           for number in 1 .. Scale.pick 8 200 do
-              testCase $"after losses, cuts and pauses all nodes agree ({number})" (fun () -> random (Seed.current + number)) ]
+              testCase $"after losses, cuts and pauses all nodes agree ({number})" (fun () -> random 8 (Seed.current + number))
+
+              testCase $"after losses, cuts and pauses all nodes agree, although their windows keep filling ({number})" (fun () ->
+                  random 70_000 (Seed.current + number)) ]

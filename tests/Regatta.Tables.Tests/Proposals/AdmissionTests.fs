@@ -72,6 +72,7 @@ type private Node(options: GroupOptions) =
     member node.Apply(bytesPerSecond: float) =
         let entry = log.Dequeue()
         time.Advance(TimeSpan.FromSeconds(0.001 + float entry.Bytes / bytesPerSecond))
+        entry.Batch.OnCommitted()
         entry.Batch.OnApplied()
         node.Advance TimeSpan.Zero
         node.IdleTime <- TimeSpan.Zero
