@@ -73,7 +73,7 @@ internal sealed class NodeProcess
             "/metrics" => http => CapturedRuntime.RunAlone(() => parts.Get<MetricsEndpoint>().ServeAsync(http)),
             _ => parts.Create<KvHttpApi>(parts.Get<GrpcPorts>().V1, false, new HostHeaderAllowlist([])).CreateHandler(),
         };
-        return new HttpCall(_httpPorts).SendAsync(request, serve, parts.Get<PortFactory>().CreateHttpConnectionLimiter(), token);
+        return new HttpCall(_httpPorts).SendAsync(request, serve, parts.Get<PortFactory>().HttpConnections, token);
     }
 
     public long? WatermarkOf(string table) => _running!.Services.Get<ServedTables>().Snapshot.Find(table)?.Freshness.FreshAsOf;

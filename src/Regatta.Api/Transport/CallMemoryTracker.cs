@@ -17,8 +17,8 @@ namespace Regatta.Api.Transport;
 
 /// <summary>
 /// Charges the memory of one API call to the budgets of its connection and its listening port. Each pending call is charged a fixed amount
-/// (<see cref="MinChargeBytes"/>), plus the size of any message larger than that amount. This class also wraps the request body, to delay
-/// reading a large request until memory is reserved for all of it.
+/// (<see cref="MinChargeBytes"/>), unless it is one of its connection's first, plus the size of any message larger than that amount. This
+/// class also wraps the request body, to delay reading a large request until memory is reserved for all of it.
 /// </summary>
 /// <remarks>
 /// Used by one thread at a time, except for <see cref="ReservedBytes"/>, <see cref="ReservationChangedAt"/> and
@@ -64,7 +64,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
     /// The call that this memory belongs to. It is stored here instead of in HttpContext.Features, because setting a feature invalidates
     /// ASP.NET Core's feature cache.
     /// </summary>
-    public Call? Call { get; set; }
+    public IncomingGrpcCall? Call { get; set; }
 
     PipeReader IRequestBodyPipeFeature.Reader => this;
 
@@ -219,14 +219,17 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
     }
 
     /// <summary>Authenticates the caller, before more than a small request is received, decompressed or parsed.</summary>
-    /// <exception cref="RpcException">The caller is a stranger.</exception>
+    /// <exception cref="RpcException">The caller is a stranger, or there is no room for its connection.</exception>
     public void RequireAuthentication()
     {
         if (_unauthenticatedPort is not { AuthenticationCheck: { } authenticator } port)
             return;
         try
         {
-            authenticator.AuthorizeLargeRequest(Call ?? new IncomingGrpcCall(port, new RawGrpcCallContext(context)));
+            IncomingGrpcCall call = Call ?? new IncomingGrpcCall(port, new RawGrpcCallContext(context));
+            authenticator.AuthorizeLargeRequest(call);
+            // A large request can take long to arrive, and an unadmitted connection could be displaced meanwhile.
+            call.AdmitConnection(isStream: false);
             _unauthenticatedPort = null;
         }
         catch (ServerException e)
@@ -335,9 +338,17 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
     /// </summary>
     private async Task AwaitAndReleaseAsync(Task call)
     {
-        connection.Owner.ForceReserve(MinChargeBytes);
-        AddReservedBytes(MinChargeBytes);
-        connection.Add(this);
+        bool isCovered = connection.Add(this);
+        if (!isCovered)
+        {
+            connection.Owner.ForceReserve(MinChargeBytes);
+            AddReservedBytes(MinChargeBytes);
+        }
+        else if (ReservedBytes > 0)
+        {
+            connection.Owner.AddMemoryHolder(connection);
+        }
+
         try
         {
             await call;
@@ -356,7 +367,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         }
         finally
         {
-            connection.Remove(this);
+            connection.Remove(this, isCovered);
             _requestBudget?.Close();
             connection.Owner.Release(_reservedBytes);
             if (_reservedRequestBytes > 0)
@@ -376,6 +387,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
     public void AddReservedBytes(long bytes)
     {
         Volatile.Write(ref _reservationChangedAt, connection.Owner.NowTimestamp);
-        Interlocked.Add(ref _reservedBytes, bytes);
+        if (Interlocked.Add(ref _reservedBytes, bytes) > 0)
+            connection.Owner.AddMemoryHolder(connection);
     }
 }

@@ -1,3 +1,4 @@
+using System.Net;
 using System.Security.Cryptography.X509Certificates;
 using Grpc.Core;
 using Microsoft.AspNetCore.Connections;
@@ -26,16 +27,22 @@ internal sealed class ClientConnection(ClientConnections manager, ConnectionCont
 
     private const int FewCallsThreshold = 8;
 
+    // The memory budgeted for a connection covers this many pending calls: enough for a watch stream and a stream of lease renewals.
+    private const int MaxCoveredCalls = 2;
+
     private readonly Lock _gate = new();
     private readonly HashSet<CallMemoryTracker> _pendingCalls = [];
-    private bool _isRecentlyUsed = true;
+    private int _coveredCallCount;
+    private bool _mustRequeue;
+    private volatile bool _isMemoryHolder;
+    private long _lastCallAt;
     private bool _wasEverUsed;
     private Caller? _certificateCaller;
 
     public ClientConnections Owner => manager;
 
     /// <summary>Null if the transport has no pool of buffers.</summary>
-    public ConnectionBufferPool? Buffers { get; init; }
+    public ConnectionBufferPool? Buffers { get; set; }
 
     public ReadRateCounter StagedTableReadRate { get; } = new();
 
@@ -43,13 +50,32 @@ internal sealed class ClientConnection(ClientConnections manager, ConnectionCont
 
     public LargeReadLimiter.LargeReadPredictor ReadPredictor { get; } = new(manager.LargeReads);
 
-    /// <summary>This connection's index in the list of open connections. Maintained by <see cref="ClientConnections"/>.</summary>
-    public int IndexInOpenConnections { get; set; }
+    public ConnectionSlot Slot => field ??= new ConnectionSlot(this);
+
+    /// <summary>The timestamp at which a call has last begun or ended.</summary>
+    public long LastCallAt
+    {
+        get => Volatile.Read(ref _lastCallAt);
+        set => Volatile.Write(ref _lastCallAt, value);
+    }
 
     public string RemoteAddress => context.RemoteEndPoint?.ToString() ?? "an unknown address";
 
-    /// <summary>The connection is being closed. Set by <see cref="ClientConnections"/>.</summary>
-    public bool IsClosing { get; set; }
+    /// <summary>The client's IP address, without its port.</summary>
+    public string RemoteHost => (context.RemoteEndPoint as IPEndPoint)?.Address.ToString() ?? RemoteAddress;
+
+    /// <summary>The connection is being closed to free memory. Set by <see cref="ClientConnections"/>.</summary>
+    public bool IsEvicted { get; set; }
+
+    /// <summary>Whether a search for memory examines this connection. Maintained by <see cref="ClientConnections"/>.</summary>
+    public bool IsMemoryHolder
+    {
+        get => _isMemoryHolder;
+        set => _isMemoryHolder = value;
+    }
+
+    /// <inheritdoc cref="IsMemoryHolder"/>
+    public LinkedListNode<ClientConnection>? MemoryHolderNode { get; set; }
 
     public bool IsAborted { get; private set; }
 
@@ -71,12 +97,13 @@ internal sealed class ClientConnection(ClientConnections manager, ConnectionCont
     /// <summary>Memory for replies that the client has not received yet.</summary>
     public ByteBudget ReplyMemory { get; } = new(manager.Limits.MaxTotalCallMemoryBytes / PortMemoryShareDivisor);
 
-    public bool HasPendingCalls
+    /// <summary>The memory of all pending calls, including those that the port's budget does not count.</summary>
+    public long CallBytes
     {
         get
         {
             lock (_gate)
-                return _pendingCalls.Count > 0;
+                return ReservedBytes + (_coveredCallCount * CallMemoryTracker.MinChargeBytes);
         }
     }
 
@@ -93,26 +120,49 @@ internal sealed class ClientConnection(ClientConnections manager, ConnectionCont
         }
     }
 
-    public void MarkUsed() => _isRecentlyUsed = _wasEverUsed = true;
+    public void MarkUsed() => _wasEverUsed = true;
 
-    /// <returns>Whether any call has arrived since this method was last called.</returns>
-    public bool TestAndClearRecentlyUsed()
-    {
-        bool isUsed = _isRecentlyUsed;
-        _isRecentlyUsed = false;
-        return isUsed;
-    }
-
-    public void Add(CallMemoryTracker call)
+    /// <returns>Whether the connection's own memory covers the call's fixed overhead.</returns>
+    public bool Add(CallMemoryTracker call)
     {
         lock (_gate)
+        {
             _pendingCalls.Add(call);
+            if (_coveredCallCount == MaxCoveredCalls)
+                return false;
+            _coveredCallCount++;
+            return true;
+        }
     }
 
-    public void Remove(CallMemoryTracker call)
+    /// <param name="isCovered">What <see cref="Add"/> has returned.</param>
+    public void Remove(CallMemoryTracker call, bool isCovered)
     {
         lock (_gate)
+        {
             _pendingCalls.Remove(call);
+            if (isCovered)
+                _coveredCallCount--;
+            if (_pendingCalls.Count > 0)
+                return;
+            LastCallAt = manager.NowTimestamp;
+            if (!_mustRequeue)
+                return;
+            _mustRequeue = false;
+        }
+
+        manager.Limiter.Requeue(this);
+    }
+
+    /// <summary>Makes the end of the last pending call invoke <see cref="ConnectionLimiter.Requeue"/>.</summary>
+    /// <returns>False if no call is pending.</returns>
+    public bool TryRequeueAfterLastCall()
+    {
+        lock (_gate)
+        {
+            _mustRequeue = _pendingCalls.Count > 0;
+            return _mustRequeue;
+        }
     }
 
     /// <summary>

@@ -10,11 +10,10 @@ using Regatta.Server;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Limits how many connections a port accepts and how much memory their calls use, so that no client can starve the others. Thread-safe.
+/// Tracks a port's connections, and limits how much memory their calls use, so that no client can starve the others. Thread-safe.
 /// </summary>
 /// <remarks>
-/// At the connection limit, it closes a connection that was not used recently. At the memory limit, it closes the connection that holds the
-/// most memory, counting only memory held for more than a second.
+/// At the memory limit, it closes the connection that holds the most memory, counting only memory held for more than a second.
 /// </remarks>
 internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvider time, ILogger<ClientConnections> logger)
 {
@@ -32,25 +31,27 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
 
     private static readonly TimeSpan LogInterval = TimeSpan.FromSeconds(10);
 
-    // The maximum number of connections to examine when looking for one to evict in favor of a new connection.
-    private const int MaxEvictionCandidates = 1000;
-
     private readonly Lock _gate = new();
-    private readonly List<ClientConnection> _connections = [];
+    private readonly HashSet<ClientConnection> _connections = [];
+
+    // The connections that have held counted memory since the last search for a victim. A crowd of quiet watchers is not among them.
+    private readonly LinkedList<ClientConnection> _memoryHolders = [];
+
     private readonly MemoryWaiterLimiter _memoryWaiterLimiter = new(limits.MaxWaitingBytes);
-    private int _closingCount;
-    private int _evictionScanIndex;
+    private readonly LogThrottle _evictionLog = new(LogInterval, time);
     private long _reservedBytes;
     private long _requestExpansionBytes;
     private long _transportBufferBytes;
     private int _isShedding;
     private long _lastEvictionScanAt;
-    private long _lastEvictionLogAt;
-    private int _evictionsSinceLastLog;
+    private long _lastShortageAt;
 
     public ListenerLimits Limits => limits;
 
     public TimeProvider Time => time;
+
+    /// <summary>Limits the number of connections. Set it to share the limit of another port.</summary>
+    public ConnectionLimiter Limiter { get; init; } = new(limits.MaxConnections, time, logger);
 
     public LargeReadLimiter LargeReads { get; } = new(time);
 
@@ -70,12 +71,13 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
         }
     }
 
-    public int Count
+    /// <summary>Whether the port has recently refused a call or closed a connection for lack of memory.</summary>
+    public bool WasShortOfMemory
     {
         get
         {
-            lock (_gate)
-                return _connections.Count;
+            long shortageAt = Volatile.Read(ref _lastShortageAt);
+            return shortageAt != 0 && time.GetElapsedTime(shortageAt) < ConnectionLimiter.ReportPeriod;
         }
     }
 
@@ -100,18 +102,17 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
 
     public async Task ServeAsync(ConnectionContext context, ConnectionDelegate next)
     {
-        using ConnectionBufferPool? buffers = context.Features.Get<IMemoryPoolFeature>() is { } pool ? new(pool.MemoryPool, this) : null;
+        ClientConnection connection = new(this, context);
+        using ConnectionBufferPool? buffers =
+            context.Features.Get<IMemoryPoolFeature>() is { } pool ? new(pool.MemoryPool, connection) : null;
+        connection.Buffers = buffers;
         context.Features.Set<IMemoryPoolFeature>(buffers);
-        ClientConnection connection = new(this, context) { Buffers = buffers };
         context.Features.Set(connection);
-        if (!TryAdd(connection))
-        {
-            context.Abort(new ConnectionAbortedException("the port has reached its connection limit"));
-            return;
-        }
-
+        lock (_gate)
+            _connections.Add(connection);
         try
         {
+            Limiter.Add(connection);
             await next(context);
         }
         finally
@@ -183,11 +184,29 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
         return false;
     }
 
-    public RpcException MemoryExhaustedError() => new ServerError(
-        ErrorKind.ResourceExhausted,
-        $"the node is too busy to accept the request: calls in progress use {ReservedBytes} bytes of memory, "
-            + $"and limits.max-call-bytes is {limits.MaxTotalCallMemoryBytes}; nothing was written; try again later")
-        .ToRpcException();
+    /// <summary>Creates the error for a call that is refused, and records the shortage.</summary>
+    public RpcException MemoryExhaustedError()
+    {
+        Volatile.Write(ref _lastShortageAt, NowTimestamp);
+        return new ServerError(
+            ErrorKind.ResourceExhausted,
+            $"the node is too busy to accept the request: calls in progress use {ReservedBytes} bytes of memory, "
+                + $"and limits.max-call-bytes is {limits.MaxTotalCallMemoryBytes}; nothing was written; try again later")
+            .ToRpcException();
+    }
+
+    /// <summary>Call this after a connection has taken counted memory, so that a search for a victim examines it.</summary>
+    public void AddMemoryHolder(ClientConnection connection)
+    {
+        if (connection.IsMemoryHolder)
+            return;
+        lock (_gate)
+        {
+            if (!connection.IsMemoryHolder && _connections.Contains(connection))
+                _memoryHolders.AddLast(connection.MemoryHolderNode ??= new(connection));
+            connection.IsMemoryHolder = true;
+        }
+    }
 
     public void ForceReserve(long bytes) => Interlocked.Add(ref _reservedBytes, bytes);
 
@@ -210,9 +229,9 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
         ClientConnection? victim;
         lock (_gate)
         {
-            victim =
-                _connections.MaxBy(connection => connection.Buffers?.RentedBytes - connection.GetBytesHeldLongerThan(TimeSpan.Zero, time));
-            if (victim is { IsClosing: false })
+            victim = GetMemoryHolders()
+                .MaxBy(connection => connection.Buffers?.RentedBytes - connection.GetBytesHeldLongerThan(TimeSpan.Zero, time));
+            if (victim is { IsEvicted: false })
                 Evict(victim, victim.Buffers!.RentedBytes);
         }
 
@@ -224,73 +243,38 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
 
     private void Evict(ClientConnection connection, long heldBytes)
     {
-        BeginClosing(connection);
-        _evictionsSinceLastLog++;
-        if (_lastEvictionLogAt != 0 && time.GetElapsedTime(_lastEvictionLogAt) <= LogInterval)
-            return;
-        LogClosed(_evictionsSinceLastLog, connection.RemoteAddress, heldBytes, limits.MaxTotalCallMemoryBytes);
-        (_lastEvictionLogAt, _evictionsSinceLastLog) = (NowTimestamp, 0);
-    }
-
-    private bool TryAdd(ClientConnection connection)
-    {
-        ClientConnection? victim = null;
-        lock (_gate)
-        {
-            if (_connections.Count - _closingCount >= limits.MaxConnections)
-            {
-                victim = _closingCount < limits.MaxConnections ? PickEvictionVictim() : null;
-                if (victim is null)
-                    return false;
-                BeginClosing(victim);
-            }
-
-            connection.IndexInOpenConnections = _connections.Count;
-            _connections.Add(connection);
-        }
-
-        victim?.Close("it was idle, and the port has reached its connection limit", time);
-        return true;
+        connection.IsEvicted = true;
+        Volatile.Write(ref _lastShortageAt, NowTimestamp);
+        if (_evictionLog.ShouldLog(out int closed))
+            LogClosed(closed, connection.RemoteAddress, heldBytes, limits.MaxTotalCallMemoryBytes);
     }
 
     private void Remove(ClientConnection connection)
     {
+        Limiter.Remove(connection);
         lock (_gate)
         {
-            if (connection.IsClosing)
-                _closingCount--;
-            ClientConnection last = _connections[^1];
-            _connections[connection.IndexInOpenConnections] = last;
-            last.IndexInOpenConnections = connection.IndexInOpenConnections;
-            _connections.RemoveAt(_connections.Count - 1);
+            _connections.Remove(connection);
+            if (connection.MemoryHolderNode is { List: not null } node)
+                _memoryHolders.Remove(node);
         }
     }
 
-    private void BeginClosing(ClientConnection connection)
+    /// <summary>Returns the connections that hold counted memory, and forgets those that no longer do. Hold the lock.</summary>
+    private LinkedList<ClientConnection> GetMemoryHolders()
     {
-        connection.IsClosing = true;
-        _closingCount++;
-    }
-
-    /// <summary>
-    /// Picks a connection to evict, using the clock (second-chance) algorithm. Looks for one that has been unused since it was last
-    /// examined, and prefers one with no pending calls.
-    /// </summary>
-    private ClientConnection? PickEvictionVictim()
-    {
-        ClientConnection? busyCandidate = null;
-        for (int i = 0; i < Math.Min(2 * _connections.Count, MaxEvictionCandidates); i++)
+        foreach (ClientConnection connection in _memoryHolders.ToArray())
         {
-            _evictionScanIndex = (_evictionScanIndex + 1) % _connections.Count;
-            ClientConnection candidate = _connections[_evictionScanIndex];
-            if (candidate.IsClosing || candidate.TestAndClearRecentlyUsed())
-                continue;
-            if (!candidate.HasPendingCalls)
-                return candidate;
-            busyCandidate ??= candidate;
+            // Clear the flag first. A call that takes memory now is then either seen here, or adds its connection again.
+            connection.IsMemoryHolder = false;
+            Interlocked.MemoryBarrier();
+            if (connection.ReservedBytes > 0 || connection.Buffers is { HasCountedBytes: true })
+                connection.IsMemoryHolder = true;
+            else
+                _memoryHolders.Remove(connection.MemoryHolderNode!);
         }
 
-        return busyCandidate;
+        return _memoryHolders;
     }
 
     /// <summary>
@@ -308,10 +292,10 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
                 return;
             _lastEvictionScanAt = NowTimestamp;
             long remainingBytes = ReservedBytes;
-            foreach (ClientConnection connection in _connections)
+            foreach (ClientConnection connection in GetMemoryHolders())
             {
-                long heldBytes = connection.GetBytesHeldLongerThan(connection.IsClosing ? TimeSpan.Zero : MemoryHoldTimeout, time);
-                if (connection.IsClosing)
+                long heldBytes = connection.GetBytesHeldLongerThan(connection.IsEvicted ? TimeSpan.Zero : MemoryHoldTimeout, time);
+                if (connection.IsEvicted)
                 {
                     remainingBytes -= heldBytes;
                     continue;

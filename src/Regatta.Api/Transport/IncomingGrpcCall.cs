@@ -4,6 +4,7 @@ using Microsoft.AspNetCore.Http.Features;
 using Microsoft.Extensions.Primitives;
 using Regatta.Protocol.Sessions;
 using Regatta.Server;
+using Regatta.Server.Access;
 using Regatta.Server.Calls;
 
 namespace Regatta.Api.Transport;
@@ -15,6 +16,7 @@ namespace Regatta.Api.Transport;
 internal sealed class IncomingGrpcCall : Call
 {
     private const string BearerScheme = "bearer ";
+    private const string HealthCheckMethod = "/grpc.health.v1.Health/Check";
     private static readonly SessionTokenCache ParsedSessionTokens = new();
 
     private readonly PortCallPolicy _portPolicy;
@@ -32,11 +34,19 @@ internal sealed class IncomingGrpcCall : Call
         HasEtcdSemantics = port.UsesEtcdSemantics;
         ReplyMemory = CallMemoryTracker.Of(_http);
         ReplyMemory.Call = this;
+        StartedAt = ReplyMemory.Connection.Owner.NowTimestamp;
     }
 
     public override string MethodName => _context.Method[(_context.Method.LastIndexOf('.') + 1)..].Replace('/', '.');
 
     public override string PeerAddress => _context.Peer;
+
+    public override string ClientName => _portPolicy.AuthenticationCheck?.Identify(this) is { Name: { Length: > 0 } name }
+        ? name
+        : ReplyMemory.Connection.RemoteHost;
+
+    /// <summary>The timestamp at which the request was handed to the API.</summary>
+    public long StartedAt { get; }
 
     public override DateTime Deadline => _context.Deadline;
 
@@ -104,6 +114,19 @@ internal sealed class IncomingGrpcCall : Call
 
     private IHeaderDictionary Headers => _http.Request.Headers;
 
+    /// <summary>Counts the call's connection toward the limit. Health checks and the calls of strangers are served without that.</summary>
+    /// <exception cref="ServerException">There is no room for the connection.</exception>
+    public void AdmitConnection(bool isStream)
+    {
+        ClientConnection connection = ReplyMemory.Connection;
+        connection.LastCallAt = StartedAt;
+        if (connection.Slot.State == ConnectionState.Admitted || _context.Method == HealthCheckMethod)
+            return;
+        IAuthenticationCheck? check = _portPolicy.AuthenticationCheck;
+        if (check?.IsUnauthenticated(this) != true)
+            connection.Owner.Limiter.Admit(connection, ClientName, check?.MayUseReservedConnection(this, isStream) == true);
+    }
+
     /// <summary>Continues a stream with a renewed token. Authorize the call again afterwards.</summary>
     public Task ReplaceBearerTokenAsync(string token)
     {
@@ -124,7 +147,7 @@ internal sealed class IncomingGrpcCall : Call
         ?? (port.UsesEtcdSemantics && ((string?)headers["token"] ?? headers.Authorization) is { Length: > 0 } token ? token : null);
 
     public static IncomingGrpcCall Of(ServerCallContext context) =>
-        (IncomingGrpcCall)CallMemoryTracker.Of(HttpCallContext.GetHttpContextOf(context)).Call!;
+        CallMemoryTracker.Of(HttpCallContext.GetHttpContextOf(context)).Call!;
 
     /// <summary>
     /// Adds the session token to the trailers if the call used a session. Call this exactly once, even if the call failed.

@@ -32,7 +32,7 @@ internal sealed partial class LoadShedder
         (ClientConnection Connection, long Bytes)[] busiest =
         [
             .. _portLimiters.SelectMany(static port => port.OpenConnections).Where(static connection => !connection.IsAborted)
-                .Select(static entry => (entry, entry.ReservedBytes)).OrderByDescending(static entry => entry.ReservedBytes),
+                .Select(static entry => (entry, entry.CallBytes)).OrderByDescending(static entry => entry.CallBytes),
         ];
         long total = busiest.Sum(static entry => entry.Bytes);
         if (total < MinTotalReservedBytesToShed)

@@ -31,7 +31,7 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
         try
         {
             await port.RefreshSigningKeysAsync(context);
-            Admit(call, context);
+            Admit(call, context, isStream: true);
             if (ReplyCompression.Negotiate(context) is { } encoding)
                 await ReplyCompression.SetEncodingAsync(encoding, context);
             await handler();
@@ -95,7 +95,7 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
         Task<TResponse> reply;
         try
         {
-            Admit(call, context);
+            Admit(call, context, isStream: false);
             if (IsRead(request) && (call.ReplyMemory.HasReplyMemoryWaiters || call.ReplyMemory.ReadPredictor.RecordReadAndPredictLarge()))
                 return CompleteUnaryAsync(replyTask: null, handler, request, call, context, startedAt);
             reply = handler(request, context);
@@ -156,9 +156,10 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
         }
     }
 
-    private void Admit(IncomingGrpcCall call, ServerCallContext context)
+    private void Admit(IncomingGrpcCall call, ServerCallContext context, bool isStream)
     {
         port.AdmissionCheck?.Invoke(call);
+        call.AdmitConnection(isStream);
         if (port.IsReplicationPort)
             SiteFormatVersionCheck.ThrowIfIncompatible(
                 call.MethodName, HttpCallContext.GetHttpContextOf(context).Request.Headers[FormatVersionHeaderHandler.HeaderName]);

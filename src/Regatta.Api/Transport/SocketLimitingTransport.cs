@@ -8,14 +8,14 @@ using Microsoft.AspNetCore.Http.Features;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Limits the number of sockets that a port's web server has open. Further connections wait in the kernel's accept queue, where they need
-/// no file descriptor.
+/// Limits the number of sockets that web servers have open. Further connections wait in the kernel's accept queue, where they need no file
+/// descriptor. Ports that share the permits get them in turn, so a burst at one port does not block another.
 /// </summary>
 /// <remarks>
 /// The web server accepts connections before it checks its own limits, so a burst could use up all file descriptors. Even a brief shortage
 /// does lasting harm: once .NET has failed to load a library, it cannot load it until the process restarts.
 /// </remarks>
-internal sealed class SocketLimitingTransport(IConnectionListenerFactory inner, int maxSockets) : IConnectionListenerFactory
+internal sealed class SocketLimitingTransport(IConnectionListenerFactory inner, SemaphoreSlim permits) : IConnectionListenerFactory
 {
     private const int TcpKeepAliveSeconds = 30;
 
@@ -23,7 +23,7 @@ internal sealed class SocketLimitingTransport(IConnectionListenerFactory inner, 
     /// The address to listen on, or a <see cref="HttpVersionRouter.DummyEndpoint"/>, which is already a listener and is returned unchanged.
     /// </param>
     public async ValueTask<IConnectionListener> BindAsync(EndPoint endpoint, CancellationToken cancellationToken = default) =>
-        endpoint as IConnectionListener ?? new SocketLimitingListener(await inner.BindAsync(endpoint, cancellationToken), maxSockets);
+        endpoint as IConnectionListener ?? new SocketLimitingListener(await inner.BindAsync(endpoint, cancellationToken), permits);
 
     /// <summary>
     /// Enables TCP keep-alive. HTTP/1.1 has no pings, so an idle watch from a dead host would otherwise hold its socket forever.
@@ -42,9 +42,8 @@ internal sealed class SocketLimitingTransport(IConnectionListenerFactory inner, 
         }
     }
 
-    private sealed class SocketLimitingListener(IConnectionListener inner, int maxSockets) : IConnectionListener
+    private sealed class SocketLimitingListener(IConnectionListener inner, SemaphoreSlim permits) : IConnectionListener
     {
-        private readonly SemaphoreSlim _socketPermits = new(maxSockets);
         private readonly CancellationTokenSource _unbindCancellation = new();
 
         public EndPoint EndPoint => inner.EndPoint;
@@ -53,7 +52,7 @@ internal sealed class SocketLimitingTransport(IConnectionListenerFactory inner, 
         {
             try
             {
-                await _socketPermits.WaitAsync(_unbindCancellation.Token);
+                await permits.WaitAsync(_unbindCancellation.Token);
             }
             catch (OperationCanceledException)
             {
@@ -61,9 +60,13 @@ internal sealed class SocketLimitingTransport(IConnectionListenerFactory inner, 
             }
 
             if (await inner.AcceptAsync(cancellationToken) is not { } connection)
+            {
+                permits.Release();
                 return null;
+            }
+
             EnableKeepAlive(connection.Features.GetRequiredFeature<IConnectionSocketFeature>().Socket);
-            return new PermitReleasingConnection(connection, _socketPermits);
+            return new PermitReleasingConnection(connection, permits);
         }
 
         public async ValueTask UnbindAsync(CancellationToken cancellationToken = default)
@@ -72,7 +75,7 @@ internal sealed class SocketLimitingTransport(IConnectionListenerFactory inner, 
             await inner.UnbindAsync(cancellationToken);
         }
 
-        // Do not dispose the semaphore or the token source. Neither needs it, and connections that end later still release the semaphore.
+        // Do not dispose the token source. It does not need it, and a late accept still uses it.
         public ValueTask DisposeAsync() => inner.DisposeAsync();
     }
 

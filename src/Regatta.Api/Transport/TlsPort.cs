@@ -17,9 +17,7 @@ internal sealed partial class TlsPort(string option, PortTlsSettings security, T
     private static readonly TimeSpan HandshakeTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan RefusalLogInterval = TimeSpan.FromSeconds(10);
 
-    private readonly Lock _gate = new();
-    private long _lastRefusalLogAt;
-    private int _refusedCount;
+    private readonly LogThrottle _refusalLog = new(RefusalLogInterval, time);
 
     public PortTlsSettings TlsSettings => security;
 
@@ -50,14 +48,8 @@ internal sealed partial class TlsPort(string option, PortTlsSettings security, T
 
     private void OnClientRefused(string reason)
     {
-        lock (_gate)
-        {
-            _refusedCount++;
-            if (_lastRefusalLogAt != 0 && time.GetElapsedTime(_lastRefusalLogAt) < RefusalLogInterval)
-                return;
-            LogRefused(option, _refusedCount, reason);
-            (_lastRefusalLogAt, _refusedCount) = (time.GetTimestamp(), 0);
-        }
+        if (_refusalLog.ShouldLog(out int refused))
+            LogRefused(option, refused, reason);
     }
 
     [LoggerMessage(LogLevel.Warning, "{Option}: connections refused because of their certificates: {Refused}. The last one: {Reason}")]

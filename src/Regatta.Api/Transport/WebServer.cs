@@ -40,7 +40,7 @@ internal sealed class WebServer(string optionName, ListenAddress address, WebApp
         builder.Services.AddSingleton<IConnectionListenerFactory>(
             services =>
                 new SocketLimitingTransport(
-                    ActivatorUtilities.CreateInstance<SocketTransportFactory>(services), connections.Limits.MaxSockets));
+                    ActivatorUtilities.CreateInstance<SocketTransportFactory>(services), connections.Limiter.SocketPermits));
         builder.WebHost.ConfigureKestrel(kestrel =>
         {
             kestrel.AddServerHeader = false;

@@ -47,6 +47,7 @@ internal sealed class HealthAdvisor(SuggestedConnectionFlags hints)
             Kind.NotReady or Kind.Lagging or Kind.LeaderSiteUnreachable => ("See the affected tables", "table list"),
             Kind.DiskLow => ("Add space, or find large tables and delete keys", "table list --all"),
             Kind.DiskFailing => ("Check the node's disk. Replace it only if other nodes or sites have all its data", "node list"),
+            Kind.LimitReached => ("Add nodes or memory, or raise the limit. To see the busiest clients", "top --once"),
             Kind.Quota => ("Delete keys, or raise the quota", "limit list table-size"),
             Kind.Diverged when finding.Table.Length == 0 => ("See what a promotion would do", "site promote --force --dry-run"),
             Kind.Diverged => ("To take the leader site's data", $"table adopt {UntrustedText.ShellArgument(finding.Table)} --dry-run"),

@@ -7,19 +7,21 @@ using Regatta.Node.Options;
 namespace Regatta.Cli.Settings;
 
 /// <summary>
-/// Prints a node's effective settings as a usable YAML configuration file. A comment after each setting says where it came from. Secrets
-/// are masked.
+/// Prints a node's effective settings as a usable YAML configuration file. A comment after each setting says where it came from, and
+/// which limit is in effect if the node derives it. Secrets are masked.
 /// </summary>
 internal static partial class ConfigPrinter
 {
     public static string Print(EffectiveSettings settings)
     {
         StringBuilder text = new();
+        IReadOnlyDictionary<string, long> limits = OptionCatalog.GetDerivedLimits(settings.Options);
         foreach ((string name, string value) in OptionCatalog.GetEffectiveValues(settings.Options))
         {
             // Comment out masked secrets, so that a node started with this file does not use the mask as the real value.
             string comment = value == OptionDefinition.SecretMask ? "# " : "";
-            text.Append($"{comment}{name}: {QuoteIfNeeded(value)}  # {settings.GetSource(name)}\n");
+            string effect = limits.TryGetValue(name, out long limit) ? $"; in effect: {limit}" : "";
+            text.Append($"{comment}{name}: {QuoteIfNeeded(value)}  # {settings.GetSource(name)}{effect}\n");
         }
         return text.ToString();
     }

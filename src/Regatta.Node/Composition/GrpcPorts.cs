@@ -17,7 +17,7 @@ internal sealed partial class GrpcPorts(
     DryRunMethods dryRuns, ILogger<GrpcPorts> logger)
     : IHostedService
 {
-    public ClientConnections ClientPortConnections { get; } = factory.CreateClientConnections();
+    public ClientConnections ClientPortConnections => factory.ClientConnections;
 
     /// <summary>The error handling and ID token settings of the native API (regatta.v1). Its gRPC and JSON endpoints share them.</summary>
     public PortCallPolicy V1 => v1Port;
@@ -34,7 +34,7 @@ internal sealed partial class GrpcPorts(
             ReplicationAddress = await servers.StartAsync(
                 "replication.address", options.ReplicationAddress!, certificates.ReplicationSecurity,
                 V1 with { AdmissionCheck = admission.Admit, AuthenticationCheck = admission, IsReplicationPort = true }, replication.AddTo,
-                factory.CreateReplicationPortConnections(), http: null, cancellationToken);
+                factory.ReplicationConnections, http: null, cancellationToken);
             addresses.ReplicationUrl = options.ReplicationAdvertiseAddress ?? addresses.UrlOf(ReplicationAddress);
         }
 

@@ -158,7 +158,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         WebServer rest = RestServer.Build(
             options.RestAddress, _portFactory.CreateTls("rest.address", certificates.HttpPortTls), _allowedHosts, options.RestReadTimeout,
             () => _restHandlers,
-            () => "the node is starting: " + _startupProgress.Status, MapRoutes, _portFactory.CreateHttpConnectionLimiter(), loggers);
+            () => "the node is starting: " + _startupProgress.Status, MapRoutes, _portFactory.HttpConnections, loggers);
         _closeActions.Push(_ => _portFactory.CloseAsync(rest));
         await _portFactory.StartAsync(rest, "rest.address", cancellationToken);
         return rest.Address;

@@ -7,38 +7,53 @@ using Regatta.Server.Options;
 namespace Regatta.Node.Composition;
 
 /// <summary>
-/// Creates the TLS setup and the connection limits of each listening port, dividing the node's memory and file descriptors among them. Also
-/// starts and closes the ports' servers.
+/// Creates the TLS setup and the connection limits of each listening port. Also starts and closes the ports' servers.
 /// </summary>
-internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment environment, TimeProvider time, ILoggerFactory loggers)
+internal sealed partial class PortFactory
 {
     /// <summary>How long a port may take to close once its calls have ended or were aborted.</summary>
     public static readonly TimeSpan CloseTimeout = TimeSpan.FromSeconds(1);
 
-    private readonly ILogger _logger = loggers.CreateLogger<PortFactory>();
-    private readonly LoadShedder _shedder = new(loggers.CreateLogger<LoadShedder>());
+    private readonly TimeProvider _time;
+    private readonly ILoggerFactory _loggers;
+    private readonly ILogger _logger;
 
-    // The memory budget for in-flight calls. The default is only an eighth of the GC heap limit, because a message can have three copies in
-    // memory: the received bytes, the parsed object, and the bytes sent to the log or the client.
-    private readonly long _callBudgetBytes =
-        options.MaxCallBytes > 0
-            ? options.MaxCallBytes
-            : Math.Clamp(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / 8, 16L << 20, 1L << 30);
+    public PortFactory(NodeOptions options, NodeEnvironment environment, TimeProvider time, ILoggerFactory loggers)
+    {
+        (_time, _loggers, _logger) = (time, loggers, loggers.CreateLogger<PortFactory>());
+        BuildGrpc = environment.BuildGrpcServer;
+        PortBudgets budgets = new(options);
+        LoadShedder shedder = new(loggers.CreateLogger<LoadShedder>());
+        ILogger<ClientConnections> logger = loggers.CreateLogger<ClientConnections>();
+        ClientConnections = new(budgets.Clients, time, logger) { Heap = shedder.Heap };
+        HttpConnections = new(budgets.Http, time, logger) { Heap = shedder.Heap, Limiter = ClientConnections.Limiter };
+        ReplicationConnections = new(budgets.Replication, time, logger) { Heap = shedder.Heap };
+        shedder.Add(ClientConnections);
+        shedder.Add(HttpConnections);
+        shedder.Add(ReplicationConnections);
+    }
 
-    public BuildGrpcServer BuildGrpc => environment.BuildGrpcServer;
+    public BuildGrpcServer BuildGrpc { get; }
 
-    /// <summary>Creates the connection and memory limits that the client ports (api.address and etcd.listen) share.</summary>
-    public ClientConnections CreateClientConnections() =>
-        CreateConnectionLimiter(_callBudgetBytes, eighths: 5, options.ApiMaxConcurrentConnections);
+    /// <summary>The connections of api.address and etcd.listen.</summary>
+    public ClientConnections ClientConnections { get; }
 
-    /// <summary>The replication port has its own limits, so that clients cannot starve replication.</summary>
-    public ClientConnections CreateReplicationPortConnections() =>
-        CreateConnectionLimiter(_callBudgetBytes / 2, eighths: 2, options.ApiMaxConcurrentConnections);
+    public ClientConnections HttpConnections { get; }
 
-    public ClientConnections CreateHttpConnectionLimiter() => CreateConnectionLimiter(_callBudgetBytes / 4, eighths: 1, maxConnections: 0);
+    public ClientConnections ReplicationConnections { get; }
+
+    public IEnumerable<string> DescribeReachedLimits()
+    {
+        if (ClientConnections.Limiter is { IsAtLimit: true } clients)
+            yield return $"clients have reached the limit of {clients.MaxConnections} connections";
+        if (ReplicationConnections.Limiter is { IsAtLimit: true } sites)
+            yield return $"other sites have reached the limit of {sites.MaxConnections} connections";
+        if (ClientConnections.WasShortOfMemory || HttpConnections.WasShortOfMemory || ReplicationConnections.WasShortOfMemory)
+            yield return "calls have used up their memory, limits.max-call-bytes";
+    }
 
     public TlsPort? CreateTls(string option, PortTlsSettings? security) =>
-        security is null ? null : new TlsPort(option, security, time, loggers.CreateLogger<TlsPort>());
+        security is null ? null : new TlsPort(option, security, _time, _loggers.CreateLogger<TlsPort>());
 
     /// <summary>Starts a port's server. Logs a message if other machines can reach it without TLS.</summary>
     /// <exception cref="IOException">The server cannot listen on its address.</exception>
@@ -51,21 +66,9 @@ internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment e
 
     public async Task CloseAsync(IPortServer server)
     {
-        using CancellationTokenSource limit = new(CloseTimeout, time);
+        using CancellationTokenSource limit = new(CloseTimeout, _time);
         await server.StopAsync(limit.Token);
         await server.DisposeAsync();
-    }
-
-    /// <param name="eighths">The port's share, in eighths, of the file descriptors that are available for connections.</param>
-    private ClientConnections CreateConnectionLimiter(long bytes, int eighths, long maxConnections)
-    {
-        long files = options.OpenFiles.MaxConnections * eighths / 8;
-        ClientConnections port = new(
-            ListenerLimits.FromResources(bytes, files, maxConnections, options.ApiMaxConcurrentStreams, options.MaxRequestBytes), time,
-            loggers.CreateLogger<ClientConnections>())
-        { Heap = _shedder.Heap };
-        _shedder.Add(port);
-        return port;
     }
 
     [LoggerMessage(

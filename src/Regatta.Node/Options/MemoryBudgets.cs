@@ -15,6 +15,9 @@ public static class MemoryBudgets
     // The memory of an idle table. Without a limit on their number, an upstream could invent tables until the node runs out of memory.
     private const long MemoryBytesPerIdleTable = MiB / 2;
 
+    // The most that a watch queues for a slow client. All watches together get half of the heap.
+    private const long MemoryBytesPerWatch = 16 << 10;
+
     // The size limit for replication messages is never scaled below this value. It is enough for the largest request or result page that a
     // leader site allows by default.
     private const long MinReplicationMessageBytes = 8 * MiB;
@@ -30,6 +33,7 @@ public static class MemoryBudgets
         return defaults with
         {
             HeapBytes = available,
+            MaxWatches = Math.Min(defaults.MaxWatches, available / 2 / MemoryBytesPerWatch),
             OpenFiles = defaults.OpenFiles with
             {
                 MaxTablesFittingMemory = Math.Max(available - ProcessOverheadBytes, available / 2) / MemoryBytesPerIdleTable,

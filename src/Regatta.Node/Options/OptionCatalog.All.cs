@@ -127,8 +127,9 @@ public static partial class OptionCatalog
         RangedOption("api.max-concurrent-connections", OptionKinds.Number, o => o.ApiMaxConcurrentConnections, (o, v) =>
             o with { ApiMaxConcurrentConnections = v },
             0, 1_000_000,
-            "Maximum number of connections, counted separately for clients and follower sites. At the limit, a new connection replaces an "
-                + "idle one. If 0, the limit is derived from the process's open file and memory limits.",
+            "Maximum number of connections, counted separately for clients (gRPC and HTTP together) and follower sites. At the limit, a "
+                + "new connection replaces an idle one, or its calls are refused. If 0, memory sets the limit. The limit of open files "
+                + "always caps it; --print-config shows the result.",
             "connections"),
         RangedOption("api.max-concurrent-streams", OptionKinds.Number, o => o.ApiMaxConcurrentStreams, (o, v) =>
             o with { ApiMaxConcurrentStreams = v },
@@ -319,7 +320,7 @@ public static partial class OptionCatalog
         RangedOption("limits.max-watches", OptionKinds.Number, o => o.MaxWatches, (o, v) => o with { MaxWatches = v },
             1, 1_000_000,
             "Maximum number of concurrent watches on this node. A watch with a slow client uses up to 16 KiB of memory, or a few hundred "
-                + "KiB if it requests previous values.",
+                + "KiB if it requests previous values. The default is lower on a node with little memory: 4,608 in 192 MiB.",
             "watches"),
         RangedOption("limits.max-call-bytes", OptionKinds.Bytes, o => o.MaxCallBytes, (o, v) => o with { MaxCallBytes = v },
             0, TiB,

@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using Regatta.Api.Transport;
 
 namespace Regatta.Node.Options;
 
@@ -35,6 +36,20 @@ public static partial class OptionCatalog
     /// <summary>Returns the name of each option and its effective value as text. Secrets are masked.</summary>
     public static IEnumerable<KeyValuePair<string, string>> GetEffectiveValues(NodeOptions options) =>
         All.Select(option => KeyValuePair.Create(option.Name, FormatMasked(option, options)));
+
+    /// <summary>Returns the limits that a node derives from its memory and its limit of open files, by the name of their option.</summary>
+    public static IReadOnlyDictionary<string, long> GetDerivedLimits(NodeOptions options)
+    {
+        ArgumentNullException.ThrowIfNull(options);
+        ListenerLimits clients = new PortBudgets(options).Clients;
+        return new Dictionary<string, long>(StringComparer.Ordinal)
+        {
+            ["api.max-concurrent-connections"] = clients.MaxConnections,
+            ["api.max-concurrent-streams"] = clients.MaxStreamsPerConnection,
+            ["limits.max-call-bytes"] = clients.MaxTotalCallMemoryBytes,
+            ["limits.max-tables"] = options.OpenFiles.MaxTables,
+        };
+    }
 
     private static string FormatMasked(OptionDefinition option, NodeOptions options)
     {

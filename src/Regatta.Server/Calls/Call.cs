@@ -13,6 +13,9 @@ internal abstract class Call
 
     public abstract string PeerAddress { get; }
 
+    /// <summary>The authenticated name of the client or site that is connected, or else its IP address.</summary>
+    public abstract string ClientName { get; }
+
     /// <summary>The caller's deadline in UTC, or <see cref="DateTime.MaxValue"/> to use the node's default.</summary>
     public abstract DateTime Deadline { get; }
 

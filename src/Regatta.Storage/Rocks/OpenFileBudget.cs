@@ -2,7 +2,8 @@ namespace Regatta.Storage.Rocks;
 
 /// <summary>
 /// Shares a node's spare file descriptors among its tables. Each table can keep <c>OpenFileLimit.DataFilesPerTable</c> SST files open. A
-/// table that needs more borrows spare descriptors, as long as any are left. Thread-safe.
+/// table that needs more borrows spare descriptors, as long as any are left. A loan is not recalled, so a table that is opened later can
+/// get less. Tables never need a descriptor that is meant for connections. Thread-safe.
 /// </summary>
 internal sealed class OpenFileBudget(OpenFileLimit limit)
 {
@@ -17,8 +18,11 @@ internal sealed class OpenFileBudget(OpenFileLimit limit)
     private const int FlushHeadroomFiles = 6;
 
     private readonly Lock _gate = new();
-    private readonly Dictionary<object, int> _borrowedByTable = [];
+    private readonly Dictionary<object, int> _grantedByTable = [];
+
+    // The sums of the tables' grants beyond DataFilesPerTable, and beyond MinDataFilesPerTable.
     private long _totalBorrowed;
+    private long _totalExtra;
 
     /// <summary>Adjusts a table's share of the node's spare file descriptors to match its number of SST files.</summary>
     /// <returns>
@@ -27,18 +31,20 @@ internal sealed class OpenFileBudget(OpenFileLimit limit)
     /// </returns>
     internal int AdjustMaxOpenFiles(object table, int files)
     {
-        int neededFiles = Math.Max(files + FlushHeadroomFiles - limit.DataFilesPerTable, 0);
+        int neededFiles = files + FlushHeadroomFiles;
         lock (_gate)
         {
-            _borrowedByTable.TryAdd(table, 0);
-            int borrowedFiles = _borrowedByTable[table];
+            _grantedByTable.TryAdd(table, OpenFileLimit.MinDataFilesPerTable);
+            int heldFiles = _grantedByTable[table];
             // Even if the budget has shrunk, let the table keep the descriptors that it holds and still needs. Lowering max_open_files
             // would not free them, because RocksDB keeps files open that it opened while the setting was unlimited.
-            int grantedFiles =
-                (int)Math.Min(neededFiles, borrowedFiles + Math.Max(limit.SpareFiles(_borrowedByTable.Count) - _totalBorrowed, 0));
-            _borrowedByTable[table] = grantedFiles;
-            _totalBorrowed += grantedFiles - borrowedFiles;
-            return grantedFiles == neededFiles ? Unlimited : limit.DataFilesPerTable + grantedFiles + NonSstFiles;
+            long spareFiles = Math.Max(limit.SpareFiles(_grantedByTable.Count) - _totalBorrowed, 0);
+            long fairFiles = Math.Max(heldFiles, limit.DataFilesPerTable) + spareFiles;
+            long safeFiles = heldFiles + Math.Max(limit.MaxExtraDataFiles - _totalExtra, 0);
+            int grantedFiles = (int)Math.Min(neededFiles, Math.Min(fairFiles, safeFiles));
+            _grantedByTable[table] = grantedFiles;
+            UpdateTotals(heldFiles, grantedFiles);
+            return grantedFiles == neededFiles ? Unlimited : grantedFiles + NonSstFiles;
         }
     }
 
@@ -47,7 +53,14 @@ internal sealed class OpenFileBudget(OpenFileLimit limit)
     {
         lock (_gate)
         {
-            if (_borrowedByTable.Remove(table, out int borrowedFiles)) _totalBorrowed -= borrowedFiles;
+            if (_grantedByTable.Remove(table, out int heldFiles))
+                UpdateTotals(heldFiles, OpenFileLimit.MinDataFilesPerTable);
         }
+    }
+
+    private void UpdateTotals(int heldFiles, int grantedFiles)
+    {
+        _totalExtra += grantedFiles - heldFiles;
+        _totalBorrowed += Math.Max(grantedFiles, limit.DataFilesPerTable) - Math.Max(heldFiles, limit.DataFilesPerTable);
     }
 }

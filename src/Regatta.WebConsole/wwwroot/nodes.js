@@ -9,7 +9,7 @@ import { count, duration, size } from './text.js'
 /** @type {Partial<Record<v1ext.SiteNode.State, string>>} */
 const stateLabels = { JOINING: 'Joining', LEAVING: 'Leaving' }
 /** @type {v1ext.HealthFinding.Kind[]} */
-const nodeFindingKinds = ['NO_MAJORITY', 'NODE_UNREACHABLE', 'NOT_READY', 'DISK_LOW', 'CERTIFICATE', 'CLOCK_SKEW']
+const nodeFindingKinds = ['NO_MAJORITY', 'NODE_UNREACHABLE', 'NOT_READY', 'DISK_LOW', 'CERTIFICATE', 'CLOCK_SKEW', 'LIMIT_REACHED']
 
 /** @param {NodeHealth} node */
 function status({ hasResponded, isConnected, state }) {

@@ -31,6 +31,8 @@ internal sealed class WatchHub(
     private readonly ConcurrentDictionary<ITableGroup, TableWatches> _watchesByGroup = new();
     private readonly WatchLimit _watchLimiter = new(options.MaxWatches, options.HeapBytes);
 
+    public WatchLimit Limit => _watchLimiter;
+
     /// <summary>The maximum total size, in bytes, of one revision's events when they must be sent in a single message.</summary>
     public long MaxRevisionBytes => Math.Min(256 << 20, options.HeapBytes / 12);
 

@@ -19,6 +19,20 @@ internal sealed class WatchLimit(long maxWatches, long heapBytes)
     private readonly Lock _gate = new();
     private readonly Dictionary<string, long> _countByConnection = new(StringComparer.Ordinal);
     private long _openCount;
+    private int _watchCount;
+
+    /// <summary>The number of open watches, whatever the length of their keys.</summary>
+    public int WatchCount => Volatile.Read(ref _watchCount);
+
+    /// <summary>Whether so many watches are open that a connection can be refused another.</summary>
+    public bool IsReached
+    {
+        get
+        {
+            lock (_gate)
+                return _openCount >= (maxWatches - _openCount) * MaxConnectionWatchesPerFreeSlot;
+        }
+    }
 
     /// <summary>Call <c>Release</c> when the watch ends.</summary>
     /// <param name="connection">The client's address and port.</param>
@@ -37,6 +51,7 @@ internal sealed class WatchLimit(long maxWatches, long heapBytes)
             }
 
             (_countByConnection[connection], _openCount) = (heldCount + Weight(keys), _openCount + Weight(keys));
+            _watchCount++;
         }
     }
 
@@ -45,6 +60,7 @@ internal sealed class WatchLimit(long maxWatches, long heapBytes)
         lock (_gate)
         {
             _openCount -= Weight(keys);
+            _watchCount--;
             if ((_countByConnection[connection] -= Weight(keys)) == 0)
                 _countByConnection.Remove(connection);
         }

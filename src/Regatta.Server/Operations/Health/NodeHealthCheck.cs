@@ -27,7 +27,7 @@ internal sealed class NodeHealthCheck(
     TimeProvider time, TableRepairs repairs, ClockSkewMonitor clocks, ReleaseFeedbackCollector feedback,
     SiteLeadershipHealthCheck leadershipCheck, FailingLoops loops, PurgeRemnantFinder remnants,
     NodeDirectory directory, NodeStallDetector progress, WriteGate gate, NodeStatusHandler status, TrustedCaComparison authorities,
-    BackupScheduler? backups = null, OidcIssuerRegistry? issuers = null)
+    LimitFindings limits, BackupScheduler? backups = null, OidcIssuerRegistry? issuers = null)
 {
     // How long before a certificate expires to start warning. Matches the alert rule RegattaCertificateExpires.
     private static readonly TimeSpan CertificateWarningPeriod = TimeSpan.FromDays(7);
@@ -117,6 +117,7 @@ internal sealed class NodeHealthCheck(
             .. loops.List()
                 .Select(static loop => HealthFindings.Of(Kind.Other, $"background work keeps failing: {loop.Component}", loop.Error)),
             .. CheckDisk(),
+            .. limits.Collect(),
         ];
         if (backups?.LastError is { } failure)
             findings.Add(HealthFindings.Of(Kind.Backup, "the last scheduled backup failed", failure));

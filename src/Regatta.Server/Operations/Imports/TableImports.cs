@@ -29,6 +29,9 @@ internal sealed partial class TableImports(
     /// </summary>
     private const int MaxBatchBytes = 32 << 20;
 
+    // The memory of the objects around a change's key and value, until its batch is applied.
+    private const int ChangeOverheadBytes = 256;
+
     private const int MaxLeasesPerRequest = 1000;
 
     private static readonly ServerError NotLeaderSiteError = ServerError.FailedPrecondition(
@@ -84,7 +87,12 @@ internal sealed partial class TableImports(
         List<ImportedKey> changes = [.. first.Changes];
         long bytes = first.CalculateSize();
         for (ImportApplyRequest part = first; part.More && bytes <= MaxBatchBytes; bytes += part.CalculateSize())
-            changes.AddRange((part = await receive(cancellationToken)).Changes);
+        {
+            ReserveBatch(call, bytes + ((long)changes.Count * ChangeOverheadBytes));
+            part = await receive(cancellationToken);
+            changes.AddRange(part.Changes);
+        }
+
         if (bytes > MaxBatchBytes)
             throw new ServerException(ErrorKind.OutOfRange,
                 $"a batch of imported changes is larger than {MaxBatchBytes >> 20} MiB; send fewer revisions at a time");
@@ -146,6 +154,20 @@ internal sealed partial class TableImports(
         await table.WaitForInitialSyncAsync(time, deadline.Token);
         await table.Group.BarrierBeforeWriteAsync(deadline);
         return table;
+    }
+
+    /// <summary>
+    /// Charges the parts of a batch to the call, which otherwise pays only for its latest request. It cannot wait, because it has them in
+    /// memory. The charge is capped, so that one batch of any size fits.
+    /// </summary>
+    private static void ReserveBatch(Call call, long bytes)
+    {
+        if (!call.ReplyMemory.TryReserve(Math.Min(bytes, call.ReplyMemory.MaxReplyBytes / 2)))
+        {
+            throw new ServerException(
+                ErrorKind.ResourceExhausted,
+                "the node has no memory for these imported changes; nothing was written; try again, or raise limits.max-call-bytes");
+        }
     }
 
     /// <summary>Grants the leases that the table does not have yet, and verifies that the existing ones have the expected TTL.</summary>

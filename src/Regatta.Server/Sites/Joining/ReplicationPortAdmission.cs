@@ -24,6 +24,10 @@ internal sealed class ReplicationPortAdmission(Authorizer access, bool needsCert
 
     public bool IsUnauthenticated(Call call) => LacksCertificate(call) || !access.CanSiteFollow(call);
 
+    public Caller Identify(Call call) => call.CallingSite ?? Caller.Anonymous;
+
+    public bool MayUseReservedConnection(Call call, bool isStream) => false;
+
     public void AuthorizeLargeRequest(Call call)
     {
         RequireCertificate(call);

@@ -1,0 +1,19 @@
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Kv.Watches;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Reports;
+
+namespace Regatta.Server.Operations.Health;
+
+/// <summary>Finds the limits at which this node refuses clients. Thread-safe.</summary>
+/// <param name="describePortLimits">Describes the limits that the listening ports have reached.</param>
+internal sealed class LimitFindings(Func<IEnumerable<string>> describePortLimits, WatchHub watches, ServerOptions options)
+{
+    public IEnumerable<HealthFinding> Collect()
+    {
+        List<string> limits = [.. describePortLimits()];
+        if (watches.Limit.IsReached)
+            limits.Add($"watches use at least 90% of limits.max-watches, which is {options.MaxWatches}");
+        return HealthFindings.Of(HealthFinding.Types.Kind.LimitReached, limits);
+    }
+}
