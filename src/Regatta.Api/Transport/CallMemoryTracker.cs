@@ -105,12 +105,14 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
     /// <summary>
     /// Returns a message's size in bytes, or 0 if the message is small enough to be covered by the fixed charge for each call.
     /// </summary>
-    public static long GetSizeIfLarge<T>(T message) => message switch
+    public static long GetSizeIfLarge<T>(T message) => GetSize(message) is > MinChargeBytes and var bytes ? bytes : 0;
+
+    public static long GetSize<T>(T message) => message switch
     {
         IMessage protobuf => protobuf.CalculateSize() + ((protobuf as IHasEncodedFields)?.EncodedFields.Length ?? 0),
         INonProtobufReply plain => plain.EstimatedBodyBytes,
         _ => 0,
-    } is > MinChargeBytes and var bytes ? bytes : 0;
+    };
 
     /// <summary>
     /// Reserves memory for a reply or a stream message until the client has received it. Returns false if there is not enough memory.
@@ -135,7 +137,10 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         if (bytes <= _reservedReplyBytes)
             return;
         TrimReservation(0);
+        CallStage stage = Call?.Stage ?? default;
+        Call?.BeginStage(CallStage.Memory);
         await connection.ReserveAsync(this, connection.ReplyMemory, bytes, cancellationToken);
+        Call?.BeginStage(stage);
         AddReplyBytes(bytes);
     }
 
@@ -203,7 +208,10 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         try
         {
             if (waitBytes > 0)
+            {
+                Call?.BeginStage(CallStage.Memory);
                 await connection.Owner.ReserveAsync(this, waitBytes, retainedBytes: extraBytes, context.RequestAborted);
+            }
         }
         catch (RpcException)
         {

@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using System.Diagnostics;
 using System.Diagnostics.Metrics;
 using Grpc.Core;
 
@@ -40,17 +39,12 @@ internal sealed class GrpcMethodMetrics(IMethod method, Histogram<double> durati
     private readonly long[] _handledCountsByStatus = new long[17];
     private long _startedCount;
 
-    /// <returns>The start timestamp, to pass to <see cref="RecordHandled"/> when the call ends.</returns>
-    public long RecordStarted()
-    {
-        Interlocked.Increment(ref _startedCount);
-        return Stopwatch.GetTimestamp();
-    }
+    public void RecordStarted() => Interlocked.Increment(ref _startedCount);
 
-    public void RecordHandled(StatusCode code, long startedAt)
+    public void RecordHandled(StatusCode code, TimeSpan elapsed)
     {
         Interlocked.Increment(ref _handledCountsByStatus[(int)code]);
-        durations.Record(Stopwatch.GetElapsedTime(startedAt).TotalSeconds, _tags);
+        durations.Record(elapsed.TotalSeconds, _tags);
     }
 
     public Measurement<long> ObserveStartedCount() => new(Interlocked.Read(ref _startedCount), _tags);

@@ -24,6 +24,7 @@ internal sealed class IncomingGrpcCall : Call
     private readonly HttpContext _http;
     private SessionToken? _sessionToken;
     private bool _isSessionParsed;
+    private CallStageTimer _stages;
 
     /// <summary>
     /// Creates the call and attaches it to the request's context, so that services can retrieve it with <see cref="Of"/>.
@@ -35,6 +36,7 @@ internal sealed class IncomingGrpcCall : Call
         ReplyMemory = CallMemoryTracker.Of(_http);
         ReplyMemory.Call = this;
         StartedAt = ReplyMemory.Connection.Owner.NowTimestamp;
+        _stages = new CallStageTimer(StartedAt);
     }
 
     public override string MethodName => _context.Method[(_context.Method.LastIndexOf('.') + 1)..].Replace('/', '.');
@@ -47,6 +49,13 @@ internal sealed class IncomingGrpcCall : Call
 
     /// <summary>The timestamp at which the request was handed to the API.</summary>
     public long StartedAt { get; }
+
+    public TimeSpan Elapsed => ReplyMemory.Connection.Owner.Time.GetElapsedTime(StartedAt);
+
+    public CallStage Stage => _stages.Current;
+
+    /// <summary>The bytes of the request's body, or 0 if the client has not declared them.</summary>
+    public long ContentLength => _http.Request.ContentLength ?? 0;
 
     public override DateTime Deadline => _context.Deadline;
 
@@ -125,6 +134,20 @@ internal sealed class IncomingGrpcCall : Call
         IAuthenticationCheck? check = _portPolicy.AuthenticationCheck;
         if (check?.IsUnauthenticated(this) != true)
             connection.Owner.Limiter.Admit(connection, ClientName, check?.MayUseReservedConnection(this, isStream) == true);
+    }
+
+    public override void BeginStage(CallStage stage)
+    {
+        if (stage != _stages.Current)
+            _stages.Begin(stage, ReplyMemory.Connection.Owner.NowTimestamp);
+    }
+
+    /// <summary>Ends the current stage, and returns the longest.</summary>
+    public (CallStage Stage, TimeSpan Duration) EndStages()
+    {
+        TimeProvider time = ReplyMemory.Connection.Owner.Time;
+        _stages.Begin(_stages.Current, time.GetTimestamp());
+        return (_stages.Longest, _stages.GetLongestDuration(time));
     }
 
     /// <summary>Continues a stream with a renewed token. Authorize the call again afterwards.</summary>

@@ -27,6 +27,9 @@ internal sealed record PortCallPolicy(CallGuard ExceptionTranslator, Func<Server
     /// <summary>Whether calls on this port follow etcd's semantics; see <see cref="Call.HasEtcdSemantics"/>.</summary>
     public bool UsesEtcdSemantics { get; init; }
 
+    /// <summary>If null, slow requests are not logged.</summary>
+    public SlowRequestLog? SlowRequests { get; init; }
+
     /// <summary>Null if OpenID Connect sign-in is disabled.</summary>
     public OidcIssuerRegistry? OidcIssuers { get; init; }
 

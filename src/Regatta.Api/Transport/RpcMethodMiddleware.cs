@@ -26,7 +26,7 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
 
     public async Task RunAsync(Func<Task> handler, ServerCallContext context)
     {
-        long startedAt = statistics.RecordStarted();
+        statistics.RecordStarted();
         IncomingGrpcCall call = new(port, context);
         try
         {
@@ -36,11 +36,11 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
                 await ReplyCompression.SetEncodingAsync(encoding, context);
             await handler();
             await call.WriteAuditEntryAsync(error: null);
-            OnSuccess(call, startedAt);
+            OnSuccess(call, request: null, reply: null);
         }
         catch (Exception e)
         {
-            throw await OnFailureAsync(e, call, context, startedAt);
+            throw await OnFailureAsync(e, call, context, request: null);
         }
     }
 
@@ -90,14 +90,14 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
         where TRequest : class
         where TResponse : class
     {
-        long startedAt = statistics.RecordStarted();
+        statistics.RecordStarted();
         IncomingGrpcCall call = new(port, context);
         Task<TResponse> reply;
         try
         {
             Admit(call, context, isStream: false);
             if (IsRead(request) && (call.ReplyMemory.HasReplyMemoryWaiters || call.ReplyMemory.ReadPredictor.RecordReadAndPredictLarge()))
-                return CompleteUnaryAsync(replyTask: null, handler, request, call, context, startedAt);
+                return CompleteUnaryAsync(replyTask: null, handler, request, call, context);
             reply = handler(request, context);
         }
         catch (Exception e)
@@ -107,8 +107,8 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
 
         if (!reply.IsCompletedSuccessfully || call.AuditCallback is not null || ReplyCompression.Negotiate(context) is not null
             || CallMemoryTracker.GetSizeIfLarge(reply.GetAwaiter().GetResult()) > 0)
-            return CompleteUnaryAsync(reply, handler, request, call, context, startedAt);
-        OnSuccess(call, startedAt);
+            return CompleteUnaryAsync(reply, handler, request, call, context);
+        OnSuccess(call, request, reply.GetAwaiter().GetResult());
         return reply;
     }
 
@@ -118,8 +118,7 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
     /// </param>
     private async Task<TResponse> CompleteUnaryAsync<TRequest, TResponse>(
         Task<TResponse>? replyTask, UnaryServerMethod<TRequest, TResponse> handler, TRequest request, IncomingGrpcCall call,
-        ServerCallContext context,
-        long startedAt)
+        ServerCallContext context)
         where TRequest : class
         where TResponse : class
     {
@@ -147,12 +146,12 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
 
             if (ReplyCompression.Negotiate(context) is { } encoding)
                 await ReplyCompression.SetEncodingAsync(encoding, context);
-            OnSuccess(call, startedAt);
+            OnSuccess(call, request, reply);
             return reply;
         }
         catch (Exception e)
         {
-            throw await OnFailureAsync(e, call, context, startedAt);
+            throw await OnFailureAsync(e, call, context, request);
         }
     }
 
@@ -165,19 +164,28 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
                 call.MethodName, HttpCallContext.GetHttpContextOf(context).Request.Headers[FormatVersionHeaderHandler.HeaderName]);
     }
 
-    private void OnSuccess(IncomingGrpcCall call, long startedAt)
+    private void OnSuccess(IncomingGrpcCall call, object? request, object? reply)
     {
         call.AddSessionTrailer();
-        statistics.RecordHandled(StatusCode.OK, startedAt);
+        RecordEnd(call, request, reply, StatusCode.OK);
     }
 
-    private async Task<RpcException> OnFailureAsync(Exception exception, IncomingGrpcCall call, ServerCallContext context, long startedAt)
+    /// <param name="request">Null for a stream, whose client decides how long it takes.</param>
+    private void RecordEnd(IncomingGrpcCall call, object? request, object? reply, StatusCode status)
+    {
+        TimeSpan elapsed = call.Elapsed;
+        statistics.RecordHandled(status, elapsed);
+        if (elapsed >= SlowRequestLog.Threshold && request is not null)
+            port.SlowRequests?.Record(call, request, reply, status, elapsed);
+    }
+
+    private async Task<RpcException> OnFailureAsync(Exception exception, IncomingGrpcCall call, ServerCallContext context, object? request)
     {
         ServerException failure = port.ExceptionTranslator.Translate(exception, context);
         await call.WriteAuditEntryAsync(failure.Error);
         call.AddSessionTrailer();
         Status status = port.ErrorToStatus(failure.Error);
-        statistics.RecordHandled(status.StatusCode, startedAt);
+        RecordEnd(call, request, reply: null, status.StatusCode);
         // UNAVAILABLE from Regatta means that the call had no effect, even for a write. A proxy's UNAVAILABLE promises no such thing, so
         // add a trailer that lets clients tell the two apart.
         Metadata trailers = WriteOutcomes.Trailers(status.StatusCode == StatusCode.Unavailable ? WriteOutcome.NotApplied : failure.Outcome);

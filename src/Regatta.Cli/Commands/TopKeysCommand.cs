@@ -5,19 +5,19 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta top</c>: shows the busiest tables and keys of a site, estimated from a sample of recent calls.</summary>
+/// <summary><c>regatta top</c>: shows the busiest tables, keys and clients of a site, estimated from a sample of recent calls.</summary>
 internal static class TopKeysCommand
 {
-    private static readonly string[] OutputColumns = ["table", "key", "reads_per_s", "writes_per_s"];
+    private static readonly string[] OutputColumns = ["table", "key", "reads_per_s", "writes_per_s", "client"];
 
     public static Command Create(CommonCliOptions common)
     {
         Flag once = new("--once", "Print once and exit, instead of refreshing every second.");
-        ValueOption<int> count = new("--limit", "N", "Number of keys to show.", defaultValue: 20) { Aliases = { "-n" } };
+        ValueOption<int> count = new("--limit", "N", "Number of keys, and of clients, to show.", defaultValue: 20) { Aliases = { "-n" } };
         Command command = new(
             "top",
-            "Show a site's busiest tables and keys, estimated from a sample of the last few seconds. Rows without a key are table totals. "
-                + "Requests to the etcd API are not counted.")
+            "Show a site's busiest tables, keys and clients, estimated from a sample of the last few seconds. Rows with only a table are "
+                + "its totals. A client is an authenticated name, or else an IP address.")
         {
             once, count,
         };
@@ -31,12 +31,16 @@ internal static class TopKeysCommand
         HotKeysResponse reply = await run.Client.Site.HotKeysAsync(token);
         if (clearScreen)
             await run.Context.PrintAsync(static output => output.WriteRaw("\x1b[H\x1b[J"u8, newLine: false));
-        await run.PrintRowsAsync(OutputColumns, reply.Tables.Concat(reply.Keys.Take(count)).Select(ToRow));
+        HotKey[] rows = [.. reply.Tables, .. reply.Keys.Take(count), .. reply.Clients.Take(count)];
+        await run.PrintRowsAsync(OutputColumns, rows.Select(ToRow));
     }
 
     private static object?[] ToRow(HotKey key) =>
     [
-        key.Table, key.Key.IsEmpty ? null : ByteEscaping.Escape(key.Key.Span), (long)Math.Round(key.ReadsPerSecond),
+        key.Table.Length == 0 ? null : key.Table,
+        key.Key.IsEmpty ? null : ByteEscaping.Escape(key.Key.Span),
+        (long)Math.Round(key.ReadsPerSecond),
         (long)Math.Round(key.WritesPerSecond),
+        key.Client.Length == 0 ? null : key.Client,
     ];
 }

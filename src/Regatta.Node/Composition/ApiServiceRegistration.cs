@@ -22,6 +22,7 @@ internal static class ApiServiceRegistration
         this IServiceCollection services, NodeOptions options, bool followsGoRegatta, OpenChannel? openChannel) => services
         .Add<CallGuard>().Add<StreamShutdownCanceller>().Add<HealthService>().Add<StalenessTrailers>().Add<KvHttpHandlers>()
         .Add<ResumeTokens>()
+        .Add<SlowRequestLog>()
         .Add<V1Services>().Add<KvService>().Add<LeaseService>().Add<TablesService>().Add<SiteService>()
         .Add<AccessService>().Add<BackupService>().Add<HistoryService>().Add<ImportService>().Add<MaintenanceService>()
         .Add<QuotaService>().Add<DryRunMethods>()
@@ -46,6 +47,7 @@ internal static class ApiServiceRegistration
         .AddSingleton<ILeaderSiteForwarder, GrpcLeaderSiteForwarder>()
         .AddSingleton(static provider => new PortCallPolicy(provider.Get<CallGuard>(), V1Errors.StatusOf)
         {
+            SlowRequests = provider.Get<SlowRequestLog>(),
             OidcIssuers = provider.GetService<OidcIssuerRegistry>(),
             AuthenticationCheck = new ClientAuthenticationCheck(provider.Get<Authorizer>()),
         })

@@ -1,3 +1,5 @@
+using Google.Protobuf;
+using Regatta.Core;
 using Regatta.Protocol.Sessions;
 
 namespace Regatta.Server.Calls;
@@ -8,6 +10,9 @@ namespace Regatta.Server.Calls;
 /// </summary>
 internal abstract class Call
 {
+    // The latest Query or TableCommand.
+    private object? _operation;
+
     /// <summary>Service and method for the audit log, such as <c>KV.Put</c>.</summary>
     public abstract string MethodName { get; }
 
@@ -113,6 +118,29 @@ internal abstract class Call
 
     /// <summary>Whether the call makes all its checks, but must change nothing.</summary>
     public bool IsDryRun { get; private set; }
+
+    /// <summary>The table of the call's latest read or write, or null if it has made none.</summary>
+    public ByteString? Table { get; private set; }
+
+    /// <summary>The first keys that the call's latest read or write names, or null if there are none.</summary>
+    public KeyRange? FirstKeys => _operation is Query query ? query.FirstKeys() : (_operation as TableCommand)?.FirstKeys();
+
+    /// <summary>Records an authorized read, for the log of slow requests.</summary>
+    public void BeginRead(ByteString table, Query query)
+    {
+        (Table, _operation) = (table, query);
+        BeginStage(CallStage.Read);
+    }
+
+    /// <summary>Records an authorized write, for the log of slow requests.</summary>
+    public void BeginWrite(ByteString table, TableCommand command)
+    {
+        (Table, _operation) = (table, command);
+        BeginStage(CallStage.Admission);
+    }
+
+    /// <summary>Records what the call does or waits for from now on, for the log of slow requests.</summary>
+    public abstract void BeginStage(CallStage stage);
 
     /// <summary>Runs the call's handler until it reaches <see cref="EndIfDryRun"/>. Throws if the handler refuses the call.</summary>
     public async Task DryRunAsync(Func<Task> handler)

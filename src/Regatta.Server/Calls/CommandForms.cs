@@ -31,6 +31,24 @@ internal static class CommandForms
     /// <inheritdoc cref="IsGoCompatible(TableCommand)"/>
     public static bool IsGoCompatible(this Query query) => query is Query.Paged or Query.Transaction { Command.IsEtcd: false };
 
+    /// <summary>Returns the keys of a read, or of its first operation.</summary>
+    public static KeyRange? FirstKeys(this Query query) => query switch
+    {
+        Query.Paged paged => paged.Range.Keys,
+        Query.Sorted sorted => sorted.EtcdRange.Keys,
+        _ => ((Query.Transaction)query).Command.FirstKeys(),
+    };
+
+    /// <summary>Returns the keys of a write, or of its first operation. Null if it names no keys.</summary>
+    public static KeyRange? FirstKeys(this TableCommand command) => command switch
+    {
+        PutCommand put => KeyRange.Single(put.Key),
+        DeleteRangeCommand delete => delete.Range,
+        TxnCommand { Success: [var first, ..] } => first.Keys(),
+        TxnCommand { Compares: [var first, ..] } => first.Keys,
+        _ => null,
+    };
+
     /// <summary>Returns the key range of an operation, or an empty range for a nested transaction.</summary>
     public static KeyRange Keys(this TxnOp operation) => operation switch
     {

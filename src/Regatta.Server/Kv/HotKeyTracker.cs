@@ -7,8 +7,8 @@ using Regatta.Server.Calls;
 namespace Regatta.Server.Kv;
 
 /// <summary>
-/// Estimates which keys and tables get the most calls on this node. It samples every 32nd call and counts the keys with the Misra-Gries
-/// algorithm (1982). This finds every key whose share of the samples exceeds 1 / <see cref="MaxTrackedKeys"/>. Thread-safe.
+/// Estimates which keys, tables and clients have the most calls on this node. It samples every 32nd call, and counts keys and clients with
+/// the Misra-Gries algorithm (1982). This finds each whose share of the samples exceeds 1 / <see cref="MaxTrackedKeys"/>. Thread-safe.
 /// </summary>
 internal sealed class HotKeyTracker(TimeProvider time)
 {
@@ -31,20 +31,38 @@ internal sealed class HotKeyTracker(TimeProvider time)
     private PeriodCounts? _previousPeriod;
 
     /// <summary>Call this for every write. Only a sample of the calls is counted in the statistics.</summary>
-    public void Record(ByteString table, TableCommand command)
+    /// <returns>Whether the call is in the sample. If so, call <see cref="RecordClient"/>.</returns>
+    public bool Record(ByteString table, TableCommand command)
     {
-        if (IsSampled() && FirstKey(command) is { } key)
-            Add(table, key, isWrite: true);
+        if (!IsSampled())
+            return false;
+        if (command.FirstKeys() is { } keys)
+            Add(table, keys.Start, isWrite: true);
+        return true;
     }
 
     /// <summary>Call this for every read. Only a sample of the calls is counted in the statistics.</summary>
-    public void Record(ByteString table, Query query)
+    /// <returns>Whether the call is in the sample. If so, call <see cref="RecordClient"/>.</returns>
+    public bool Record(ByteString table, Query query)
     {
-        if (IsSampled() && FirstKey(query) is { } key)
-            Add(table, key, isWrite: false);
+        if (!IsSampled())
+            return false;
+        if (query.FirstKeys() is { } keys)
+            Add(table, keys.Start, isWrite: false);
+        return true;
     }
 
-    /// <summary>Returns the busiest keys and tables on this node over the last five to ten seconds.</summary>
+    /// <summary>Counts the client of a sampled call. Other calls need not find their client's name.</summary>
+    public void RecordClient(string client, bool isWrite)
+    {
+        lock (_gate)
+        {
+            RotateIfDue();
+            _currentPeriod.AddClient(client.Abbreviate(), isWrite);
+        }
+    }
+
+    /// <summary>Returns the busiest keys, tables and clients on this node over the last five to ten seconds.</summary>
     public HotKeysResponse GetReport()
     {
         lock (_gate)
@@ -61,36 +79,23 @@ internal sealed class HotKeyTracker(TimeProvider time)
         HotKeysResponse sum = new();
         sum.Keys.AddRange(Merge(parts.SelectMany(static part => part.Keys)).Take(MaxReportedEntries));
         sum.Tables.AddRange(Merge(parts.SelectMany(static part => part.Tables)).Take(MaxReportedEntries));
+        sum.Clients.AddRange(Merge(parts.SelectMany(static part => part.Clients)).Take(MaxReportedEntries));
         return sum;
     }
 
-    private static IEnumerable<HotKey> Merge(IEnumerable<HotKey> rates) => rates.GroupBy(static rate => (rate.Table, rate.Key))
+    private static IEnumerable<HotKey> Merge(IEnumerable<HotKey> rates) => rates
+        .GroupBy(static rate => (rate.Table, rate.Key, rate.Client))
         .Select(static group => new HotKey
         {
             Table = group.Key.Table,
             Key = group.Key.Key,
+            Client = group.Key.Client,
             ReadsPerSecond = group.Sum(static rate => rate.ReadsPerSecond),
             WritesPerSecond = group.Sum(static rate => rate.WritesPerSecond),
         })
         .OrderByDescending(static rate => rate.ReadsPerSecond + rate.WritesPerSecond);
 
     private static bool IsSampled() => (++_callCount & (CallsPerSample - 1)) == 0;
-
-    private static ReadOnlyMemory<byte>? FirstKey(Query query) => query switch
-    {
-        Query.Paged paged => paged.Range.Keys.Start,
-        Query.Sorted sorted => sorted.EtcdRange.Keys.Start,
-        _ => FirstKey(((Query.Transaction)query).Command),
-    };
-
-    private static ReadOnlyMemory<byte>? FirstKey(TableCommand command) => command switch
-    {
-        PutCommand put => put.Key,
-        DeleteRangeCommand delete => delete.Range.Start,
-        TxnCommand { Success: [var first, ..] } => first.Keys().Start,
-        TxnCommand { Compares: [var first, ..] } => first.Keys.Start,
-        _ => default(ReadOnlyMemory<byte>?),
-    };
 
     private void Add(ByteString table, ReadOnlyMemory<byte> key, bool isWrite)
     {
@@ -117,6 +122,7 @@ internal sealed class HotKeyTracker(TimeProvider time)
     {
         private readonly Dictionary<(ByteString Table, ByteString Key), (int Reads, int Writes)> _keys = [];
         private readonly Dictionary<ByteString, (int Reads, int Writes)> _tables = [];
+        private readonly Dictionary<string, (int Reads, int Writes)> _clients = new(StringComparer.Ordinal);
 
         public long StartedAt => startedAt;
 
@@ -124,11 +130,10 @@ internal sealed class HotKeyTracker(TimeProvider time)
         {
             if (_tables.Count < MaxTrackedTables || _tables.ContainsKey(table))
                 Add(_tables, table, isWrite);
-            if (_keys.Count >= MaxTrackedKeys && !_keys.ContainsKey((table, key)))
-                DecrementAll();
-            else
-                Add(_keys, (table, key), isWrite);
+            AddIfFrequent(_keys, (table, key), isWrite);
         }
+
+        public void AddClient(string client, bool isWrite) => AddIfFrequent(_clients, client, isWrite);
 
         public HotKeysResponse ToRates(double factor)
         {
@@ -146,6 +151,12 @@ internal sealed class HotKeyTracker(TimeProvider time)
                 ReadsPerSecond = entry.Value.Reads * factor,
                 WritesPerSecond = entry.Value.Writes * factor,
             }));
+            rates.Clients.AddRange(_clients.Select(entry => new HotKey
+            {
+                Client = entry.Key,
+                ReadsPerSecond = entry.Value.Reads * factor,
+                WritesPerSecond = entry.Value.Writes * factor,
+            }));
             return rates;
         }
 
@@ -159,15 +170,25 @@ internal sealed class HotKeyTracker(TimeProvider time)
                 count.Reads++;
         }
 
-        /// <summary>The decrement step of Misra-Gries: subtracts one call from every key, and drops the keys that reach zero.</summary>
-        private void DecrementAll()
+        private static void AddIfFrequent<TKey>(Dictionary<TKey, (int Reads, int Writes)> counts, TKey key, bool isWrite)
+            where TKey : notnull
         {
-            foreach (((ByteString, ByteString) key, (int reads, int writes)) in _keys.ToArray())
+            if (counts.Count >= MaxTrackedKeys && !counts.ContainsKey(key))
+                DecrementAll(counts);
+            else
+                Add(counts, key, isWrite);
+        }
+
+        /// <summary>The decrement step of Misra-Gries: subtracts one call from every key, and drops the keys that reach zero.</summary>
+        private static void DecrementAll<TKey>(Dictionary<TKey, (int Reads, int Writes)> counts)
+            where TKey : notnull
+        {
+            foreach ((TKey key, (int reads, int writes)) in counts.ToArray())
             {
                 if (reads + writes == 1)
-                    _keys.Remove(key);
+                    counts.Remove(key);
                 else
-                    _keys[key] = reads >= writes ? (reads - 1, writes) : (reads, writes - 1);
+                    counts[key] = reads >= writes ? (reads - 1, writes) : (reads, writes - 1);
             }
         }
     }

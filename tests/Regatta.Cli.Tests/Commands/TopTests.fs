@@ -6,7 +6,7 @@ open Launched
 let all =
     testList
         "top"
-        [ testCaseTask "shows the tables and keys that have the most calls" (fun () ->
+        [ testCaseTask "shows the tables, keys and clients that have the most calls" (fun () ->
               withNode (fun regatta ->
                   task {
                       // One of 32 calls is counted, on each thread.
@@ -18,8 +18,10 @@ let all =
 
                       Expect.equal
                           [ for row in output -> List.take 2 row ]
-                          [ [ "default"; "-" ]; [ "default"; "busy" ] ]
-                          "the table, and its key"
+                          [ [ "default"; "-" ]; [ "default"; "busy" ]; [ "-"; "-" ] ]
+                          "the table, its key, and a client"
+
+                      Expect.equal output.[2].[4] "127.0.0.1" "the client"
 
                       Expect.isGreaterThan (int (output.[1].[3])) 0 "writes a second"
                   })) ]

@@ -13,8 +13,10 @@ let private bytes (text: string) = Google.Protobuf.ByteString.CopyFromUtf8 text
 
 let private read (hot: HotKeyTracker) table key =
     hot.Record(bytes table, Query.Paged(RangeQuery(KeyRange.Single (bytes key).Memory, 0L, false, false), 0L))
+    |> ignore
 
-let private write (hot: HotKeyTracker) table key = hot.Record(bytes table, PutCommand((bytes key).Memory, ReadOnlyMemory.Empty, false))
+let private write (hot: HotKeyTracker) table key =
+    hot.Record(bytes table, PutCommand((bytes key).Memory, ReadOnlyMemory.Empty, false)) |> ignore
 
 let tests =
     testList

@@ -55,10 +55,14 @@ internal sealed class LocalReads(
         ThrowIfOverLimits(query, table.RequestLimits);
         using CallDeadline? newDeadline = callerDeadline is null ? deadlines.Start(call) : null;
         CallDeadline deadline = callerDeadline ?? newDeadline!;
+        call.BeginStage(CallStage.Freshness);
         if (!query.IsGoCompatible())
             await gate.EnsureFirstRevisionAsync(table, deadline);
-        (ReadResult result, TimeSpan? staleness) = await freshness.ReadAsync(
-            requirement, table, deadline, () => ExecuteAsync(table, query, deadline));
+        (ReadResult result, TimeSpan? staleness) = await freshness.ReadAsync(requirement, table, deadline, () =>
+        {
+            call.BeginStage(CallStage.Read);
+            return ExecuteAsync(table, query, deadline);
+        });
         return result with { Origin = new ReadOrigin(staleness) };
     }
 

@@ -35,7 +35,7 @@ internal sealed class ReadPipeline(
     public async ValueTask<ReadResult> ExecuteAsync(Call call, ByteString table, Query query, FreshnessRequirement requirement)
     {
         access.Authorize(call, table, query);
-        RecordRead(table, query);
+        RecordRead(call, table, query);
         CallDeadline? retryDeadline = null;
         try
         {
@@ -92,7 +92,7 @@ internal sealed class ReadPipeline(
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.For(table.DecodeName(), query));
         if (query is Query.Sorted { EtcdRange: { IsInKeyOrder: false } or { HasFilters: true } })
             throw NotStreamableError.ToException();
-        RecordRead(table, query);
+        RecordRead(call, table, query);
         using CallDeadline retryDeadline = deadlines.Start(call);
         bool hasSent = false;
         while (true)
@@ -160,10 +160,13 @@ internal sealed class ReadPipeline(
         return requirement with { Consistency = ReadConsistency.Local, MinRevision = minRevision };
     }
 
-    private void RecordRead(ByteString table, Query query)
+    private void RecordRead(Call call, ByteString table, Query query)
     {
+        call.BeginRead(table, query);
         traffic.RecordRead();
-        hotKeys.Record(table, query);
+        bool isSampled = hotKeys.Record(table, query);
+        if (isSampled)
+            hotKeys.RecordClient(call.ClientName, isWrite: false);
     }
 
     private ReadResult FinishAndRecordRead(
@@ -321,7 +324,9 @@ internal sealed class ReadPipeline(
     {
         ForwardedCall forwarded =
             CreateForwardedCall(call, table, query, requirement).ThrowIfComparesUnsupported((query as Query.Transaction)?.Command);
+        call.BeginStage(CallStage.LeaderSite);
         ReadResult result = await leaderSite.ReadAsync(forwarded, query, requirement.RequestedMinRevision, deadline);
+        call.BeginStage(CallStage.Replication);
         try
         {
             if (call.HasEtcdSemantics && !forwarded.IsToGoRegatta)

@@ -27,10 +27,12 @@ internal sealed class ForwardedWrites(
         await replies.ReserveForwardedAsync(call, table, command);
         if (forwarded.IsToGoRegatta && call.IsDryRun)
             throw new ServerException(ErrorKind.Unimplemented, "the leader site runs Go Regatta, which has no dry runs");
+        call.BeginStage(CallStage.LeaderSite);
         if (forwarded.IsToGoRegatta)
             return await goWrites.ForwardAsync(forwarded, command, deadline);
 
         WriteResult result = await leaderSite.WriteAsync(forwarded, command, deadline);
+        call.BeginStage(CallStage.Replication);
         try
         {
             if (command is CompactCommand compact)

@@ -53,6 +53,7 @@ internal sealed class LeaderSiteWrites(
             await cost.ThrowIfDeletesTooMuchAsync(reader, command, deadline);
         using IDisposable? reservation = await quotas.AdmitAsync(call, table, command, deadline);
         await dryRuns.EndIfDryRunAsync(call, table.Group, command, deadline);
+        call.BeginStage(CallStage.Commit);
         ProposalOutcome outcome =
             await gate.AwaitAndConfirmWitnessLeaseAsync(table.Group.ProposeAsync(origins.Stamp(command, call), deadline.Token), deadline);
         CommandResult result = outcome.Result switch

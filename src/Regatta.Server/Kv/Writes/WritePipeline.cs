@@ -16,8 +16,10 @@ internal sealed class WritePipeline(
     public async ValueTask<WriteResult> ExecuteAsync(Call call, ByteString table, TableCommand command)
     {
         access.Authorize(call, table, command);
-        if (!call.IsDryRun)
-            hotKeys.Record(table, command);
+        call.BeginWrite(table, command);
+        bool isSampled = !call.IsDryRun && hotKeys.Record(table, command);
+        if (isSampled)
+            hotKeys.RecordClient(call.ClientName, isWrite: true);
         long startedAt = traffic.GetWriteStartTimestamp();
         long sessionRevision = await sessions.WaitForSessionTableAsync(call, table);
         RequestValidation.ThrowIfMalformed(table, command);
