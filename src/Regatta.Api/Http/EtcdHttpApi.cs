@@ -36,6 +36,8 @@ internal sealed class EtcdHttpApi(
         addServices(json);
         RequestDelegate guardedMetrics =
             CallMemoryTracker.WithTracking(port, http => ServeMetricsAsync(http, table, port), Gateway.SendErrorAsync);
+        RequestDelegate guardedProbe =
+            CallMemoryTracker.WithTracking(port, HealthCheckLimiter.Limit(http => ServeProbeAsync(http, table)), Gateway.SendErrorAsync);
         return http => (HttpMethods.IsPost(http.Request.Method), http.Request.Path.Value) switch
         {
             (true, { } path) when IsGrpc(http) =>
@@ -43,9 +45,7 @@ internal sealed class EtcdHttpApi(
             (true, { } path) when !json.HandlesPath(path) && UnsupportedError(path) is { } refusal => Gateway.SendErrorAsync(http, refusal),
             (true, _) => ServeGatewayCallAsync(http, json),
             (_, "/version") => HttpBodies.WriteAsync(http, StatusCodes.Status200OK, HttpBodies.JsonContentType, VersionJson),
-            (_, "/health") => SendHealthAsync(http, GetHealthError(table, needsLeader: http.Request.Query["serializable"] != "true")),
-            (_, "/livez") => SendProbeResultAsync(http, GetHealthError(table, needsLeader: false)),
-            (_, "/readyz") => SendProbeResultAsync(http, GetHealthError(table, needsLeader: true)),
+            (_, "/health" or "/livez" or "/readyz") => guardedProbe(http),
             (_, "/metrics") => guardedMetrics(http),
             _ => HttpBodies.WriteAsync(http, StatusCodes.Status404NotFound, HttpBodies.TextContentType,
                 "this port has GET /version, /health, /livez, /readyz and /metrics, and etcd's API as POST /v3/...\n"),
@@ -86,6 +86,13 @@ internal sealed class EtcdHttpApi(
         HttpBodies.WriteAsync(http, StatusOf(problem), HttpBodies.TextContentType, (problem ?? "ok") + "\n");
 
     private static int StatusOf(string? problem) => problem is null ? StatusCodes.Status200OK : StatusCodes.Status503ServiceUnavailable;
+
+    private Task ServeProbeAsync(HttpContext http, string table) => http.Request.Path.Value switch
+    {
+        "/health" => SendHealthAsync(http, GetHealthError(table, needsLeader: http.Request.Query["serializable"] != "true")),
+        "/livez" => SendProbeResultAsync(http, GetHealthError(table, needsLeader: false)),
+        _ => SendProbeResultAsync(http, GetHealthError(table, needsLeader: true)),
+    };
 
     /// <param name="needsLeader">False for a liveness check, which fails only while the node is shutting down.</param>
     /// <returns>The reason why the health check fails, or null if it passes.</returns>

@@ -46,6 +46,8 @@ internal sealed class ClientConnection(ClientConnections manager, ConnectionCont
 
     public ReadRateCounter StagedTableReadRate { get; } = new();
 
+    public ReadRateCounter HealthCheckRate { get; } = new();
+
     public CancellationToken Closed => context.ConnectionClosed;
 
     public LargeReadLimiter.LargeReadPredictor ReadPredictor { get; } = new(manager.LargeReads);

@@ -53,6 +53,8 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
     /// <summary>Limits the number of connections. Set it to share the limit of another port.</summary>
     public ConnectionLimiter Limiter { get; init; } = new(limits.MaxConnections, time, logger);
 
+    public HealthCheckLimiter HealthChecks { get; } = new(time);
+
     public LargeReadLimiter LargeReads { get; } = new(time);
 
     public UnauthenticatedCallLimiter UnauthenticatedLimiter { get; } =

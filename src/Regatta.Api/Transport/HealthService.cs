@@ -20,15 +20,19 @@ internal sealed class HealthService(NodeReadiness readiness, HealthRequestHandle
     private static readonly HashSet<string> NodeServiceNames =
         ["", "regatta.v1.KV", "regatta.v1.Cluster", "regatta.v1.Tables", "regatta.v1ext.Site"];
 
-    public override Task<HealthCheckResponse> Check(HealthCheckRequest request, ServerCallContext context)
+    private volatile PolledReadiness? _lastPoll;
+
+    public override async Task<HealthCheckResponse> Check(HealthCheckRequest request, ServerCallContext context)
     {
-        HealthCheckResponse.Types.ServingStatus status = GetStatus(request.Service);
+        ClientConnection connection = CallMemoryTracker.Of(context).Connection;
+        await connection.Owner.HealthChecks.WaitAsync(connection, context.CancellationToken);
+        HealthCheckResponse.Types.ServingStatus status = GetStatus(request.Service, isPoll: false);
         if (check.GetLagScore(IncomingGrpcCall.Of(context), request.Service) is { } lag)
             context.ResponseTrailers.Add(
                 EndpointSelector.LagTrailerName, ReadFreshnessGate.CeilingMs(lag).ToString(CultureInfo.InvariantCulture));
         return status == HealthCheckResponse.Types.ServingStatus.ServiceUnknown
             ? throw new RpcException(new Status(StatusCode.NotFound, $"'{request.Service}' is neither a table nor a service of this node"))
-            : Task.FromResult(new HealthCheckResponse { Status = status });
+            : new HealthCheckResponse { Status = status };
     }
 
     public override async Task Watch(
@@ -39,7 +43,7 @@ internal sealed class HealthService(NodeReadiness readiness, HealthRequestHandle
         HealthCheckResponse.Types.ServingStatus? lastStatus = null;
         do
         {
-            HealthCheckResponse.Types.ServingStatus status = GetStatus(request.Service);
+            HealthCheckResponse.Types.ServingStatus status = GetStatus(request.Service, isPoll: lastStatus is not null);
             if (status != lastStatus)
                 await responseStream.WriteAsync(new HealthCheckResponse { Status = status }, cancellationToken);
             lastStatus = status;
@@ -47,9 +51,11 @@ internal sealed class HealthService(NodeReadiness readiness, HealthRequestHandle
         while (!readiness.IsStopping && await timer.WaitForNextTickAsync(cancellationToken));
     }
 
-    private HealthCheckResponse.Types.ServingStatus GetStatus(string name)
+    private HealthCheckResponse.Types.ServingStatus GetStatus(string name, bool isPoll)
     {
-        bool? isReady = readiness.IsReady(name) ?? (NodeServiceNames.Contains(name) ? readiness.GetNotReadyReasons().Count == 0 : null);
+        bool? isReady = readiness.IsReady(name);
+        if (isReady is null && NodeServiceNames.Contains(name))
+            isReady = IsNodeReady(isPoll);
         return isReady switch
         {
             null => HealthCheckResponse.Types.ServingStatus.ServiceUnknown,
@@ -57,4 +63,18 @@ internal sealed class HealthService(NodeReadiness readiness, HealthRequestHandle
             false => HealthCheckResponse.Types.ServingStatus.NotServing,
         };
     }
+
+    /// <summary>The node's readiness visits all tables, so the polls of all Watch streams share a recent result.</summary>
+    private bool IsNodeReady(bool isPoll)
+    {
+        if (readiness.IsStopping)
+            return false;
+        if (isPoll && _lastPoll is { } last && time.GetElapsedTime(last.At) < PollInterval / 2)
+            return last.IsReady;
+        PolledReadiness result = new(readiness.GetNotReadyReasons().Count == 0, time.GetTimestamp());
+        _lastPoll = result;
+        return result.IsReady;
+    }
+
+    private sealed record PolledReadiness(bool IsReady, long At);
 }
