@@ -18,6 +18,8 @@ let private tests =
       MessageMemoryTests.tests
       LoadMemoryTests.tests
       ReplyMemoryTests.tests
+      ConnectionLimitTests.tests
+      SlowRequestTests.tests
       HealthTests.tests
       EncodingTests.tests
       ShortPathTests.tests

@@ -12,8 +12,7 @@ open Regatta.Testing
 let private bytes (text: string) = Google.Protobuf.ByteString.CopyFromUtf8 text
 
 let private read (hot: HotKeyTracker) table key =
-    hot.Record(bytes table, Query.Paged(RangeQuery(KeyRange.Single (bytes key).Memory, 0L, false, false), 0L))
-    |> ignore
+    hot.Record(bytes table, Query.Paged(RangeQuery(KeyRange.Single (bytes key).Memory, 0L, false, false), 0L)) |> ignore
 
 let private write (hot: HotKeyTracker) table key =
     hot.Record(bytes table, PutCommand((bytes key).Memory, ReadOnlyMemory.Empty, false)) |> ignore

@@ -177,6 +177,19 @@ let tests =
               expectAll store 20
               Expect.isLessThanOrEqual (openDataFiles store.Directory) 2 "open files")
 
+          testCase "tables that are opened after a large loan take no files from connections" (fun () ->
+              let limit = OpenFileLimit 20_000L
+              let budget = OpenFileBudget limit
+              let otherFiles, reservedFiles, rocksMargin = 6, 400, 10
+
+              let openFiles files =
+                  match budget.AdjustMaxOpenFiles(obj (), files) with
+                  | -1 -> files + otherFiles
+                  | most -> most - rocksMargin + otherFiles
+
+              let tables = openFiles 100_000 + List.sum [ for _ in 2 .. limit.MaxTables -> openFiles 20 ]
+              Expect.isLessThanOrEqual (tables + limit.MaxConnections + reservedFiles) 20_000 "open files")
+
           testCase "restarts leave no files behind" (fun () ->
               use scratch = new Scratch()
               use environment = Store.environment StorageOptions.Default
