@@ -2,7 +2,6 @@ using Microsoft.Extensions.Logging;
 using Regatta.RaftLog.Engines;
 using Regatta.RaftLog.Log;
 using Regatta.Tables.Disks;
-using Regatta.Tables.Proposals;
 
 namespace Regatta.Tables;
 

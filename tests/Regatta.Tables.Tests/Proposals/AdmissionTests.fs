@@ -11,6 +11,7 @@ open Regatta.Core
 open Regatta.Core.Codecs
 open Regatta.RaftLog
 open Regatta.RaftLog.Engines
+open Regatta.Tables
 open Regatta.Tables.Proposals
 
 let private large = 500_000
@@ -204,8 +205,7 @@ let tests =
               let node = Node(GroupOptions(MaxPendingBytes = 4L * EntryWriter.Measure(fromClient large)))
               node.Flood([ 0 ], 4)
 
-              let isRefused (outcome: Task<Regatta.Tables.ProposalOutcome>) =
-                  outcome.IsCompleted && outcome.Result.Failure = GroupFailure.Overloaded
+              let isRefused (outcome: Task<ProposalOutcome>) = outcome.IsCompleted && outcome.Result.Failure = GroupFailure.Overloaded
 
               Expect.isTrue (isRefused (node.Propose(0, fromClient large))) "a large write"
               Expect.isFalse (isRefused (node.Propose(0, fromClient 10))) "a small write") ]

@@ -63,7 +63,7 @@ let tests =
                   Proposals.ProposalBatcher(
                       options,
                       TimeProvider.System,
-                      Proposals.LogAdmission TimeProvider.System,
+                      LogAdmission TimeProvider.System,
                       (fun () -> 0L),
                       failing,
                       (fun _ -> Nullable()),

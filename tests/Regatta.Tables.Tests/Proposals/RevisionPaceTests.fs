@@ -9,6 +9,7 @@ open Expecto
 open Microsoft.Extensions.Time.Testing
 open Regatta.Core
 open Regatta.RaftLog.Engines
+open Regatta.Tables
 open Regatta.Tables.Proposals
 
 let private now = DateTimeOffset(2027, 1, 1, 0, 0, 0, TimeSpan.Zero)

@@ -1,6 +1,6 @@
 using Regatta.Raft.Loop;
 
-namespace Regatta.Tables.Proposals;
+namespace Regatta.Tables;
 
 /// <summary>
 /// Shares a node's Raft log between the tables that it leads (G14). Small entries pass at once. Large ones need room in a
