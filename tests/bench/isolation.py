@@ -80,7 +80,8 @@ class Run(contextlib.ExitStack):
         command = [self.program, role, "--data-dir", directory / "data", "--raft.node-id", str(node), *options,
                    "--raft.initial-members", ",".join(f"{member}=127.0.0.1:{8002 + 10 * member}" for member in members),
                    "--raft.address", f"127.0.0.1:{8002 + 10 * node}", "--api.address", f"http://127.0.0.1:{8000 + 10 * node}",
-                   "--replication.address", f"http://127.0.0.1:{8001 + 10 * node}", "--rest.address", f"http://127.0.0.1:{8003 + 10 * node}"]
+                   "--replication.address", f"http://127.0.0.1:{8001 + 10 * node}",
+                   "--rest.address", f"http://127.0.0.1:{8003 + 10 * node}"]
         if is_slow:
             command = ["sh", "-c", 'echo $$ >"$0" && exec "$@"', self.mount_slow_disk(directory), *command]
         process = subprocess.Popen(command, stdout=self.enter_context(open(f"{directory}.log", "w")), stderr=subprocess.STDOUT)
