@@ -19,6 +19,12 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
     /// <summary>How far the oldest readable revision must advance after one cleanup pass before the next pass is due.</summary>
     private const long MinRevisionsPerSweep = 10_000;
 
+    /// <summary>
+    /// A pass reads the whole index. So it also waits until the oldest readable revision has advanced by this part of the readable
+    /// revisions. Then passes read about five entries for each one that they delete, however large the index is.
+    /// </summary>
+    private const int ReadableRevisionsDivisor = 4;
+
     private long _startRevision = long.MaxValue;
 
     /// <summary>Null if no sweep is in progress.</summary>
@@ -66,12 +72,14 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
     /// caller must keep the database open.
     /// </summary>
     /// <param name="oldestRevision">The oldest readable revision.</param>
+    /// <param name="latestRevision">The table's revision.</param>
     /// <returns>True if the caller must write the batch.</returns>
-    internal bool Sweep(long oldestRevision, TableBatch batch)
+    internal bool Sweep(long oldestRevision, long latestRevision, TableBatch batch)
     {
         if (_sweepResumeKey is null)
         {
-            if (!IsEnabled || oldestRevision - _sweptRevision < MinRevisionsPerSweep) return false;
+            long revisionsPerSweep = Math.Max(MinRevisionsPerSweep, (latestRevision - oldestRevision) / ReadableRevisionsDivisor);
+            if (!IsEnabled || oldestRevision - _sweptRevision < revisionsPerSweep) return false;
             StartSweep(oldestRevision, batch);
             return true;
         }

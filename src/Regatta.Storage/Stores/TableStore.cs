@@ -507,7 +507,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         {
             _writer.ThrowIfFailed();
             using var batch = (TableBatch)NewBatch();
-            bool hasSweepChanges = _history.Sweep(Math.Min(OldestReadableRevision, _publishedRevision), batch);
+            bool hasSweepChanges = _history.Sweep(Math.Min(OldestReadableRevision, _publishedRevision), _publishedRevision, batch);
             long floor = _changelog.FloorFor(limits, Applied);
             ChangelogMark? mark = _changelog.CreateTimeMarkIfDue(_publishedRevision);
             if (floor <= _changelog.FloorRevision && mark is null && !hasSweepChanges)
