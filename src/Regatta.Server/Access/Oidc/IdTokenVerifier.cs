@@ -12,8 +12,8 @@ namespace Regatta.Server.Access.Oidc;
 /// <summary>Identifies clients by the ID tokens of an OpenID Connect issuer (docs/design/decisions/0068). Thread-safe.</summary>
 internal sealed class IdTokenVerifier(OidcOptions options, IssuerKeyCache keys, TimeProvider time)
 {
-    /// <summary>Maximum number of cached tokens. They are cached because verifying a signature takes longer than serving a read.</summary>
-    private const int MaxCachedTokens = 2000;
+    /// <summary>The memory of a cache entry, without its token and the caller's groups.</summary>
+    private const int EntryOverheadBytes = 256;
 
     /// <summary>How far the issuer's clock may run ahead of ours before its new tokens are rejected as not yet valid.</summary>
     private static readonly TimeSpan MaxClockSkew = TimeSpan.FromMinutes(1);
@@ -37,7 +37,14 @@ internal sealed class IdTokenVerifier(OidcOptions options, IssuerKeyCache keys, 
     private readonly string[] _issuerUrls = GetIssuerUrls(options.Issuer);
     private readonly JsonWebTokenHandler _handler = new();
     private readonly ConcurrentDictionary<string, VerifiedToken> _cache = new(StringComparer.Ordinal);
+    private long _cacheBytes;
     private int _cacheOverflowed;
+
+    /// <summary>
+    /// The memory for verified tokens. They are cached because verifying a signature takes longer than serving a read. While the cache is
+    /// full, open streams are also authorized again at every <see cref="EvictInvalidatedTokens"/>.
+    /// </summary>
+    public long MaxCacheBytes { get; init; } = Math.Min(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / 16, 128 << 20);
 
     /// <summary>Whether a token has the three parts of a signed JWT. Regatta's own tokens have no dots.</summary>
     public static bool IsJwt(string token) => token.AsSpan().Count('.') == 2;
@@ -90,8 +97,9 @@ internal sealed class IdTokenVerifier(OidcOptions options, IssuerKeyCache keys, 
             return ToRefusedCaller(result.Exception);
         JsonWebToken jwt = (JsonWebToken)result.SecurityToken;
         Caller caller = Identify(jwt) with { ExpiresAt = new DateTimeOffset(jwt.ValidTo, TimeSpan.Zero) };
-        if (_cache.Count < MaxCachedTokens)
-            _cache[token] = new VerifiedToken(caller, jwt.ValidTo, published);
+        long bytes = EstimateBytes(token, caller);
+        if (Interlocked.Add(ref _cacheBytes, bytes) <= MaxCacheBytes)
+            _cache[token] = new VerifiedToken(caller, jwt.ValidTo, published, bytes);
         else
             Volatile.Write(ref _cacheOverflowed, 1);
         return caller;
@@ -101,8 +109,30 @@ internal sealed class IdTokenVerifier(OidcOptions options, IssuerKeyCache keys, 
     /// <returns>
     /// True if a token that <see cref="Verify"/> accepted earlier might now be invalid. Open streams must then be authorized again.
     /// </returns>
-    public bool EvictInvalidatedTokens() =>
-        _cache.Count(entry => !IsStillValid(entry.Value) && _cache.TryRemove(entry)) + Interlocked.Exchange(ref _cacheOverflowed, 0) > 0;
+    public bool EvictInvalidatedTokens()
+    {
+        bool hasEvicted = false;
+        long keptBytes = 0;
+        foreach (KeyValuePair<string, VerifiedToken> entry in _cache)
+        {
+            if (IsStillValid(entry.Value))
+                keptBytes += entry.Value.Bytes;
+            else
+                hasEvicted |= _cache.TryRemove(entry);
+        }
+
+        // This can miss a token that was added meanwhile. The next pass counts it.
+        Volatile.Write(ref _cacheBytes, keptBytes);
+        bool hasOverflowed = Interlocked.Exchange(ref _cacheOverflowed, 0) != 0;
+        return hasEvicted || hasOverflowed;
+    }
+
+    private static long EstimateBytes(string token, Caller caller)
+    {
+        const int StringOverheadBytes = 32;
+        long groupBytes = caller.Groups.Sum(static group => StringOverheadBytes + (2L * group.Length));
+        return EntryOverheadBytes + (2L * (token.Length + caller.Name.Length)) + groupBytes;
+    }
 
     private Caller ToRefusedCaller(Exception cause) => cause switch
     {
@@ -162,5 +192,5 @@ internal sealed class IdTokenVerifier(OidcOptions options, IssuerKeyCache keys, 
         };
     }
 
-    private sealed record VerifiedToken(Caller Caller, DateTime ExpiresAt, IssuerSigningKeys Keys);
+    private sealed record VerifiedToken(Caller Caller, DateTime ExpiresAt, IssuerSigningKeys Keys, long Bytes);
 }

@@ -169,6 +169,32 @@ let tests =
               refuses tokens "has expired" token
               Expect.equal [ tokens.EvictExpired(); tokens.EvictExpired() ] [ true; false ] "after the expiry")
 
+          case "the tokens of 2,100 clients are each verified once" (fun fixture ->
+              let tokens, _ = fixture.Start()
+              let signed = [ for number in 1..2_100 -> fixture.Sign(alice.Add("sub", string number)) ]
+              let users = List.map tokens.Verify signed
+
+              for token, user in List.zip signed users do
+                  Expect.isTrue (obj.ReferenceEquals(tokens.Verify token, user)) $"{user} comes from the cache"
+
+              Expect.isFalse (tokens.EvictExpired()) "streams are checked again")
+
+          case "a full cache of tokens has streams checked again, and has room when its tokens expire" (fun fixture ->
+              let options = OidcOptions(Issuer = url, ClientId = "regatta", NameClaim = "sub")
+              let verifier = IdTokenVerifier(options, snd (fixture.Start()), fixture.Time, MaxCacheBytes = 1_500L)
+              let first, second = fixture.Sign(alice.Add("exp", minutes 1.)), fixture.Sign alice
+
+              let isCached token =
+                  Expect.isTrue (verifier.Verify token).IsAuthenticated "accepted"
+                  not (isNull (verifier.FindCached token))
+
+              Expect.equal [ isCached first; isCached second ] [ true; false ] "cached"
+              Expect.isTrue (verifier.EvictInvalidatedTokens()) "streams are checked again"
+              Expect.isFalse (isCached second) "cached while the first token is valid"
+              fixture.Time.Advance(TimeSpan.FromMinutes 1.)
+              verifier.EvictInvalidatedTokens() |> ignore
+              Expect.isTrue (isCached second) "cached after the first token has expired")
+
           for name, reason, make in badTokens do
               case $"a token that {name} is refused" (fun fixture ->
                   let tokens, _ = fixture.Start()
