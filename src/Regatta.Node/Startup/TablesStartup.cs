@@ -153,8 +153,9 @@ internal sealed partial class TablesStartup(
     {
         foreach (string name in ConfiguredTables)
         {
-            CatalogueState state = catalogue.Read();
-            if (!state.HasTable(name) && state.Tables.Length >= options.OpenFiles.MaxTables)
+            if (catalogue.Find(name) is not null)
+                continue;
+            if (catalogue.Read().Tables.Length >= options.OpenFiles.MaxTables)
             {
                 // Skip this table and serve the others: reaching the table limit must not prevent the node from starting.
                 LogNotCreated(name, TableCountLimit.TooManyTablesMessage(options.RaftNodeId, options.OpenFiles.MaxTables));
@@ -162,7 +163,7 @@ internal sealed partial class TablesStartup(
             }
 
             // Retrying is safe: if an earlier attempt created the table, the name is taken and no second table is created.
-            while (leadership.IsLeaderSite && !catalogue.Read().HasTable(name))
+            while (leadership.IsLeaderSite && catalogue.Find(name) is null)
             {
                 ProposalOutcome outcome = await catalogue.CreateAsync(name, catalogue.Epoch.Number, cancellationToken);
                 cancellationToken.ThrowIfCancellationRequested();

@@ -98,6 +98,14 @@ internal sealed record CatalogueState(
         [.. view.ReadPrefix(CatalogueKeys.RestorePrefix, DecodeRestore)],
         [.. view.ReadPrefix(CatalogueKeys.TombstonePrefix, DecodeDeletedGroupId)]);
 
+    /// <summary>Reads only the table and the pending restore with this name, and no tombstones.</summary>
+    /// <exception cref="InvalidDataException">This version of Regatta cannot decode a record.</exception>
+    public static CatalogueState ReadForTable(ITableView view, string name) => new(
+        view.Revision,
+        [.. view.ReadRange(KeyRange.Single(CatalogueKeys.TableKey(name)), DecodeTable)],
+        [.. view.ReadRange(KeyRange.Single(CatalogueKeys.RestoreKey(name)), DecodeRestore)],
+        DeletedGroupIds: []);
+
     private static CatalogueTable DecodeTable(ITableCursor cursor) =>
         CatalogueTable.Decode(CatalogueKeys.ParseTableName(cursor.Key), cursor.Header, cursor.Value);
 

@@ -17,6 +17,8 @@ internal sealed class ServedTableSet
 
     private readonly Lazy<Dictionary<long, ServedTable>> _byIncarnation;
 
+    private readonly Lazy<ILookup<string, ServedTable>> _byStagedTableName;
+
     /// <param name="faults">The error for each table that is in the catalogue but cannot be served, by table name.</param>
     public ServedTableSet(IEnumerable<ServedTable> tables, IReadOnlyDictionary<string, ServerError> faults)
     {
@@ -25,6 +27,7 @@ internal sealed class ServedTableSet
             .GetAlternateLookup<ReadOnlySpan<byte>>();
         Tables = [.. tables.OrderBy(table => table.Name, StringComparer.Ordinal)];
         _byIncarnation = new(() => Tables.ToDictionary(static table => table.Incarnation.Number));
+        _byStagedTableName = new(() => Tables.ToLookup(static table => StagedTableNames.TableOf(table.Name)));
         _byName = Tables.ToFrozenDictionary(table => Encoding.UTF8.GetBytes(table.Name), NameComparer.Instance)
             .GetAlternateLookup<ReadOnlySpan<byte>>();
     }
@@ -68,6 +71,9 @@ internal sealed class ServedTableSet
     public ServedTable? Find(string name) => TryGet(Encoding.UTF8.GetBytes(name), out ServedTable? table) ? table : null;
 
     public ServedTable? Find(long incarnation) => _byIncarnation.Value.GetValueOrDefault(incarnation);
+
+    /// <summary>Returns those of a table, its draft and its ring tables that are served, sorted by name.</summary>
+    public IEnumerable<ServedTable> FindWithDraftAndRings(string name) => _byStagedTableName.Value[name];
 
     private sealed class NameComparer : IEqualityComparer<byte[]>, IAlternateEqualityComparer<ReadOnlySpan<byte>, byte[]>
     {

@@ -47,7 +47,7 @@ internal sealed class StagedTables(ServedTables served)
             waiter =>
             {
                 waiter.Register(served.TablesPublished);
-                foreach (ServedTable table in served.Snapshot.Tables.Where(table => StagedTableNames.TableOf(table.Name) == name))
+                foreach (ServedTable table in served.Snapshot.FindWithDraftAndRings(name))
                     table.SubscribeToInitialSync(waiter);
                 return condition();
             },
@@ -55,7 +55,7 @@ internal sealed class StagedTables(ServedTables served)
 
     /// <summary>Returns all tables named <c>TABLE@RING</c> for the given table, including those of obsolete rings.</summary>
     public IEnumerable<ServedTable> GetRingTables(ServedTable table) =>
-        served.Snapshot.Tables.Where(ring => StagedTableNames.IsRing(ring.Name) && StagedTableNames.TableOf(ring.Name) == table.Name);
+        served.Snapshot.FindWithDraftAndRings(table.Name).Where(static ring => StagedTableNames.IsRing(ring.Name));
 
     /// <summary>
     /// Whether <c>ring</c>, a copy of the staged table, can serve reads for the ring that <c>target</c> describes. The copy must have

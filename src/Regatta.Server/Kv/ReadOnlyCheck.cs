@@ -67,7 +67,7 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
     {
         try
         {
-            CatalogueState state = catalogue.Read();
+            CatalogueState state = catalogue.Read(view => CatalogueState.ReadForTable(view, table.Name));
             if (state.Tables.Any(entry => entry.GroupId == table.Group.GroupId && !state.IsReadOnlyForImport(entry)))
                 return;
         }
