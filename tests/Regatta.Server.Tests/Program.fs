@@ -7,6 +7,7 @@ open Regatta.Server.Tests
 
 let private tests =
     [ AccessTests.tests
+      AccessCostTests.tests
       SiteStateTests.tests
       RecoveryStateTests.tests
       TableCopyRankingTests.tests
@@ -20,6 +21,7 @@ let private tests =
       MetricSamplesTests.tests
       FreshnessTests.tests
       HotKeysTests.tests
+      CatalogueCostTests.tests
       DiagnosisTests.tests
       ReportDeltaTests.tests
       ReportLimitTests.tests

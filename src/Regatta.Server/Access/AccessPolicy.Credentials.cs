@@ -26,5 +26,5 @@ internal sealed partial record AccessPolicy
         .OrderBy(static token => token.ExpiresAt).DistinctBy(static token => token.Owner.Name);
 
     public IEnumerable<StoredToken> PermanentAdminTokens() =>
-        TokensByHash.Values.Where(token => token.ExpiresAt is null && Rules.Any(rule => rule.IsFullAdmin && rule.AppliesTo(token.Owner)));
+        TokensByHash.Values.Where(token => token.ExpiresAt is null && IsFullAdmin(token.Owner));
 }

@@ -65,8 +65,7 @@ internal sealed partial record AccessPolicy
     /// </summary>
     public ServerError? CheckAdminForwarding(IEnumerable<Caller> sites, Caller client, RequiredAccess access) =>
         !IsUnrestricted
-        && !Rules.Any(rule => access.Right != AccessRights.Admin && rule.Rights.HasFlag(access.Right) && rule.AppliesTo(client)
-            && rule.Allows(access))
+        && !RulesFor(client).Any(rule => access.Right != AccessRights.Admin && rule.Rights.HasFlag(access.Right) && rule.Allows(access))
         && sites.FirstOrDefault(site => !Grants(site, AccessRights.Promote)) is { } untrusted
             ? new ServerError(
                 ErrorKind.RightMissing,
@@ -75,7 +74,7 @@ internal sealed partial record AccessPolicy
                     + "send the call directly to the leader site")
             : null;
 
-    public bool Grants(Caller site, AccessRights right) => Rules.Any(rule => rule.Rights.HasFlag(right) && rule.AppliesTo(site));
+    public bool Grants(Caller site, AccessRights right) => RulesFor(site).Any(rule => rule.Rights.HasFlag(right));
 
     /// <summary>Except for <c>promote</c>, the message suggests a command that adds just the missing right.</summary>
     private string DescribeMissingRight(Caller site, AccessRights right)
@@ -95,7 +94,7 @@ internal sealed partial record AccessPolicy
             + "at the leader site";
 
         AccessRights RightsOf(string name) =>
-            Rules.FirstOrDefault(
+            RulesFor(site).FirstOrDefault(
                 rule => rule.Principal == name && rule is { TablePattern: AccessRule.AllTables, KeyPrefix.IsEmpty: true })?.Rights
                 ?? AccessRights.None;
     }

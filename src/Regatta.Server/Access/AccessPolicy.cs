@@ -21,6 +21,15 @@ internal sealed partial record AccessPolicy(
             "this node cannot serve requests yet, because it has not received the access rules from the leader site; "
             + "try again shortly, or use another site");
 
+    private readonly AccessRuleIndex _rules = new(Rules);
+
+    /// <summary>All rules. To decide about one caller, use <see cref="RulesFor"/>.</summary>
+    public ImmutableArray<AccessRule> Rules
+    {
+        get => _rules.All;
+        init => _rules = new AccessRuleIndex(value);
+    }
+
     /// <summary>The catalogue's epoch when this policy was read.</summary>
     public SiteEpoch Epoch { get; init; }
 
@@ -43,6 +52,11 @@ internal sealed partial record AccessPolicy(
 
     public bool IsUnrestricted => Rules.IsEmpty && this != AwaitingRules;
 
+    /// <summary>The rules that apply to the caller. The cost does not depend on the number of other rules.</summary>
+    public IEnumerable<AccessRule> RulesFor(Caller caller) => _rules.For(caller);
+
+    public bool IsFullAdmin(Caller caller) => RulesFor(caller).Any(static rule => rule.IsFullAdmin);
+
     public ServerError? CheckAccess(Caller caller, RequiredAccess access)
     {
         if (this == AwaitingRules)
@@ -51,9 +65,9 @@ internal sealed partial record AccessPolicy(
             return revoked;
         if (IsUnrestricted)
             return null;
-        foreach (AccessRule rule in Rules)
+        foreach (AccessRule rule in RulesFor(caller))
         {
-            if (rule.AppliesTo(caller) && rule.Allows(access))
+            if (rule.Allows(access))
                 return null;
         }
 
@@ -72,7 +86,8 @@ internal sealed partial record AccessPolicy(
     public ServerError? CheckListing(Caller caller) => CheckAuthenticated(caller, ListingActionText);
 
     public ServerError? CheckAuthenticated(Caller caller, string action) => Rules.IsEmpty || caller.IsAuthenticated
-        || Rules.Any(static rule => rule.Principal == AccessRule.Everybody && (rule.Rights & ~AccessRights.OfSites) != 0)
+        || RulesFor(Caller.Anonymous)
+            .Any(static rule => rule.Principal == AccessRule.Everybody && (rule.Rights & ~AccessRights.OfSites) != 0)
             ? null
             : UnauthenticatedError(caller, action);
 
@@ -86,11 +101,10 @@ internal sealed partial record AccessPolicy(
         // Anyone can get a token for our audience from an issuer such as GitHub Actions, so only a rule for its name or group counts.
         bool needsExplicitRule = OidcIdentityNames.IsFromNamedIssuer(user.Name);
         bool Admits(AccessRule rule) =>
-            (rule.Rights & ~AccessRights.OfSites) != 0 && rule.AppliesTo(user)
-            && !(needsExplicitRule && rule.Principal == AccessRule.Everybody);
+            (rule.Rights & ~AccessRights.OfSites) != 0 && !(needsExplicitRule && rule.Principal == AccessRule.Everybody);
         // While there are no rules, admit other users. Everybody has access then anyway. The user must keep their identity, because an
         // anonymous caller cannot add or restore the first rules.
-        if (!user.IsAuthenticated || (IsUnrestricted && !needsExplicitRule) || Rules.Any(Admits))
+        if (!user.IsAuthenticated || (IsUnrestricted && !needsExplicitRule) || RulesFor(user).Any(Admits))
             return user;
         const int MaxGroupsShown = 10;
         string groups = string.Join(", ", user.Groups.Take(MaxGroupsShown).Select(static group => AccessRule.GroupPrefix + group));

@@ -193,23 +193,27 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         }
     }
 
-    /// <summary>Returns the policy that results from putting or deleting one catalogue key. Ignores changes to tokens.</summary>
-    public static AccessPolicy Apply(AccessPolicy policy, TxnOp change)
+    /// <summary>Returns the policy that results from putting or deleting catalogue keys, in order. Ignores changes to tokens.</summary>
+    public static AccessPolicy Apply(AccessPolicy policy, IEnumerable<TxnOp> changes)
     {
-        ReadOnlyMemory<byte> key = change.Keys().Start;
-        TxnOp.Put? put = change as TxnOp.Put;
-        if (ParseSitePattern(key.Span) is { } sites)
+        // Null stands for a deleted rule.
+        Dictionary<ReadOnlyMemory<byte>, AccessRule?> changedRules = new(KeyComparer.Instance);
+        foreach (TxnOp change in changes)
         {
-            ImmutableDictionary<string, Placement> others = policy.PlacementsBySitePattern.Remove(sites);
-            return policy with { PlacementsBySitePattern = put is null ? others : others.Add(sites, DecodePlacement(put.Value.Span)) };
+            ReadOnlyMemory<byte> key = change.Keys().Start;
+            TxnOp.Put? put = change as TxnOp.Put;
+            if (ParseSitePattern(key.Span) is { } sites)
+                policy = WithPlacement(policy, sites, put);
+            else if (ParseRevokedKeyHash(key.Span) is { } hash)
+                policy = policy with { RevokedKeyHashes = policy.RevokedKeyHashes.Add(hash) };
+            else if (key.Span.StartsWith(RulePrefix))
+                changedRules[key] = put is null ? null : DecodeRule(put.Value.Span);
         }
 
-        if (ParseRevokedKeyHash(key.Span) is { } hash)
-            return policy with { RevokedKeyHashes = policy.RevokedKeyHashes.Add(hash) };
-        if (!key.Span.StartsWith(RulePrefix))
+        if (changedRules.Count == 0)
             return policy;
-        ImmutableArray<AccessRule> otherRules = policy.Rules.RemoveAll(rule => key.Span.SequenceEqual(RuleKey(rule)));
-        return policy with { Rules = put is null ? otherRules : otherRules.Add(DecodeRule(put.Value.Span)) };
+        IEnumerable<AccessRule> unchanged = policy.Rules.Where(rule => !changedRules.ContainsKey(RuleKey(rule)));
+        return policy with { Rules = [.. unchanged, .. changedRules.Values.OfType<AccessRule>()] };
     }
 
     public static AccessCopy ToBackup(AccessPolicy policy)
@@ -232,6 +236,12 @@ internal sealed partial class AccessRecords : JsonSerializerContext
 
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode the record.</exception>
     public static AccessRule DecodeRule(ReadOnlySpan<byte> json) => Decode(json, Default.RuleRecord).Rule;
+
+    private static AccessPolicy WithPlacement(AccessPolicy policy, string sites, TxnOp.Put? put)
+    {
+        ImmutableDictionary<string, Placement> others = policy.PlacementsBySitePattern.Remove(sites);
+        return policy with { PlacementsBySitePattern = put is null ? others : others.Add(sites, DecodePlacement(put.Value.Span)) };
+    }
 
     private static string Hash(ReadOnlySpan<byte> bytes) => Convert.ToHexStringLower(SHA256.HashData(bytes));
 

@@ -255,7 +255,7 @@ internal sealed partial class Authorizer(AccessPolicyCache policies, AuditLog? a
             ? call.ForwardingPath.All(CanLead) && (isSiteCall || call.Identity.IsAuthenticated)
             : GetCaller(call) is { IsAuthenticated: true } caller
                 && (!caller.HasServerCertificate || !policy.Grants(caller, AccessRights.Follow) || CanLead(caller)
-                    || policy.Rules.Any(rule => rule.IsFullAdmin && rule.AppliesTo(caller))));
+                    || policy.IsFullAdmin(caller)));
 
         bool CanLead(Caller site) => policy.Grants(site, AccessRights.Promote);
     }

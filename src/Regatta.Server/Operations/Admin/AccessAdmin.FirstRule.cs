@@ -28,7 +28,7 @@ internal sealed partial class AccessAdmin
     private AccessRule[] RulesForFollowers(AccessPolicy before, TxnOp[] changes)
     {
         if (!before.IsUnrestricted || catalogue.AllSiteNodes().IsEmpty
-            || changes.Aggregate(before, AccessRecords.Apply) is not { IsUnrestricted: false } after)
+            || AccessRecords.Apply(before, changes) is not { IsUnrestricted: false } after)
             return [];
         return
         [

@@ -10,7 +10,7 @@ internal sealed partial class AccessWriter
     /// <summary>Refuses a change that could leave no administrator with a lasting credential, or that would cut this node off.</summary>
     private void ThrowIfLockoutRisk(AccessPolicy before, TxnOp[] changes, Call call)
     {
-        AccessPolicy after = changes.Aggregate(before, AccessRecords.Apply);
+        AccessPolicy after = AccessRecords.Apply(before, changes);
         // This also stops the second of two administrators who revoke each other's keys at the same time.
         if (after.CheckKeyRevocation(call.Identity) is not null)
             throw ServerError.FailedPrecondition(
@@ -40,7 +40,7 @@ internal sealed partial class AccessWriter
                     + "use a client certificate or a permanent token").ToException();
 
         bool IsLimitedAdministrator(Caller site) => before.FindPlacement(site) is null && after.FindPlacement(site) is not null
-            && after.Rules.Any(rule => rule.IsFullAdmin && rule.AppliesTo(site));
+            && after.IsFullAdmin(site);
 
         bool IsDeleted(StoredToken token) => AccessRecords.TokenKey(token.Id) is var key
             && changes.Any(change => change is TxnOp.DeleteRange && change.Keys().Start.Span.SequenceEqual(key));

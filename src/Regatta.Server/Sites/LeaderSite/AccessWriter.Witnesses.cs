@@ -13,7 +13,7 @@ internal sealed partial class AccessWriter
     {
         if (lease.Witnesses is not { } set)
             return;
-        AccessPolicy after = changes.Aggregate(before, AccessRecords.Apply);
+        AccessPolicy after = AccessRecords.Apply(before, changes);
         ILookup<string, SiteNodeRecord> nodes = catalogue.ReadNodesOfAllSites().ToLookup(static node => node.Name);
         WitnessVotePoller? votes = renewal.CurrentPoll is { QuorumTimestamps: not null } poll ? poll : null;
         if (CanKeepLease(before) && !CanKeepLease(after))

@@ -64,7 +64,7 @@ internal sealed partial class AccessWriter(
         if (catalogue.Epoch is not { Number: > 0, IsForced: false } epoch
             || catalogue.Read().Tables.FirstOrDefault(IsHandoverPending) is not { } pending)
             return;
-        AccessPolicy after = changes.Aggregate(before, AccessRecords.Apply);
+        AccessPolicy after = AccessRecords.Apply(before, changes);
         if (catalogue.ReadNodesOfAllSites()
             .FirstOrDefault(node => node.Site == epoch.PromotedBy && LosesTables(SitePlacements.IdentityOf(node))) is { } former)
         {
