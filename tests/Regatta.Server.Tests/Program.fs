@@ -12,6 +12,7 @@ let private tests =
       RecoveryStateTests.tests
       TableCopyRankingTests.tests
       WorkLoopTests.tests
+      WakeAllSignalTests.tests
       VerdictTests.tests
       IntervalTreeTests.tests
       WatchTests.tests

@@ -92,7 +92,7 @@ internal sealed partial class WatchStream(
 
     private async Task OnEachChangeAsync(WakeAllSignal signal, Action<OpenWatch> visit, CancellationToken cancellationToken)
     {
-        while (true)
+        while (!cancellationToken.IsCancellationRequested)
         {
             Task changed = signal.Next;
             OpenWatch[] watches;
@@ -100,7 +100,7 @@ internal sealed partial class WatchStream(
                 watches = [.. _watches.Values.Where(static watch => watch.HasStarted)];
             foreach (OpenWatch watch in watches)
                 visit(watch);
-            await changed.WaitAsync(cancellationToken);
+            await signal.WaitOrCancelAsync(changed, cancellationToken);
         }
     }
 
