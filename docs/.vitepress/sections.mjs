@@ -80,6 +80,7 @@ export const sections = {
   'Background': {
     'docs/design/comparison.md': 'Compared with others',
     'docs/design/capacity.md': 'Capacity',
+    'docs/design/costs.md': 'What calls cost',
     'docs/design/track-record.md': 'Defects found so far',
   },
   'For contributors': {
