@@ -36,7 +36,7 @@ let private healthChecks () =
 
 let tests =
     testList
-        "overload"
+        "slow requests and health checks"
         [ Nodes.test "slow writes are logged at a bounded rate, with their client, key and stage, but without their value" (fun () ->
               Nodes.using [ "tables.names", "t"; "api.default-deadline", "1s" ] slowWrites)
 
