@@ -39,6 +39,9 @@ public readonly record struct AppliedState(long Index, long Term, long Revision,
     /// </summary>
     public bool IsPendingDeleteOrReplace { get; init; }
 
+    /// <inheritdoc cref="LeaseClock.ScopeOf"/>
+    public long GetLeaseScope() => LeaseClock.ScopeOf(Incarnation, Epoch, Break);
+
     public bool Equals(AppliedState other) =>
         (Index, Term, Revision, Incarnation, Chain) == (other.Index, other.Term, other.Revision, other.Incarnation, other.Chain);
 

@@ -95,10 +95,20 @@ public interface ITableReader
     /// <summary>The keys of one lease, in order; empty if there is no such lease.</summary>
     IReadOnlyList<ReadOnlyMemory<byte>> ReadLeaseKeys(long id) => [];
 
-    /// <summary>
-    /// A counter that increases whenever a lease is granted or removed. It is 0 if the table has had no leases since the store was opened.
-    /// </summary>
-    long LeaseChangeCount => 0;
+    /// <summary>Returns one lease without its keys, or null if there is no such lease.</summary>
+    TableLease? ReadLease(long id) => null;
+
+    /// <summary>The number of leases. Costs only a volatile read.</summary>
+    int LeaseCount => 0;
+
+    /// <summary>The lease clock as of the last <see cref="CheckpointLeasesCommand"/>, or the default value if there was none.</summary>
+    LeaseClock ReadLeaseClock() => default;
+
+    /// <summary>Starts to collect the ids of the leases that later writes grant or remove. Stops any earlier tracker.</summary>
+    LeaseChangeTracker TrackLeaseChanges() => new();
+
+    /// <summary>The state after the last write. Costs only a volatile read.</summary>
+    AppliedState LastApplied => default;
 
     /// <summary>
     /// The size counter last passed to <see cref="StartCountingSize"/>. Null if counting has not started since the store was opened.
@@ -142,6 +152,9 @@ public sealed record TableLease(long Id, long TtlSeconds, long GrantIndex, IRead
     /// The value of <see cref="GrantIndex"/> for a lease that was granted before the latest history break. Such a lease cannot be renewed.
     /// </summary>
     public const long GrantedBeforeBreak = long.MaxValue;
+
+    /// <summary>Can belong to an earlier scope, so read it through <see cref="LeaseCheckpoint.In"/>.</summary>
+    public LeaseCheckpoint Checkpoint { get; init; }
 }
 
 /// <param name="Time">The time according to this node's clock.</param>
@@ -177,6 +190,21 @@ public interface ITableBatch : IDisposable
 
     /// <summary>Stores a lease, or removes it if the TTL is 0.</summary>
     void SetLease(long id, long ttl, long grantIndex)
+    {
+    }
+
+    /// <summary>Stores a lease's checkpoint, or removes it if it is the default value.</summary>
+    void SetLeaseCheckpoint(long id, LeaseCheckpoint checkpoint)
+    {
+    }
+
+    /// <summary>Stores the value for <see cref="ITableReader.ReadLeaseClock"/>.</summary>
+    void SetLeaseClock(LeaseClock clock)
+    {
+    }
+
+    /// <summary>Tells the store how many leases the table has after this batch.</summary>
+    void SetLeaseCount(int count)
     {
     }
 

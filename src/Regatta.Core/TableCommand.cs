@@ -11,8 +11,8 @@ namespace Regatta.Core;
 /// Some commands affect the revision differently. <see cref="ReplicatedBatch"/> creates one revision for each command in it.
 /// <see cref="InstallCommand"/> adopts a snapshot's revision. <see cref="BreakCommand"/> and <see cref="ReleaseCommand"/> jump ahead. An
 /// etcd transaction (<see cref="TxnCommand.IsEtcd"/>) or a <c>RevokeLeaseCommand</c> creates a revision only if it changes a key.
-/// <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/> and <see cref="MarkRetiringCommand"/> create none. Neither does a command
-/// that is skipped because this is not the leader site.
+/// <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/>, <see cref="CheckpointLeasesCommand"/> and
+/// <see cref="MarkRetiringCommand"/> create none. Neither does a command that is skipped because this is not the leader site.
 /// </remarks>
 public abstract record TableCommand
 {
@@ -90,7 +90,11 @@ public sealed record MarkRetiringCommand : TableCommand;
 /// <summary>The command creates no revision.</summary>
 /// <param name="Id">The lease's id, which must be nonzero and not already in use.</param>
 /// <param name="Ttl">How long the lease lasts without being renewed, in seconds.</param>
-public sealed record GrantLeaseCommand(long Id, long Ttl) : TableCommand;
+public sealed record GrantLeaseCommand(long Id, long Ttl) : TableCommand
+{
+    /// <summary>Whether the write that takes away the lease's last key removes the lease. Version 1.0.0-rc.2 cannot apply this.</summary>
+    public bool EndsWithLastKey { get; init; }
+}
 
 /// <summary>Revokes a lease and deletes its keys. Creates a revision only if the lease has keys.</summary>
 /// <param name="RequiredTerm">

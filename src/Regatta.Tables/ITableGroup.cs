@@ -28,6 +28,12 @@ public interface ITableGroup : IAsyncDisposable
     ValueTask<BarrierOutcome> ReadBarrierAsync(CancellationToken cancellationToken);
 
     /// <summary>
+    /// Like <see cref="ReadBarrierAsync"/> on the leader, but need not wait for committed writes to be applied. Call it only on the leader,
+    /// and compare <see cref="Term"/> afterwards.
+    /// </summary>
+    ValueTask<BarrierOutcome> CheckLeadershipAsync(CancellationToken cancellationToken) => ReadBarrierAsync(cancellationToken);
+
+    /// <summary>
     /// Returns the timestamp at which a quorum last confirmed this node as leader, usually about one heartbeat ago. On return,
     /// <see cref="Reader"/> shows everything committed before that time. Unlike <see cref="ReadBarrierAsync"/>, this sends no messages.
     /// </summary>

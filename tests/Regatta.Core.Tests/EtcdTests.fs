@@ -2,6 +2,7 @@
 module Regatta.Core.Tests.EtcdTests
 
 open System
+open System.Collections.Immutable
 open Expecto
 open Regatta.Core
 open Regatta.Core.Codecs
@@ -84,6 +85,38 @@ let private leases =
           Expect.equal (Seq.exactlyOne (table.Store.ReadLeases false)).GrantIndex TableLease.GrantedBeforeBreak "the mark"
           table.ApplyOne(RevokeLeaseCommand(7L, 0L, 0L)) |> ignore
           Expect.isEmpty table.Content "content after the lease has ended")
+
+      testCase "a checkpoint applies only in its own term and scope and to its own grant, and takes no revision" (fun () ->
+          let table = tableAfter [ GrantLeaseCommand(-7L, 50L); leased "a" -7L ]
+          let scope = table.Applied.GetLeaseScope()
+
+          let deadlineAfter (term, scope, granted, deadline) =
+              let command =
+                  CheckpointLeasesCommand(term, LeaseClock(scope, 300L), ImmutableArray.Create(LeaseDeadline(-7L, granted, deadline)))
+
+              Expect.equal (int (EntryWriter.Measure command)) ((payload [ command ]).Length - EntryWriter.HeaderBytes) "the size"
+              table.Restart()
+              table.ApplyOne command |> ignore
+              (nonNull (table.Store.ReadLease -7L)).Checkpoint.DeadlineMs
+
+          let steps = [ 2L, scope, 1L, 900L; 1L, -scope, 1L, 900L; 1L, scope, 2L, 900L; 1L, scope, 1L, 900L; 1L, scope, 1L, 0L ]
+          Expect.equal (List.map deadlineAfter steps) [ 0L; 0L; 0L; 900L; 0L ] "deadlines"
+          Expect.equal (table.Store.ReadLeaseClock(), table.Applied.Revision) (LeaseClock(scope, 300L), 1L) "clock and revision")
+
+      testCase "a lease that ends with its last key outlives a transaction that moves it to another key" (fun () ->
+          for removal in [ put "b" "free"; delete (single "b"); delete allKeys ] do
+              let move = etcd [] [ deleteOp (single "a"); TxnOp.Put(bytes "b", bytes "v", false, LeaseId = 7L) ]
+              let table = tableAfter [ GrantLeaseCommand(7L, 5L, EndsWithLastKey = true); leased "a" 7L; move ]
+              Expect.equal (leasesOf table) [ 7L, 5L, [ "b" ] ] "with a key"
+              table.Restart()
+              table.ApplyOne removal |> ignore
+              Expect.isEmpty (leasesOf table) "without keys")
+
+      testCase "in a later epoch, a lease outlives its last key, as it does on a node of 1.0.0-rc.2" (fun () ->
+          let table = TableUnderTest localSite
+          let promotion = EpochCommand(SiteEpoch(1L, localSite, localSite), incarnation)
+          table.Apply [ GrantLeaseCommand(7L, 5L, EndsWithLastKey = true); leased "a" 7L; promotion; delete allKeys ] |> ignore
+          Expect.equal (leasesOf table) [ 7L, 5L, [] ] "leases")
 
       testCase "a follower site has a lease from its first key to its last" (fun () ->
           for removal in [ put "b" "free"; delete (single "b"); delete allKeys ] do

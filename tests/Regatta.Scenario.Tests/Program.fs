@@ -36,6 +36,8 @@ let private tests =
       ProgressTests.tests
       SitePinTests.tests
       LockRightsTests.tests
+      LockQueueTests.tests
+      TtlTests.tests
       PlacementTests.tests
       PurgeTests.tests
       JoinTests.all

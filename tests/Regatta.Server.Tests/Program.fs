@@ -26,6 +26,7 @@ let private tests =
       DiagnosisTests.tests
       ReportDeltaTests.tests
       ReportLimitTests.tests
+      LeaseTimerTests.tests
       QuotaRuleTests.tests
       RecoveryStepTests.tests ]
 

@@ -57,7 +57,8 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
         let applications =
             new Applications(fleet.Endpoints, fleet.Tokens, journal.History, plan.Seed, slowdown, plan.Has Feature.Witnesses)
 
-        let leases = fleet.Repeat(1.0, stop.Token, LeaseClient.holdLease fleet lineage stop.Token)
+        let holdLeases ttl = fleet.Repeat(1.0, stop.Token, LeaseClient.holdLease ttl fleet lineage stop.Token)
+        let leases = Task.WhenAll(holdLeases LeaseClient.shortTtl, holdLeases LeaseClient.longTtl)
         let clients = Task.WhenAll(models.Start stop.Token, moving.Start stop.Token, leases)
 
         let probes = if plan.Has Feature.Liveness then Some(Liveness.Probes(fleet, oracle)) else None

@@ -64,7 +64,7 @@ internal sealed class EtcdForwardedService(EtcdServiceFactory services, SiteRequ
             { DeleteRange: { } delete } => new() { DeleteRange = await kv.DeleteRange(delete, context) },
             { Txn: { } txn } => new() { Txn = await kv.Txn(txn, context) },
             { Compact: { } compact } => new() { Compact = await kv.Compact(compact, context) },
-            { LeaseGrant: { } grant } => new() { LeaseGrant = await leases.LeaseGrant(grant, context) },
+            { LeaseGrant: { } grant } => new() { LeaseGrant = await leases.GrantAsync(grant, call.EndsWithLastKey, context) },
             { LeaseRevoke: { } revoke } => new() { LeaseRevoke = await leases.LeaseRevoke(revoke, context) },
             { LeaseKeepAlive: { } renew } => await leases.KeepAliveAsync([renew.ID, .. call.MoreLeases], context),
             { LeaseTimeToLive: { } get } => new() { LeaseTimeToLive = await leases.LeaseTimeToLive(get, context) },

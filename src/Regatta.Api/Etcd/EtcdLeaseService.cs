@@ -9,10 +9,13 @@ namespace Regatta.Api.Etcd;
 
 internal sealed class EtcdLeaseService(EtcdTableIdentity table, LeaseOperations leases, StreamShutdownCanceller streams) : Lease.LeaseBase
 {
-    public override async Task<LeaseGrantResponse> LeaseGrant(LeaseGrantRequest request, ServerCallContext context)
+    public override Task<LeaseGrantResponse> LeaseGrant(LeaseGrantRequest request, ServerCallContext context) =>
+        GrantAsync(request, endsWithLastKey: false, context);
+
+    public async Task<LeaseGrantResponse> GrantAsync(LeaseGrantRequest request, bool endsWithLastKey, ServerCallContext context)
     {
         (ReplyHeader header, long id, long ttl) =
-            await leases.GrantAsync(IncomingGrpcCall.Of(context), table.Name, request.ID, request.TTL);
+            await leases.GrantAsync(IncomingGrpcCall.Of(context), table.Name, request.ID, request.TTL, endsWithLastKey);
         return new LeaseGrantResponse { Header = table.CreateResponseHeader(header), ID = id, TTL = ttl };
     }
 

@@ -45,7 +45,7 @@ internal static class EtcdRequestMapper
         PutCommand put => new() { Put = ToRequest(new TxnOp.Put(put.Key, put.Value, put.WantPrevious)).RequestPut },
         TxnCommand txn => new() { Txn = ToRequest(txn) },
         CompactCommand compact => new() { Compact = new() { Revision = compact.Revision } },
-        GrantLeaseCommand grant => new() { LeaseGrant = new() { ID = grant.Id, TTL = grant.Ttl } },
+        GrantLeaseCommand grant => new() { LeaseGrant = new() { ID = grant.Id, TTL = grant.Ttl }, EndsWithLastKey = grant.EndsWithLastKey },
         RevokeLeaseCommand revoke => new() { LeaseRevoke = new() { ID = revoke.Id } },
         _ => throw new ArgumentException($"No client sends a {command.GetType().Name}.", nameof(command)),
     };

@@ -129,6 +129,9 @@ internal sealed partial class GrpcRemoteSites(
         }
     }
 
+    public Task<LeaseTimesResponse> GetLeaseTimesAsync(Uri node, LeaseTimesRequest request, CancellationToken cancellationToken) =>
+        CallNodeAsync(() => GossipClient(node).LeaseTimesAsync(request, cancellationToken: cancellationToken), cancellationToken);
+
     public Task<InventoryResponse> GetInventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken) =>
         CallNodeAsync(
             () => new Metadata.MetadataClient(GetOrCreateSourceClient(node).CurrentInvoker)

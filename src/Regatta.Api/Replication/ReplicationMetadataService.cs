@@ -1,11 +1,13 @@
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Replication;
+using Regatta.Server.Sites;
 using Regatta.Server.Sites.LeaderSite;
 
 namespace Regatta.Api.Replication;
 
-internal sealed class ReplicationMetadataService(SiteRequestHandler requests) : Protocol.Replication.Metadata.MetadataBase
+internal sealed class ReplicationMetadataService(SiteRequestHandler requests, LeaseHandover leases)
+    : Protocol.Replication.Metadata.MetadataBase
 {
     public override Task<MetadataResponse> Get(MetadataRequest request, ServerCallContext context) =>
         requests.ListTablesAsync(IncomingGrpcCall.Of(context));
@@ -39,6 +41,9 @@ internal sealed class ReplicationMetadataService(SiteRequestHandler requests) : 
 
     public override Task<AppointResponse> Appoint(AppointRequest request, ServerCallContext context) =>
         requests.HandOverAsync(IncomingGrpcCall.Of(context), request);
+
+    public override Task<LeaseTimesResponse> LeaseTimes(LeaseTimesRequest request, ServerCallContext context) =>
+        Task.FromResult(leases.Answer(IncomingGrpcCall.Of(context), request));
 
     public override Task<BreakResponse> Break(BreakRequest request, ServerCallContext context) =>
         requests.BreakHistoryAsync(IncomingGrpcCall.Of(context), request);

@@ -82,7 +82,7 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         // Use the indexer rather than Features.Get and Set: with Native AOT, those generic virtual methods cost a lookup on every call.
         var connection = (ClientConnection)context.Features[typeof(ClientConnection)]!;
         connection.MarkUsed();
-        if (connection.IsAborted || (connection.Owner.IsMemoryExhausted && !connection.HasFewCalls))
+        if (connection.IsAborted || !HasRoomForCall(connection, context))
             return refuse(context, connection.Owner.MemoryExhaustedError());
         CallMemoryTracker memory = new(connection, context, context.Request.BodyReader) { _unauthenticatedPort = port };
         context.Features[typeof(IRequestBodyPipeFeature)] = memory;
@@ -307,6 +307,16 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         received.Slice(0, FrameHeaderBytes).CopyTo(header);
         long size = FrameHeaderBytes + (long)BinaryPrimitives.ReadUInt32BigEndian(header[1..]);
         return size > connection.Owner.Limits.MaxRequestBytes ? received.Length : Math.Max(size, received.Length);
+    }
+
+    private static bool HasRoomForCall(ClientConnection connection, HttpContext context)
+    {
+        ClientConnections port = connection.Owner;
+        if (!port.IsMemoryExhausted || connection.HasFewCalls)
+            return true;
+        // Only renewals of leases may use the last part, so that overload ends no lease. A flood of them stops there, too.
+        bool isRenewal = context.Request.Path.Value is "/regatta.v1ext.Leases/Renew" or "/etcdserverpb.Lease/LeaseKeepAlive";
+        return isRenewal && port.ReservedBytes <= port.Limits.MaxTotalCallMemoryBytes / 4 * 7;
     }
 
     private bool FitsReservation(in ReadResult read) => read.Buffer.Length <= ReservedRequestBytes;

@@ -12,6 +12,23 @@ internal static class KeyValueJson
 {
     public static void Write(IBufferWriter<byte> output, KeyValue pair, bool withValue, bool withRevisions)
     {
+        WriteWithoutEnd(output, pair, withValue, withRevisions);
+        output.Write("}"u8);
+    }
+
+    /// <param name="leftSeconds">The time until the key expires, or null if it never does.</param>
+    public static void WriteWithTtl(IBufferWriter<byte> output, KeyValue pair, bool withValue, long? leftSeconds)
+    {
+        WriteWithoutEnd(output, pair, withValue, withRevisions: true);
+        if (leftSeconds is { } seconds)
+            WriteNumber(output, ",\"left_seconds\":"u8, seconds);
+        else
+            output.Write(",\"left_seconds\":null"u8);
+        output.Write("}"u8);
+    }
+
+    private static void WriteWithoutEnd(IBufferWriter<byte> output, KeyValue pair, bool withValue, bool withRevisions)
+    {
         output.Write("{"u8);
         JsonBytesWriter.WriteField(output, "key"u8, pair.Key.Span);
         if (withValue)
@@ -25,7 +42,6 @@ internal static class KeyValueJson
             WriteNumber(output, ",\"mod_revision\":"u8, pair.ModRevision);
             WriteNumber(output, ",\"version\":"u8, pair.Version);
         }
-        output.Write("}"u8);
     }
 
     public static void WriteList(IBufferWriter<byte> output, IEnumerable<KeyValue> pairs, bool withValue)

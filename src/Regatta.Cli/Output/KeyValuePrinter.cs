@@ -22,8 +22,13 @@ internal sealed class KeyValuePrinter(BufferedOutput output, OutputFormat format
     private long _keyCount;
     private bool _hasMore;
 
+    /// <summary>If set, each key is printed with the time that it has left.</summary>
+    public KeyTtlLookup? Ttls { get; init; }
+
     public async ValueTask PrintPageAsync(RangeResponse page, CancellationToken token)
     {
+        if (Ttls is not null)
+            await Ttls.LoadAsync(page.Kvs, token);
         if (_header is null)
             Begin(page.Header);
         foreach (KeyValue pair in page.Kvs)
@@ -81,9 +86,13 @@ internal sealed class KeyValuePrinter(BufferedOutput output, OutputFormat format
         switch (format)
         {
             case OutputFormat.Table:
-                _bufferedRows.Add(ToRow(pair, view.KeysOnly));
+                string[] row = ToRow(pair, view.KeysOnly);
+                _bufferedRows.Add(Ttls is null ? row : [row[0], Ttls.Describe(pair), .. row[1..]]);
                 if (_bufferedRows.Count == RowsPerPrintedBlock)
                     PrintRows();
+                break;
+            case OutputFormat.Simple when Ttls is not null:
+                output.WriteLine($"{FormatLine(pair, view.KeysOnly)}\t{Ttls.Describe(pair)}");
                 break;
             case OutputFormat.Simple:
                 PrintLine(output, pair, view.KeysOnly);
@@ -91,7 +100,10 @@ internal sealed class KeyValuePrinter(BufferedOutput output, OutputFormat format
             default:
                 if (format == OutputFormat.Json && _keyCount > 0)
                     output.Write(","u8);
-                KeyValueJson.Write(output, pair, !view.KeysOnly, withRevisions: true);
+                if (Ttls is null)
+                    KeyValueJson.Write(output, pair, !view.KeysOnly, withRevisions: true);
+                else
+                    KeyValueJson.WriteWithTtl(output, pair, !view.KeysOnly, Ttls.SecondsOf(pair));
                 if (format == OutputFormat.JsonLines)
                     output.WriteLine("");
                 break;
@@ -103,17 +115,17 @@ internal sealed class KeyValuePrinter(BufferedOutput output, OutputFormat format
     {
         if (asTable && pairs.Count > 0)
         {
-            PrintRows(output, pairs.Select(pair => ToRow(pair, keysOnly)), keysOnly);
+            PrintRows(output, pairs.Select(pair => ToRow(pair, keysOnly)), keysOnly, withTtl: false);
             return;
         }
         foreach (KeyValue pair in pairs)
             PrintLine(output, pair, keysOnly);
     }
 
-    private static void PrintLine(BufferedOutput output, KeyValue pair, bool keysOnly) =>
-        output.WriteLine(keysOnly
-            ? ByteEscaping.Escape(pair.Key.Span)
-            : $"{ByteEscaping.Escape(pair.Key.Span)}\t{ByteEscaping.Escape(pair.Value.Span)}");
+    private static void PrintLine(BufferedOutput output, KeyValue pair, bool keysOnly) => output.WriteLine(FormatLine(pair, keysOnly));
+
+    private static string FormatLine(KeyValue pair, bool keysOnly) =>
+        keysOnly ? ByteEscaping.Escape(pair.Key.Span) : $"{ByteEscaping.Escape(pair.Key.Span)}\t{ByteEscaping.Escape(pair.Value.Span)}";
 
     private static string[] ToRow(KeyValue pair, bool keysOnly)
     {
@@ -127,13 +139,15 @@ internal sealed class KeyValuePrinter(BufferedOutput output, OutputFormat format
 
     private void PrintRows()
     {
-        PrintRows(output, _bufferedRows, view.KeysOnly);
+        PrintRows(output, _bufferedRows, view.KeysOnly, withTtl: Ttls is not null);
         _bufferedRows.Clear();
     }
 
-    private static void PrintRows(BufferedOutput output, IEnumerable<IReadOnlyList<string>> rows, bool keysOnly)
+    private static void PrintRows(BufferedOutput output, IEnumerable<IReadOnlyList<string>> rows, bool keysOnly, bool withTtl)
     {
         string[] headings = ["KEY", "CREATED", "MODIFIED", "VERSION", "VALUE"];
+        if (withTtl)
+            headings = [headings[0], "TTL", .. headings[1..]];
         Encoding.UTF8.GetBytes(AlignedColumnFormatter.Render(keysOnly ? headings[..^1] : headings, rows), output);
     }
 

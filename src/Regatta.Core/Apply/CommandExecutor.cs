@@ -111,6 +111,7 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
         CompactCommand compact => ToResult(Compact(compact), wantResult),
         MarkRetiringCommand => MarkRetiring(wantResult),
         GrantLeaseCommand grant => AcceptsWrites ? ToResult(Grant(grant), wantResult) : CreateNotLeaderSiteResult(wantResult),
+        CheckpointLeasesCommand checkpoint => ToResult(Checkpoint(checkpoint), wantResult),
         _ => AcceptsWrites ? Apply(command, wantResult) : CreateNotLeaderSiteResult(wantResult),
     };
 
@@ -167,31 +168,6 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
     {
         IsPendingDeleteOrReplace = true;
         return ToResult(refusal: null, wantResult);
-    }
-
-    private TxnRefusal? Grant(GrantLeaseCommand command)
-    {
-        if (Leases.Contains(command.Id))
-            return TxnRefusal.LeaseExists;
-        Leases.Grant(command.Id, command.Ttl, CurrentEntry.Index, Batch);
-        return null;
-    }
-
-    private CommandResult? Revoke(RevokeLeaseCommand command, bool wantResult)
-    {
-        if (!Leases.Contains(command.Id) || (command.RequiredTerm != 0 && command.RequiredTerm != CurrentEntry.Term)
-            || (command.GrantIndex != 0 && command.GrantIndex != Leases.GrantIndexOf(command.Id)))
-        {
-            view.Revision--;
-            return ToResult(TxnRefusal.LeaseNotFound, wantResult);
-        }
-
-        foreach (ReadOnlyMemory<byte> key in Leases.KeysOf(command.Id))
-            DeleteKey(key, wantPrevious: false);
-        Leases.Remove(command.Id, Batch);
-        if (_changes.IsEmpty)
-            view.Revision--;
-        return ToResult(null, wantResult);
     }
 
     private ReplicatedResult? ApplyIfValid(EpochCommand command, bool wantResult)
@@ -260,6 +236,8 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
 
     private void EndRevision(CommandOrigin? origin)
     {
+        if (Leases.HasEmptied)
+            Leases.RemoveEmptied(LeaseScope, Batch);
         if (origin?.Trace is { } trace)
             OnTracedWrite?.Invoke(_incarnation, Revision, trace);
         Chain = _changes.End(origin, Batch, Revision);

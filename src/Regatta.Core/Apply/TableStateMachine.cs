@@ -77,6 +77,7 @@ public sealed class TableStateMachine(ITableStore store, int pageBytes, Guid sit
                 Staging = _executor.RevisionScheme,
                 IsPendingDeleteOrReplace = _executor.IsPendingDeleteOrReplace,
             };
+            batch.SetLeaseCount(_executor.Leases.Count);
             store.Write(batch, nextState);
             _lastApplied = nextState;
             _executor.OnWritten();

@@ -33,6 +33,11 @@ internal enum CommandKind : byte
     Break = 16,
     Release = 17,
     Retire = 18,
+
+    /// <summary>Like <see cref="GrantLease"/>, but the lease ends with its last key.</summary>
+    GrantKeyLease = 19,
+
+    CheckpointLeases = 20,
 }
 
 /// <summary>The type tag (first byte) of an encoded transaction operation. The numbers are stored on disk.</summary>
@@ -68,6 +73,8 @@ internal enum OperationKind : byte
 /// history break 16 [revision of the previous break] [revision] [epoch] [incarnation]
 /// release       17 [see <see cref="ReleaseEncoding"/>] [n] n x operation
 /// retire        18
+/// key's lease   19 same fields as grant lease
+/// checkpoint    20 [term] [scope] [clock in ms] [n] n x ([lease id] [Raft index of the grant] [deadline in ms, or 0])
 ///
 /// Optional prefix of a command:
 /// origin         7 [UTF-8 author, optionally followed by NUL and a message] [time]
@@ -158,9 +165,13 @@ internal static class CommandEncoding
                 writer.WriteByte((byte)CommandKind.Retire);
                 break;
             case GrantLeaseCommand grant:
-                writer.WriteByte((byte)CommandKind.GrantLease);
+                writer.WriteByte((byte)(grant.EndsWithLastKey ? CommandKind.GrantKeyLease : CommandKind.GrantLease));
                 writer.WriteSigned(grant.Id);
                 writer.WriteVarint(checked((ulong)grant.Ttl));
+                break;
+            case CheckpointLeasesCommand checkpoint:
+                writer.WriteByte((byte)CommandKind.CheckpointLeases);
+                LeaseCheckpointEncoding.Write(writer, checkpoint);
                 break;
             case RevokeLeaseCommand revoke:
                 writer.WriteByte((byte)CommandKind.RevokeLease);
@@ -250,7 +261,7 @@ internal static class CommandEncoding
 
     private static CommandKind ValidateKind(byte kind, in ByteReader reader) =>
         (CommandKind)kind is >= CommandKind.Put and <= CommandKind.Install or CommandKind.Epoch
-            or (>= CommandKind.EtcdTxn and <= CommandKind.RevokeLease) or (>= CommandKind.Break and <= CommandKind.Retire)
+            or (>= CommandKind.EtcdTxn and <= CommandKind.RevokeLease) or (>= CommandKind.Break and <= CommandKind.CheckpointLeases)
         ? (CommandKind)kind
         : throw reader.CorruptionError($"unknown kind of command {kind}");
 
@@ -263,6 +274,8 @@ internal static class CommandEncoding
         CommandKind.Compact => new CompactCommand(reader.ReadSigned()),
         CommandKind.Retire => new MarkRetiringCommand(),
         CommandKind.GrantLease => new GrantLeaseCommand(reader.ReadSigned(), reader.ReadNonNegative()),
+        CommandKind.GrantKeyLease => new GrantLeaseCommand(reader.ReadSigned(), reader.ReadNonNegative()) { EndsWithLastKey = true },
+        CommandKind.CheckpointLeases => LeaseCheckpointEncoding.Read(ref reader),
         CommandKind.RevokeLease => new RevokeLeaseCommand(reader.ReadSigned(), reader.ReadNonNegative(), reader.ReadNonNegative()),
         CommandKind.Replicated => ReadBatch(ref reader),
         CommandKind.Install => ReadInstall(ref reader, ReadEpoch(ref reader)),

@@ -20,6 +20,7 @@ internal static class CommandSize
             + CommandEncoding.SizeOf(historyBreak.Incarnation),
         ReleaseCommand release => 1L + ReleaseEncoding.SizeOf(release) + SizeOfOperations(release.Operations),
         GrantLeaseCommand grant => 1L + EncodedSize.SignedVarint(grant.Id) + EncodedSize.Varint((ulong)grant.Ttl),
+        CheckpointLeasesCommand checkpoint => 1L + LeaseCheckpointEncoding.SizeOf(checkpoint),
         RevokeLeaseCommand revoke => 1L + EncodedSize.SignedVarint(revoke.Id) + EncodedSize.Varint((ulong)revoke.RequiredTerm)
             + EncodedSize.Varint((ulong)revoke.GrantIndex),
         CompactCommand compact => 1L + EncodedSize.SignedVarint(compact.Revision),

@@ -53,7 +53,7 @@ public ref struct EntryReader
         {
             ReplicatedBatch batch => batch.Follows(incarnation, before) ? batch.Commands.Aggregate(before, AfterReplicated) : before,
             InstallCommand install => install.Advances(incarnation, before, default) ? install.Revision : before,
-            CompactCommand or GrantLeaseCommand or MarkRetiringCommand => before,
+            CompactCommand or GrantLeaseCommand or CheckpointLeasesCommand or MarkRetiringCommand => before,
             ReleaseCommand release => Math.Max(before, release.NewRevision),
             BreakCommand historyBreak => Math.Max(before, historyBreak.TargetRevision + StagedRevisionScheme.RevisionStride),
             EpochCommand => before + StagedRevisionScheme.RevisionStride,

@@ -8,18 +8,25 @@ internal sealed class LeaseIndex
 {
     private readonly Dictionary<long, Lease> _leases = [];
 
+    // The leases that have lost their last key in the current command, and might have to end with it.
+    private readonly List<long> _emptied = [];
+
     public void Load(IReadOnlyList<TableLease> storedLeases)
     {
         _leases.Clear();
         foreach (TableLease lease in storedLeases)
         {
-            Lease loaded = new(lease.TtlSeconds, lease.GrantIndex);
+            Lease loaded = new(lease.TtlSeconds, lease.GrantIndex) { Checkpoint = lease.Checkpoint };
             loaded.Keys.UnionWith(lease.Keys);
             _leases.Add(lease.Id, loaded);
         }
     }
 
     public bool IsEmpty => _leases.Count == 0;
+
+    public int Count => _leases.Count;
+
+    public bool HasEmptied => _emptied.Count > 0;
 
     public bool Contains(long id) => _leases.ContainsKey(id);
 
@@ -35,7 +42,11 @@ internal sealed class LeaseIndex
     {
         Lease lease = new(ttl, grantIndex);
         if (_leases.TryGetValue(id, out Lease? existing))
+        {
             lease.Keys.UnionWith(existing.Keys);
+            SetCheckpoint(id, default, batch);
+        }
+
         _leases[id] = lease;
         batch.SetLease(id, ttl, grantIndex);
     }
@@ -47,8 +58,36 @@ internal sealed class LeaseIndex
             Grant(id, lease.Ttl, TableLease.GrantedBeforeBreak, batch);
     }
 
+    public LeaseCheckpoint CheckpointOf(long id) => _leases[id].Checkpoint;
+
+    public void SetCheckpoint(long id, LeaseCheckpoint checkpoint, ITableBatch batch)
+    {
+        if (checkpoint is { DeadlineMs: 0, EndsWithLastKey: false })
+            checkpoint = default;
+        Lease lease = _leases[id];
+        if (lease.Checkpoint == checkpoint)
+            return;
+        lease.Checkpoint = checkpoint;
+        batch.SetLeaseCheckpoint(id, checkpoint);
+    }
+
+    /// <summary>
+    /// Removes the leases that end with their last key. Call it after the whole command, because a transaction can attach another key.
+    /// </summary>
+    public void RemoveEmptied(long scope, ITableBatch batch)
+    {
+        foreach (long id in _emptied)
+        {
+            if (_leases.GetValueOrDefault(id) is { Keys.Count: 0 } lease && lease.Checkpoint.In(scope).EndsWithLastKey)
+                Remove(id, batch);
+        }
+
+        _emptied.Clear();
+    }
+
     public void Remove(long id, ITableBatch batch)
     {
+        SetCheckpoint(id, default, batch);
         _leases.Remove(id);
         batch.SetLease(id, 0, grantIndex: 0);
     }
@@ -67,6 +106,8 @@ internal sealed class LeaseIndex
             batch.SetLeaseAttachment(from, key.Span, hasLease: false);
             if (removeIfEmpty && oldLease.Keys.Count == 0)
                 Remove(from, batch);
+            else if (oldLease.Keys.Count == 0 && oldLease.Checkpoint.EndsWithLastKey)
+                _emptied.Add(from);
         }
 
         // Copy the key, because it is a slice of the Raft entry's buffer.
@@ -79,6 +120,8 @@ internal sealed class LeaseIndex
         public long Ttl => ttl;
 
         public long GrantIndex => grantIndex;
+
+        public LeaseCheckpoint Checkpoint { get; set; }
 
         public SortedSet<ReadOnlyMemory<byte>> Keys { get; } = new(KeyComparer.Instance);
     }

@@ -197,6 +197,9 @@ internal static class ServerServiceRegistration
         .AddSingleton(static provider => ReadScheduler.ForThisMachine(provider.GetRequiredService<ServerOptions>().HeapBytes / 12))
         .AddLoop<RingAlias>(static alias => alias.MonitorRedirectsAsync)
         .AddLoop<TableSizeMonitor>(static sizes => sizes.RunAsync)
+        .Add<LeaseHandover>()
+        .Add<LeaseFormatCheck>()
+        .AddLoop<LeaseFormatCheck>(static check => check.RunAsync)
         .AddLoop<Lessor>(static lessor => lessor.RunAsync);
 
     private static IServiceCollection AddReleases(this IServiceCollection services) => services

@@ -37,6 +37,11 @@ internal sealed class TableMetrics(
             () => _statuses.Latest.Select(static entry => Measure(entry.Table, entry.Table.IsInitialSyncDone ? 0 : 1)),
             null,
             "1 if this node has not finished fetching the table, either for the first time or after a restore.");
+        meter.CreateObservableGauge(
+            "regatta_table_leases",
+            () => served.Snapshot.Tables.Select(static table => Measure(table, table.Group.Reader.LeaseCount)),
+            null,
+            "Leases of the table. A follower site counts only those with keys.");
         meter.CreateObservableGauge("regatta_tables", () => served.Snapshot.Tables.Count, null, "Tables served.");
         meter.CreateObservableGauge("regatta_tables_damaged", () => repairs.DamagedCount, null, "Tables that wait for a repair.");
         meter.CreateObservableGauge("regatta_tables_faulty", () => served.Snapshot.Faults.Count, null, "Tables that cannot be opened.");

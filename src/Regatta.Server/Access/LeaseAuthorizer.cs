@@ -8,7 +8,7 @@ namespace Regatta.Server.Access;
 /// Applies the access rules to leases, at the leader site. As in etcd, a lease has no owner. Any caller with write access to all of a
 /// lease's keys can renew it, revoke it and attach keys to it. Thread-safe.
 /// </summary>
-internal sealed class LeaseAuthorizer(Authorizer access)
+internal sealed class LeaseAuthorizer(Authorizer access, TimeProvider time)
 {
     /// <summary>If the command revokes a lease or attaches a key to one, checks that the caller may write all keys of that lease.</summary>
     /// <exception cref="ServerException">The rules do not allow the command.</exception>
@@ -23,15 +23,26 @@ internal sealed class LeaseAuthorizer(Authorizer access)
     }
 
     /// <summary>Returns the leases in order, stopping before the first one that the caller may not renew.</summary>
+    /// <param name="applyWait">How long to wait for this node to catch up, if it already knows keys of the first lease.</param>
     /// <exception cref="ServerException">The caller is not allowed to renew the first lease.</exception>
     public async ValueTask<IReadOnlyList<long>> GetRenewableAsync(
-        Call call, ServedTable table, IReadOnlyList<long> leases, CallDeadline deadline)
+        Call call, ServedTable table, IReadOnlyList<long> leases, TimeSpan applyWait, CallDeadline deadline)
     {
         if (CoversTable(call, table, AccessRights.Write))
             return leases;
+        bool isCaughtUp;
+        using (TimeLimit limit = new(applyWait, time, deadline.Token))
+            isCaughtUp = (await table.Group.ReadBarrierAsync(limit.Token)).Succeeded;
+        // A renewal must not wait for other clients' writes. A lagging node therefore accepts the caller's rights on the keys that it
+        // knows. If it knows none, the lease might be another client's.
+        long[] allowed = [.. leases.TakeWhile(lease => MayRenew(table.Group.Reader.ReadLeaseKeys(lease)))];
+        if (allowed.Length > 0)
+            return allowed;
         await AuthorizeAsync(call, table, AccessRights.Write, [leases[0]], deadline);
-        return [leases[0], .. leases.Skip(1).TakeWhile(lease => table.Group.Reader.ReadLeaseKeys(lease)
-            .All(key => access.Allows(call, new RequiredAccess(AccessRights.Write, table.Name, KeyRange.Single(key)))))];
+        return [leases[0]];
+
+        bool MayRenew(IReadOnlyList<ReadOnlyMemory<byte>> keys) => (isCaughtUp || keys.Count > 0)
+            && keys.All(key => access.Allows(call, new RequiredAccess(AccessRights.Write, table.Name, KeyRange.Single(key))));
     }
 
     /// <summary>Checks that the caller has the given right on every key attached to the given leases.</summary>
@@ -49,10 +60,11 @@ internal sealed class LeaseAuthorizer(Authorizer access)
 
     /// <summary>Checks access again, because more keys might have been attached since the call was authorized.</summary>
     /// <exception cref="ServerException">The caller is not allowed to read all of the keys.</exception>
-    public IReadOnlyList<ReadOnlyMemory<byte>> AuthorizeAndGetKeys(Call call, ServedTable table, TableLease lease)
+    public IReadOnlyList<ReadOnlyMemory<byte>> AuthorizeAndGetKeys(Call call, ServedTable table, long lease)
     {
-        Authorize(call, table, AccessRights.Read, lease.Id, lease.Keys);
-        return lease.Keys;
+        IReadOnlyList<ReadOnlyMemory<byte>> keys = table.Group.Reader.ReadLeaseKeys(lease);
+        Authorize(call, table, AccessRights.Read, lease, keys);
+        return keys;
     }
 
     private void Authorize(Call call, ServedTable table, AccessRights right, long lease, IReadOnlyList<ReadOnlyMemory<byte>> keys) =>

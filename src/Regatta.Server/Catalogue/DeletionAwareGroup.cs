@@ -53,6 +53,13 @@ internal sealed class DeletionAwareGroup(ITableGroup group, TableCatalogue catal
         return outcome.Succeeded && IsRetiring ? await ConfirmExistsAsync(cancellationToken) : outcome;
     }
 
+    /// <summary>Also catches up with the catalogue, because the table might not have applied its mark or a new epoch yet.</summary>
+    public async ValueTask<BarrierOutcome> CheckLeadershipAsync(CancellationToken cancellationToken)
+    {
+        BarrierOutcome outcome = await group.CheckLeadershipAsync(cancellationToken);
+        return outcome.Succeeded ? await ConfirmExistsAsync(cancellationToken) : outcome;
+    }
+
     public async ValueTask<long?> GetLastQuorumContactAsync(CancellationToken cancellationToken) =>
         await group.GetLastQuorumContactAsync(cancellationToken) is { } contact
             && (!IsRetiring || (await ConfirmExistsAsync(cancellationToken)).Succeeded)

@@ -60,6 +60,7 @@ internal sealed class PeerRequestHandler(
         { EtcdUrl: { } url } => new() { EtcdUrl = new() { Url = addresses.EtcdUrlOf(url.Table.DecodeName()) } },
         { ReplicationUrl: not null } => new() { ReplicationUrl = nodes.ReplicationUrl },
         { LeaseTime: { } leases } => new() { LeaseTime = await GetLeaseTimeAsync(leases, token) },
+        { LeaseFormat: not null } => new() { UnderstandsLeaseCheckpoints = true },
         { Reports: { } query } => new() { Reports = peerReports.Handle(query) },
         { Health: not null } => new() { Health = check.Run() },
         { HotKeys: not null } => new() { HotKeys = hotKeys.GetReport() },

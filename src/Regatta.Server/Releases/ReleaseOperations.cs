@@ -259,7 +259,7 @@ internal sealed class ReleaseOperations(
     private ServerError? CheckCanStage(ServedTable table) =>
         table.IsReadOnlyForImport ? ServerError.FailedPrecondition(
             $"cannot turn on staged releases while table '{table.Name}' is being imported; run `regatta migrate finish` first")
-        : table.Group.Reader.ReadLeases(withKeys: false).Count > 0 ? ServerError.FailedPrecondition(
+        : table.Group.Reader.LeaseCount > 0 ? ServerError.FailedPrecondition(
             $"cannot turn on staged releases: table '{table.Name}' has leases, which staged tables do not support; "
             + "move locks and expiring keys to another table, then revoke the leases or let them expire")
         : drafts.FindDraft(table.Name) is { } draft

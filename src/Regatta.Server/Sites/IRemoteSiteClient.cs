@@ -67,6 +67,8 @@ internal interface IRemoteSiteClient : ILeaderSiteClient
 
     Task<VoteResponse> RequestVoteAsync(Uri node, VoteRequest request, CancellationToken cancellationToken);
 
+    Task<LeaseTimesResponse> GetLeaseTimesAsync(Uri node, LeaseTimesRequest request, CancellationToken cancellationToken);
+
     Task<InventoryResponse> GetInventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken);
 
     /// <summary>

@@ -22,6 +22,12 @@ namespace Regatta.Storage.Formats;
 /// Key attached to a lease
 ///   key    07, i64 lease id, user key
 ///   value  empty
+/// Checkpoint of a lease
+///   key    08, i64 lease id
+///   value  u8 format (1), i64 scope, i64 deadline in ms times 2, plus 1 if the lease ends with its last key, u32 checksum
+/// Lease clock
+///   key    09
+///   value  u8 format (1), i64 scope, i64 time in ms, u32 checksum
 /// </code>
 /// Each checksum covers the key and the rest of the value. After the prefix 05, a zero byte in the user key is escaped as 00 FF, so that
 /// the records sort in the order of their user keys.
@@ -34,11 +40,16 @@ internal static class HistoryRecord
     private const byte HistoryKeyPrefix = 5;
     private const byte LeasePrefix = 6;
     private const byte LeasedKeyPrefix = 7;
+    private const byte LeaseCheckpointPrefix = 8;
     private const int LeaseKeyBytes = 1 + sizeof(long);
     private const byte EscapeByte = 0xFF;
     private const byte KeyTerminator = 1;
 
     internal static ReadOnlySpan<byte> StartRevisionKey => [4];
+
+    internal static ReadOnlySpan<byte> LeaseClockKey => [9];
+
+    internal static (byte[] Start, byte[] End) LeaseCheckpointKeyRange => ([LeaseCheckpointPrefix], [LeaseCheckpointPrefix + 1]);
 
     /// <summary>The exclusive upper bound of the RocksDB keys of all history records.</summary>
     internal static ReadOnlySpan<byte> UpperBound => [HistoryKeyPrefix + 1];
@@ -123,6 +134,31 @@ internal static class HistoryRecord
     /// <summary>The RocksDB key range of all lease records, or of all records that attach keys to leases.</summary>
     internal static (byte[] Start, byte[] End) LeaseKeyRange(bool attachments) =>
         attachments ? ([LeasedKeyPrefix], [LeasedKeyPrefix + 1]) : ([LeasePrefix], [LeasePrefix + 1]);
+
+    /// <summary>The RocksDB key range of the records that attach keys to one lease.</summary>
+    internal static (byte[] Start, byte[] End) AttachmentKeyRange(long lease)
+    {
+        // Ids sort as unsigned numbers, so -1 is the last.
+        byte[] end = lease == -1 ? [LeasedKeyPrefix + 1] : LeaseKey(unchecked(lease + 1), default, isAttachment: true);
+        return (LeaseKey(lease, default, isAttachment: true), end);
+    }
+
+    internal static byte[] LeaseCheckpointKey(long lease)
+    {
+        byte[] key = LeaseKey(lease, default, isAttachment: false);
+        key[0] = LeaseCheckpointPrefix;
+        return key;
+    }
+
+    internal static void EncodeLeaseCheckpoint(Span<byte> target, ReadOnlySpan<byte> key, LeaseCheckpoint checkpoint) =>
+        EncodeNumbers(target, key, checkpoint.Scope, (checkpoint.DeadlineMs * 2) + (checkpoint.EndsWithLastKey ? 1 : 0));
+
+    /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
+    internal static LeaseCheckpoint DecodeLeaseCheckpoint(ReadOnlySpan<byte> record, ReadOnlySpan<byte> key, string directory)
+    {
+        (long scope, long deadlineAndFlag) = DecodeNumbers(record, key, directory);
+        return new LeaseCheckpoint(scope, deadlineAndFlag / 2, EndsWithLastKey: deadlineAndFlag % 2 == 1);
+    }
 
     internal static (long Lease, byte[] UserKey) DecodeLeaseKey(ReadOnlySpan<byte> key) =>
         (BinaryPrimitives.ReadInt64BigEndian(key[1..]), key[LeaseKeyBytes..].ToArray());

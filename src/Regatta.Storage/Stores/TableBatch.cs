@@ -29,7 +29,10 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     /// <summary>Whether the batch changes user keys or the changelog, rather than only metadata.</summary>
     internal bool ChangesKeysOrChangelog { get; private set; }
 
-    internal bool HasLeaseChanges { get; private set; }
+    /// <summary>The leases that the batch grants or removes. Null if there are none.</summary>
+    internal List<long>? ChangedLeases { get; private set; }
+
+    internal int LeaseCount { get; private set; }
 
     internal long DeletionCount { get; private set; }
 
@@ -92,8 +95,28 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
         HistoryRecord.EncodeNumbers(record, key, ttl, grantIndex);
         if (ttl > 0) PutRaw(Family.Meta, key, record);
         else DeleteRaw(Family.Meta, key);
-        HasLeaseChanges = true;
+        (ChangedLeases ??= []).Add(id);
     }
+
+    public void SetLeaseCheckpoint(long id, LeaseCheckpoint checkpoint)
+    {
+        ThrowIfDisposed();
+        byte[] key = HistoryRecord.LeaseCheckpointKey(id);
+        Span<byte> record = stackalloc byte[HistoryRecord.NumberPairBytes];
+        HistoryRecord.EncodeLeaseCheckpoint(record, key, checkpoint);
+        if (checkpoint == default) DeleteRaw(Family.Meta, key);
+        else PutRaw(Family.Meta, key, record);
+    }
+
+    public void SetLeaseClock(LeaseClock clock)
+    {
+        ThrowIfDisposed();
+        Span<byte> record = stackalloc byte[HistoryRecord.NumberPairBytes];
+        HistoryRecord.EncodeNumbers(record, HistoryRecord.LeaseClockKey, clock.Scope, clock.Milliseconds);
+        PutRaw(Family.Meta, HistoryRecord.LeaseClockKey, record);
+    }
+
+    public void SetLeaseCount(int count) => LeaseCount = count;
 
     public void SetHiddenRecord(long id, ReadOnlySpan<byte> value)
     {
@@ -165,7 +188,8 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     internal void Begin()
     {
         rocksdb_writebatch_clear(Handle);
-        ChangesKeysOrChangelog = HasLeaseChanges = false;
+        ChangesKeysOrChangelog = false;
+        ChangedLeases = null;
         DeletionCount = ChangelogBytes = LastRevision = FirstRevision = 0;
         _inUse = true;
     }

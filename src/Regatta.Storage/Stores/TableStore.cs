@@ -40,7 +40,6 @@ public sealed partial class TableStore : ITableStore, IDisposable
 
     private long _unflushedDeletionCount;
     private long _saveValuesBeforeRevision;
-    private long _leaseChangeCount;
 
     // The database's FilesVersion when MergeSmallFiles last found nothing to merge.
     private long _fullyMergedFilesVersion = -1;
@@ -85,7 +84,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
 
     public StagedRevisionScheme RevisionScheme => _applied.State.Staging;
 
-    public long LeaseChangeCount => Volatile.Read(ref _leaseChangeCount);
+    public AppliedState LastApplied => Applied;
 
     public TableSizeCounter? SizeCounter => _sizeCounter;
 
@@ -214,7 +213,12 @@ public sealed partial class TableStore : ITableStore, IDisposable
         // Only a staged table keeps its old key versions when it is copied. Each ring gets a copy of that table, and clients that switch to
         // the copy must still be able to read past revisions.
         bool hasHistory = newState.Staging.IsStaged && AppliedStateStorage.IsHistoryIndexComplete(database);
-        TableBatch.WriteOnce(database, batch => AppliedStateStorage.Put(batch, newState, hasHistory));
+        TableBatch.WriteOnce(database, batch =>
+        {
+            AppliedStateStorage.Put(batch, newState, hasHistory);
+            // Renewals do not update a copy, so its deadlines of leases are out of date.
+            batch.DeleteRaw(Family.Meta, HistoryRecord.LeaseClockKey);
+        });
         database.Flush();
         FlushedStateFile.Write(fullPath, newState);
     }
@@ -263,11 +267,11 @@ public sealed partial class TableStore : ITableStore, IDisposable
             Volatile.Write(ref _pendingRevision, next.Revision);
             _writer.Write(tableBatch);
             _changelog.OnWritten(tableBatch, next.Revision, mark);
-            if (tableBatch.HasLeaseChanges) Interlocked.Increment(ref _leaseChangeCount);
             if (tableBatch.SizeDelta is { } sizeDelta) _sizeCounter?.Add(sizeDelta.Bytes);
             else _sizeCounter?.Invalidate();
             Interlocked.Add(ref _unflushedDeletionCount, tableBatch.DeletionCount);
             _applied = new AppliedStateBox(next);
+            PublishLeaseChanges(tableBatch);
             Volatile.Write(ref _publishedRevision, next.Revision);
         }
     }
@@ -351,50 +355,6 @@ public sealed partial class TableStore : ITableStore, IDisposable
                 ?? throw new RevisionCompactedException($"the changelog has lost a value of revision {modRevision}")));
     }
 
-    public IReadOnlyList<TableLease> ReadLeases(bool withKeys)
-    {
-        using DatabasePin pin = _database.Pin();
-        Dictionary<long, List<ReadOnlyMemory<byte>>> keys = withKeys ? ReadKeysByLease() : [];
-        List<TableLease> leases = [];
-        (byte[] start, byte[] end) = HistoryRecord.LeaseKeyRange(attachments: false);
-        using var records = new FamilyIterator(_database, Family.Meta, 0, start, end, bounded: true);
-        while (records.MoveNext())
-        {
-            long id = HistoryRecord.DecodeLeaseKey(records.Key).Lease;
-            (long ttl, long index) = HistoryRecord.DecodeNumbers(records.Value, records.Key, Directory);
-            leases.Add(new TableLease(id, ttl, index, keys.GetValueOrDefault(id) ?? []));
-        }
-
-        return leases;
-    }
-
-    public IReadOnlyList<ReadOnlyMemory<byte>> ReadLeaseKeys(long id)
-    {
-        using DatabasePin pin = _database.Pin();
-        List<ReadOnlyMemory<byte>> keys = [];
-        byte[] start = HistoryRecord.LeaseKey(id, default, isAttachment: true);
-        using var records = new FamilyIterator(
-            _database, Family.Meta, 0, start, HistoryRecord.LeaseKeyRange(attachments: true).End, bounded: true);
-        while (records.MoveNext() && records.Key.StartsWith(start))
-            keys.Add(HistoryRecord.DecodeLeaseKey(records.Key).UserKey);
-        return keys;
-    }
-
-    private Dictionary<long, List<ReadOnlyMemory<byte>>> ReadKeysByLease()
-    {
-        Dictionary<long, List<ReadOnlyMemory<byte>>> keys = [];
-        (byte[] start, byte[] end) = HistoryRecord.LeaseKeyRange(attachments: true);
-        using var records = new FamilyIterator(_database, Family.Meta, 0, start, end, bounded: true);
-        while (records.MoveNext())
-        {
-            (long leaseId, byte[] key) = HistoryRecord.DecodeLeaseKey(records.Key);
-            if (!keys.TryGetValue(leaseId, out List<ReadOnlyMemory<byte>>? leaseKeys)) keys.Add(leaseId, leaseKeys = []);
-            leaseKeys.Add(key);
-        }
-
-        return keys;
-    }
-
     /// <summary>
     /// Whether reads at past revisions are turned on, as last set by <see cref="SetHistoryEnabled"/>. The setting is stored, so it survives
     /// reopening the table.
@@ -421,9 +381,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
                 _writer.Write(batch);
             }
 
-            // If the table already has leases, start the LeaseChangeCount counter above zero, so that the code that expires leases notices
-            // them.
-            Volatile.Write(ref _leaseChangeCount, ReadLeases(withKeys: false).Count > 0 ? Applied.Index + 1 : 0);
+            _leaseCount = CountLeases();
         }
     }
 
@@ -575,6 +533,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     public void Dispose()
     {
         _database.Dispose();
+        _leaseChanges?.Stop();
         Interlocked.Exchange(ref _pooledBatch, null)?.Destroy();
     }
 

@@ -15,7 +15,9 @@ internal static class LowDiskWritePolicy
     {
         // These are tiny. Deleting or replacing a table needs them, and so does a handover to a site with more space.
         MarkRetiringCommand or InstallCommand or EpochCommand or BreakCommand => DiskLevel.Full,
-        DeleteRangeCommand or DummyCommand or RevokeLeaseCommand or CompactCommand => DiskLevel.Low,
+        // A renewal waits for this. It clears each stored deadline only once, and a full disk accepts no new ones.
+        CheckpointLeasesCommand { OnlyClears: true } => DiskLevel.Full,
+        DeleteRangeCommand or DummyCommand or RevokeLeaseCommand or CheckpointLeasesCommand or CompactCommand => DiskLevel.Low,
         // Low space must not prevent the abort of a staged release, or a hotfix. The server starts no new release while space is low.
         ReleaseCommand => DiskLevel.Low,
         TxnCommand txn when !txn.Operations.Any(static operation => operation is TxnOp.Put) => DiskLevel.Low,

@@ -41,6 +41,9 @@ internal sealed class RestartableGroup(TableGroup group) : ITableGroup
         }
     }
 
+    public ValueTask<BarrierOutcome> CheckLeadershipAsync(CancellationToken cancellationToken) =>
+        _current.CheckLeadershipAsync(cancellationToken);
+
     public async ValueTask<BarrierOutcome> ReadBarrierAsync(CancellationToken cancellationToken)
     {
         while (true)

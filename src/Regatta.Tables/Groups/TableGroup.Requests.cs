@@ -110,7 +110,7 @@ internal sealed partial class TableGroup
         }
     }
 
-    private async Task<BarrierOutcome> ConfirmLeadershipAsync()
+    private async Task<BarrierOutcome> ConfirmLeadershipAsync(bool waitsForApply)
     {
         if (_context.FailStop.Cause is not null || _stopToken.IsCancellationRequested)
             return new BarrierOutcome(GroupFailure.Stopped, "The table's group has stopped.");
@@ -125,7 +125,8 @@ internal sealed partial class TableGroup
                 return new BarrierOutcome(GroupFailure.NoLeader, "The table has no leader.");
             // Read the commit index only after confirming leadership. Until then, the index might not cover entries from earlier terms, or
             // an entry that followers have applied while the leader is still syncing it to disk.
-            await _progress.WaitForIndexAsync(_log.CommitIndex, deadline.Token).ConfigureAwait(false);
+            if (waitsForApply)
+                await _progress.WaitForIndexAsync(_log.CommitIndex, deadline.Token).ConfigureAwait(false);
             return default;
         }
         catch (OperationCanceledException)

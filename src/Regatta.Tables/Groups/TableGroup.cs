@@ -23,6 +23,7 @@ internal sealed partial class TableGroup : ITableGroup
     private readonly ProposalBatcher _batcher;
     private readonly ReadBarrier _readIndexBarrier;
     private readonly ReadBarrier _leadershipCheckBarrier;
+    private readonly ReadBarrier _quorumBarrier;
     private readonly IConsensus _consensus;
     private readonly LeaderForwarder _forwarder;
     private readonly LeaderTransfer _transfer;
@@ -82,7 +83,8 @@ internal sealed partial class TableGroup : ITableGroup
         _batcher = new ProposalBatcher(
             context.Options, context.Time, context.Admission, () => Reader.Revision, _consensus.ReplicateAsync, GetProposalRefusal,
             _consensus.BroadcastCommit, _consensus.Schedule);
-        _leadershipCheckBarrier = new ReadBarrier(ConfirmLeadershipAsync);
+        _leadershipCheckBarrier = new ReadBarrier(() => ConfirmLeadershipAsync(waitsForApply: true));
+        _quorumBarrier = new ReadBarrier(() => ConfirmLeadershipAsync(waitsForApply: false));
         _readIndexBarrier = new ReadBarrier(WaitForReadIndexAsync);
         LeaderChangeCancellation leadership = new();
         _consensus.LeaderChanged += leadership.SetLeader;
@@ -177,6 +179,9 @@ internal sealed partial class TableGroup : ITableGroup
 
     public ValueTask<BarrierOutcome> ReadBarrierAsync(CancellationToken cancellationToken) =>
         (_context.Members.IsSingleNode ? _leadershipCheckBarrier : _readIndexBarrier).WaitAsync(cancellationToken);
+
+    public ValueTask<BarrierOutcome> CheckLeadershipAsync(CancellationToken cancellationToken) =>
+        _quorumBarrier.WaitAsync(cancellationToken);
 
     public ValueTask<string?> MoveLeaderAsync(long nodeId, CancellationToken cancellationToken) =>
         _transfer.MoveAsync(nodeId, cancellationToken);

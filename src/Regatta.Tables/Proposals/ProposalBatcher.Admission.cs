@@ -16,6 +16,8 @@ internal sealed partial class ProposalBatcher
     /// <summary>Small writes get an eighth more bytes, so that a flood of large ones cannot have them refused.</summary>
     private bool HasRoomFor(Proposal proposal)
     {
+        if (ProposalQueue.IsCheckpoint(proposal))
+            return true;
         if (_pendingCount >= _options.MaxPendingWrites)
             return false;
         long reserveBytes = ProposalQueue.IsSmallWrite(proposal) ? _options.MaxPendingBytes / 8 : 0;

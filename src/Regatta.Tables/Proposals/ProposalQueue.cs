@@ -8,7 +8,7 @@ namespace Regatta.Tables.Proposals;
 /// </summary>
 /// <remarks>
 /// Writes that wait together are concurrent, so clients cannot rely on their order. The server's own commands can, so they neither overtake
-/// nor are overtaken.
+/// nor are overtaken. Only a checkpoint of leases goes before everything, because renewals wait for it.
 /// </remarks>
 internal sealed class ProposalQueue
 {
@@ -16,27 +16,39 @@ internal sealed class ProposalQueue
 
     private readonly Queue<(long Sequence, Proposal Proposal)> _largeWrites = new();
     private readonly Queue<(long Sequence, Proposal Proposal)> _others = new();
+    private readonly Queue<Proposal> _checkpoints = new();
     private long _lastSequence;
 
     /// <summary>Includes cancelled proposals that have not been removed yet.</summary>
-    public int Count => _largeWrites.Count + _others.Count;
+    public int Count => _largeWrites.Count + _others.Count + _checkpoints.Count;
 
     /// <inheritdoc cref="Count"/>
     public long Bytes { get; private set; }
 
     public static bool IsSmallWrite(Proposal proposal) => proposal.EncodedBytes <= MaxSmallWriteBytes && IsFromClient(proposal);
 
+    /// <summary>A table proposes one checkpoint at a time, so they cannot starve other writes.</summary>
+    public static bool IsCheckpoint(Proposal proposal) => proposal.Command is CheckpointLeasesCommand;
+
     public void Enqueue(Proposal proposal)
     {
+        Bytes += proposal.EncodedBytes;
+        if (IsCheckpoint(proposal))
+        {
+            _checkpoints.Enqueue(proposal);
+            return;
+        }
+
         bool isLargeWrite = proposal.EncodedBytes > MaxSmallWriteBytes && IsFromClient(proposal);
         (isLargeWrite ? _largeWrites : _others).Enqueue((++_lastSequence, proposal));
-        Bytes += proposal.EncodedBytes;
     }
 
-    /// <summary>Returns the oldest proposal that is not cancelled, or null if there is none.</summary>
+    /// <summary>Returns a checkpoint, or else the oldest proposal that is not cancelled. Null if there is none.</summary>
     public Proposal? PeekOldest()
     {
         RemoveCancelledHeads();
+        if (_checkpoints.Count > 0)
+            return _checkpoints.Peek();
         if (_largeWrites.Count == 0)
             return _others.Count == 0 ? null : _others.Peek().Proposal;
         bool isOtherOlder = _others.Count > 0 && _others.Peek().Sequence < _largeWrites.Peek().Sequence;
@@ -56,6 +68,12 @@ internal sealed class ProposalQueue
     /// <summary>Removes the proposal that was just peeked.</summary>
     public void Dequeue(Proposal proposal)
     {
+        if (IsCheckpoint(proposal))
+        {
+            Bytes -= _checkpoints.Dequeue().EncodedBytes;
+            return;
+        }
+
         bool isLargeWrite = _largeWrites.Count > 0 && _largeWrites.Peek().Proposal == proposal;
         Bytes -= (isLargeWrite ? _largeWrites : _others).Dequeue().Proposal.EncodedBytes;
     }
@@ -81,6 +99,8 @@ internal sealed class ProposalQueue
 
     private void RemoveCancelledHeads()
     {
+        while (_checkpoints.Count > 0 && _checkpoints.Peek().Stage != ProposalStage.Waiting)
+            Bytes -= _checkpoints.Dequeue().EncodedBytes;
         while (_largeWrites.Count > 0 && _largeWrites.Peek().Proposal.Stage != ProposalStage.Waiting)
             Bytes -= _largeWrites.Dequeue().Proposal.EncodedBytes;
         while (_others.Count > 0 && _others.Peek().Proposal.Stage != ProposalStage.Waiting)

@@ -19,7 +19,7 @@ internal readonly record struct HandoverPosition(SiteEpoch Epoch, long Revision)
                 EpochCommand marker when marker.Epoch > (position?.Epoch ?? flushed.Epoch) => new(marker.Epoch, flushed.Revision),
                 ReplicatedBatch batch => position?.AtLeast(batch.BaseRevision + batch.Commands.Length),
                 InstallCommand install => position?.AtLeast(install.Revision),
-                EpochCommand or CompactCommand or GrantLeaseCommand or MarkRetiringCommand => position,
+                EpochCommand or CompactCommand or GrantLeaseCommand or CheckpointLeasesCommand or MarkRetiringCommand => position,
                 _ => null,
             };
         }

@@ -59,7 +59,7 @@ internal sealed class UnflushedLog(RaftLogStore log, long group, AppliedState fl
             hasConflict = command switch
             {
                 ReplicatedBatch batch => HasConflict(batch, table.OpenChanges(batch.BaseRevision + 1, ChangeParts.ChangesAndOrigin)),
-                InstallCommand or CompactCommand or GrantLeaseCommand or MarkRetiringCommand => false,
+                InstallCommand or CompactCommand or GrantLeaseCommand or CheckpointLeasesCommand or MarkRetiringCommand => false,
                 // This site created these revisions while it led. Their effects are unknown, but only a break can have given them up.
                 _ => table.Break != last.Break && table.Break.MaySkip(last.Revision),
             };

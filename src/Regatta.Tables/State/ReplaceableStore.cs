@@ -41,7 +41,15 @@ internal sealed class ReplaceableStore(TableStore initial, Func<bool> isDiskLow)
 
     public IReadOnlyList<ReadOnlyMemory<byte>> ReadLeaseKeys(long id) => WithStore(store => store.ReadLeaseKeys(id));
 
-    public long LeaseChangeCount => _current.LeaseChangeCount;
+    public TableLease? ReadLease(long id) => WithStore(store => store.ReadLease(id));
+
+    public int LeaseCount => _current.LeaseCount;
+
+    public LeaseClock ReadLeaseClock() => WithStore(static store => store.ReadLeaseClock());
+
+    public LeaseChangeTracker TrackLeaseChanges() => WithStore(static store => store.TrackLeaseChanges());
+
+    public AppliedState LastApplied => Applied;
 
     public TableSizeCounter? SizeCounter => _current.SizeCounter;
 

@@ -82,6 +82,7 @@ let private numbers =
               [ EpochCommand(epoch, incarnation), 74L
                 BreakCommand(1_000L, epoch, incarnation, PreviousBreakRevision = 200L), 1_064L
                 GrantLeaseCommand(-300L, 200L), 10L
+                GrantLeaseCommand(-300L, 200L, EndsWithLastKey = true), 10L
                 RevokeLeaseCommand(-300L, 200L, 20_000L), 11L
                 CompactCommand 300L, 10L ]
 

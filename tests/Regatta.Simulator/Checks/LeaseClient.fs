@@ -6,10 +6,13 @@ open Grpc.Core
 open Regatta.Chaos.Operators
 open Regatta.Protocol
 
-let private ttl = 4L
+let shortTtl = 4L
+
+/// Only the deadline of a lease of more than ten seconds is stored in checkpoints.
+let longTtl = 16L
 
 /// Attaches a key to a lease, renews it a few times at any nodes, and watches it expire.
-let holdLease (fleet: Fleet) (lineage: Lineage) (stop: CancellationToken) () =
+let holdLease (ttl: int64) (fleet: Fleet) (lineage: Lineage) (stop: CancellationToken) () =
     task {
         let journal, random, table = fleet.Journal, fleet.World.Scheduler.Random, Calls.bytes Layout.permanentTable
         let options () = Calls.withDeadline fleet.World.Clock 4.0 fleet.Tokens.Admin
@@ -21,7 +24,7 @@ let holdLease (fleet: Fleet) (lineage: Lineage) (stop: CancellationToken) () =
         let put = Etcd.PutRequest(Key = Calls.bytes $"lock/{lease.Id}", Lease = lease.Id)
         let! attached = Etcd.KV.KVClient(first.Etcd[Layout.permanentTable]).PutAsync(put, options ())
         let request = V1Ext.LeaseRequest(Table = table, Id = lease.Id)
-        let mutable renewals = random.Next 8
+        let mutable renewals = random.Next(if ttl = longTtl then 3 else 8)
         let mutable validUntil = granted + lifetime
 
         /// A lease cannot be renewed after a history break, and is lost with its branch.
@@ -31,7 +34,8 @@ let holdLease (fleet: Fleet) (lineage: Lineage) (stop: CancellationToken) () =
             lineage.SegmentsOf Layout.permanentTable |> Seq.exists (fun segment -> segment.First.IsBreak && isLater segment.First)
 
         while journal.Seconds < validUntil && not stop.IsCancellationRequested do
-            do! fleet.Sleep(0.5 + random.NextDouble())
+            // A long pause lets a checkpoint come before the next renewal.
+            do! fleet.Sleep(if ttl = longTtl && renewals > 0 then 12.0 * random.NextDouble() else 0.5 + random.NextDouble())
             let node, began = Seq.randomChoiceWith random fleet.Nodes, journal.Seconds
 
             let leases, revision =

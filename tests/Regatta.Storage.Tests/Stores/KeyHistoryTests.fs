@@ -206,6 +206,29 @@ let private others =
               use past = nonNull (store.OpenViewAt 3L)
               Expect.equal [ for _, _, value in Store.content past -> value ] [ "3" ] "since then all are there"))
 
+      testCase "checkpoints of leases and their count survive a restart, and a tracker sees each grant and removal" (fun () ->
+          use scratch = new Scratch()
+          use environment = Store.environment StorageOptions.Default
+          use table = new RestartingTable(scratch.Path "table", environment)
+          let tracker = table.Store.TrackLeaseChanges()
+          let scope = table.Store.Applied.GetLeaseScope()
+          let deadlines = Collections.Immutable.ImmutableArray.Create(LeaseDeadline(-1L, 1L, 901L), LeaseDeadline(8L, 2L, 5L))
+          table.Apply(GrantLeaseCommand(-1L, 50L, EndsWithLastKey = true)) |> ignore
+          table.Apply(GrantLeaseCommand(8L, 50L)) |> ignore
+          table.Apply(CheckpointLeasesCommand(1L, LeaseClock(scope, 300L), deadlines)) |> ignore
+          Expect.equal (set (tracker.Take()), table.Store.LeaseCount) (set [ -1L; 8L ], 2) "after the grants"
+          table.Apply(RevokeLeaseCommand(8L, 0L, 0L)) |> ignore
+          Expect.equal (set (tracker.Take()), table.Store.LeaseCount) (set [ 8L ], 1) "after the revocation"
+          table.Restart true
+          table.Apply(GrantLeaseCommand(8L, 50L)) |> ignore
+          Expect.isTrue tracker.IsStopped "the tracker of the closed store"
+          let expected = [ LeaseCheckpoint(); LeaseCheckpoint(scope, 901L, true) ]
+          Expect.equal [ for lease in table.Store.ReadLeases false -> lease.Checkpoint ] expected "all leases"
+          Expect.equal [ for id in [ 8L; -1L ] -> (nonNull (table.Store.ReadLease id)).Checkpoint ] expected "each lease"
+          Expect.equal (table.Store.ReadLeaseClock()) (LeaseClock(scope, 300L)) "the clock"
+          table.Restart true
+          Expect.equal table.Store.LeaseCount 2 "the count")
+
       testCase "the expiry of a lease does not end a later lease with the same id, also after a restart" (fun () ->
           use scratch = new Scratch()
           use environment = Store.environment StorageOptions.Default

@@ -184,6 +184,14 @@ let tests =
               node.Advance TimeSpan.Zero
               Expect.equal (node.Log |> List.map _.Table) [ 2 ] "afterwards")
 
+          testCase "a checkpoint of leases enters the log at once, although the table's queue is full" (fun () ->
+              let node = Node(GroupOptions(MaxPendingWrites = 4))
+              let writes = [ for _ in 1..5 -> node.Propose(0, fromClient 2_000_000) ]
+              Expect.isTrue (List.last writes).IsCompleted "a client's write is refused"
+              let checkpoint = CheckpointLeasesCommand(1L, LeaseClock(), Collections.Immutable.ImmutableArray.Empty)
+              node.Propose(0, checkpoint) |> ignore
+              Expect.equal (node.Log |> List.map (fun entry -> entry.Bytes < 100)) [ false; true ] "which entries are the checkpoint")
+
           testCase "the server's own commands neither overtake a client's writes nor are overtaken" (fun () ->
               let node = flooded [ 0 ] slowDisk
               let last, barrier, small = fromClient large, fromServer 10, fromClient 10

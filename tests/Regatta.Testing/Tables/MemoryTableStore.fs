@@ -19,6 +19,8 @@ type MemoryState =
             Replaced: (byte array * int64 * RecordHeader) list
             /// TTL and granting index by id.
             Leases: Map<int64, int64 * int64>
+            LeaseCheckpoints: Map<int64, LeaseCheckpoint>
+            LeaseClock: LeaseClock
             /// The changelog was compacted below this revision.
             Floor: int64
             Applied: AppliedState
@@ -38,6 +40,8 @@ type private Write =
     | Replace of key: byte array * revision: int64 * RecordHeader
     | SetHidden of id: int64 * byte array
     | SetLease of id: int64 * ttl: int64 * granted: int64
+    | SetLeaseCheckpoint of id: int64 * LeaseCheckpoint
+    | SetLeaseClock of LeaseClock
 
 [<Sealed>]
 type private MemoryBatch(handles: HandleCounter, growth: TableSizeCounter | null) =
@@ -57,6 +61,8 @@ type private MemoryBatch(handles: HandleCounter, growth: TableSizeCounter | null
         member _.RecordOldVersion(key, revision, replaced) = add (Replace(key.ToArray(), revision, replaced))
         member _.SizeDelta = growth
         member _.SetLease(id, ttl, granted) = add (SetLease(id, ttl, granted))
+        member _.SetLeaseCheckpoint(id, checkpoint) = add (SetLeaseCheckpoint(id, checkpoint))
+        member _.SetLeaseClock clock = add (SetLeaseClock clock)
         member _.Delete key = add (DeleteRow(key.ToArray()))
         member _.DeleteRange(first, last) = add (DeleteRows(first.ToArray(), last.ToArray()))
         member _.SetHiddenRecord(id, value) = add (SetHidden(id, value.ToArray()))
@@ -79,13 +85,17 @@ type MemoryTableStore(incarnation: Incarnation) =
           Hidden = Map.empty
           Replaced = []
           Leases = Map.empty
+          LeaseCheckpoints = Map.empty
+          LeaseClock = LeaseClock()
           Floor = 1L
           Applied = AppliedState(0L, 0L, 0L, incarnation, ChainHash()) }
 
     let mutable closing = new CancellationTokenSource()
     let mutable replacements = 0
     let mutable savesBefore = 0L
-    let mutable leaseChanges = 0L
+    let mutable leaseChanges = LeaseChangeTracker()
+    let mutable leasesRead = 0L
+    do leaseChanges.Stop()
     let mutable size: TableSizeCounter | null = null
 
     let current () = if closing.IsCancellationRequested then raise (TableClosedException "The store is closed.") else state
@@ -107,6 +117,8 @@ type MemoryTableStore(incarnation: Incarnation) =
             Map.add position record changes
         | Replace _
         | SetHidden _
+        | SetLeaseCheckpoint _
+        | SetLeaseClock _
         | SetLease _ -> changes
         | PutRow row ->
             let position = Rows.lowerBound rows (ReadOnlySpan row.Key)
@@ -147,6 +159,26 @@ type MemoryTableStore(incarnation: Incarnation) =
         | SetLease(id, ttl, granted) -> Map.add id (ttl, granted) leases
         | _ -> leases
 
+    let writeLeaseCheckpoint checkpoints write =
+        match write with
+        | SetLeaseCheckpoint(id, checkpoint) when checkpoint.Scope = 0L -> Map.remove id checkpoints
+        | SetLeaseCheckpoint(id, checkpoint) -> Map.add id checkpoint checkpoints
+        | _ -> checkpoints
+
+    let writeLeaseClock clock write =
+        match write with
+        | SetLeaseClock next -> next
+        | _ -> clock
+
+    let changedLease write =
+        match write with
+        | SetLease(id, _, _) -> Some id
+        | _ -> None
+
+    let leaseOf (snapshot: MemoryState) id (ttl, granted) keys =
+        leasesRead <- leasesRead + 1L
+        TableLease(id, ttl, granted, keys, Checkpoint = defaultArg (snapshot.LeaseCheckpoints.TryFind id) (LeaseCheckpoint()))
+
     let withPosition (applied: AppliedState) index term owner =
         AppliedState(
             index,
@@ -173,14 +205,19 @@ type MemoryTableStore(incarnation: Incarnation) =
     /// All of the store as it stands; setting it is what a crash or a restore does.
     member _.State
         with get () = state
-        and set value = state <- value
+        and set value =
+            state <- value
+            leaseChanges.Stop()
 
     /// Replaces the state with a snapshot of another site, like an installation in the log. It has no changelog.
     member _.Install(other: MemoryState, index, term) =
         state <-
             { other with
                 Changes = Map.empty
+                LeaseClock = LeaseClock()
                 Applied = withPosition other.Applied index term other.Applied.Incarnation }
+
+        leaseChanges.Stop()
 
     /// Starts from a copy of another table's files, including its changelog.
     member _.CopyFrom(other: MemoryState) = state <- { other with Applied = withPosition other.Applied 1L 1L incarnation }
@@ -190,7 +227,7 @@ type MemoryTableStore(incarnation: Incarnation) =
         let previous = closing
         state <- next
         replacements <- replacements + 1
-        leaseChanges <- 0L
+        leaseChanges.Stop()
         size <- null
 
         if endsViews then
@@ -233,6 +270,9 @@ type MemoryTableStore(incarnation: Incarnation) =
     /// Records that views and cursors have read so far.
     member _.RecordsRead = handles.ReadCount
 
+    /// Leases that were read so far.
+    member _.LeasesRead = leasesRead
+
     /// The changelog from a revision on, by revision and part.
     member _.Changes from =
         state.Changes
@@ -258,16 +298,18 @@ type MemoryTableStore(incarnation: Incarnation) =
                 let rows = ResizeArray state.Rows
                 let changes = batch.Writes |> Seq.fold (write rows) state.Changes
 
-                if batch.Writes.Exists _.IsSetLease then leaseChanges <- next.Index + 1L
-
                 state <-
                     { Rows = rows.ToArray()
                       Leases = Seq.fold writeLease state.Leases batch.Writes
+                      LeaseCheckpoints = Seq.fold writeLeaseCheckpoint state.LeaseCheckpoints batch.Writes
+                      LeaseClock = Seq.fold writeLeaseClock state.LeaseClock batch.Writes
                       Replaced = Seq.fold writeReplaced state.Replaced batch.Writes
                       Floor = state.Floor
                       Changes = changes
                       Hidden = Seq.fold writeHidden state.Hidden batch.Writes
                       Applied = next }
+
+                leaseChanges.Add(Seq.choose changedLease batch.Writes)
             | other -> invalidArg (nameof batch) $"a {other.GetType().Name} is not a batch of this store"
 
     interface ITableReader with
@@ -313,13 +355,23 @@ type MemoryTableStore(incarnation: Incarnation) =
         member _.ReadLeases withKeys =
             let snapshot = current ()
 
-            [| for KeyValue(id, (ttl, granted)) in snapshot.Leases ->
-                   TableLease(id, ttl, granted, (if withKeys then keysOf snapshot id else [||])) |]
+            [| for KeyValue(id, lease) in snapshot.Leases -> leaseOf snapshot id lease (if withKeys then keysOf snapshot id else [||]) |]
+
+        member _.ReadLease id : TableLease | null =
+            let snapshot = current ()
+
+            match snapshot.Leases.TryFind id with
+            | Some lease -> leaseOf snapshot id lease [||]
+            | None -> null
 
         member _.ReadLeaseKeys id = keysOf (current ()) id
+        member _.LeaseCount = state.Leases.Count
+        member _.ReadLeaseClock() = (current ()).LeaseClock
+        member _.LastApplied = state.Applied
 
-        member _.LeaseChangeCount =
-            if leaseChanges = 0L && not state.Leases.IsEmpty then leaseChanges <- state.Applied.Index + 1L
+        member _.TrackLeaseChanges() =
+            leaseChanges.Stop()
+            leaseChanges <- LeaseChangeTracker()
             leaseChanges
 
         member _.SizeCounter = size

@@ -39,6 +39,9 @@ internal sealed record HttpParameter(ParameterLocation Location, string Name, Ty
 
     public static readonly HttpParameter Ttl = Query<string>("ttl", "Delete the key after this time, such as 30s or 1h.");
 
+    public static readonly HttpParameter ShowTtl =
+        Query<bool>("show_ttl", "Report when the key expires. For a key with a lease, this asks the leader site.");
+
     public static readonly HttpParameter LongPollWait = Query<string>(
         "wait", "Wait up to this long, such as 30s, for the ETag to differ from If-None-Match. Without it, wait for the key to exist.");
 
@@ -95,6 +98,9 @@ internal sealed record HttpParameter(ParameterLocation Location, string Name, Ty
     public static readonly HttpParameter ETag = Header<string>("ETag", "Identifies this state of the key or page, at every site.");
 
     public static readonly HttpParameter RevisionHeader = Header<long>("regatta-revision", "The table's revision.");
+
+    public static readonly HttpParameter TtlHeader =
+        Header<long>("regatta-ttl-seconds", "With show_ttl: the time that the key has left. Absent if it never expires.");
 
     public static readonly HttpParameter StalenessHeader = Header<long>(
         StalenessTrailers.StalenessTrailerName, "An upper bound on the age of the data. Absent if it is unknown.");

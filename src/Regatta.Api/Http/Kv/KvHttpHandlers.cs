@@ -42,6 +42,7 @@ internal sealed class KvHttpHandlers(
             ETag = ETagPreconditions.Quote(tag),
             Revision = read.Header.Revision,
             ContentType = request.Preferences.OpaBundleContentType,
+            TtlSeconds = request.GetBool(HttpParameter.ShowTtl) ? await GetTtlAsync(request, read.Page!.Records[0]) : null,
         };
 
         static string? TagOf(RangePage page) => page.Records is [var record] ? RecordETag.Compute(record) : null;
@@ -143,6 +144,14 @@ internal sealed class KvHttpHandlers(
     {
         request.Call.Session ??= SessionToken.Empty;
         return request.Call;
+    }
+
+    /// <returns>The seconds that the key has left: 0 if its lease has ended since the read, and null if it has no lease.</returns>
+    private async Task<long?> GetTtlAsync(KvHttpRequest request, KeyRecord record)
+    {
+        if (record.Header.LeaseId == 0)
+            return null;
+        return (await leases.GetAsync(request.Call, request.Table, record.Header.LeaseId, withKeys: false)).RemainingTtl;
     }
 
     private async Task<KvHttpReply> DeleteAsync(KvHttpRequest request, KeyRange keys)

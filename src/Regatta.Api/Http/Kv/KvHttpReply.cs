@@ -20,6 +20,8 @@ internal sealed record KvHttpReply(int Status, object? Body, long EstimatedBodyB
 
     public long? Revision { get; init; }
 
+    public long? TtlSeconds { get; init; }
+
     /// <summary>The content type of a raw value. If null, the value's bytes determine whether it is sent as text or binary.</summary>
     public string? ContentType { get; init; }
 
@@ -39,6 +41,8 @@ internal sealed record KvHttpReply(int Status, object? Body, long EstimatedBodyB
         response.StatusCode = Status;
         response.Headers.ETag = ETag;
         response.Headers[HttpParameter.RevisionHeader.Name] = Revision?.ToString();
+        if (TtlSeconds is { } ttl)
+            response.Headers[HttpParameter.TtlHeader.Name] = ttl.ToString();
         foreach (Metadata.Entry entry in metadata.Where(static trailer => !trailer.IsBinary))
             response.Headers[entry.Key] = entry.Value;
         if (Status == StatusCodes.Status401Unauthorized)

@@ -48,8 +48,8 @@ internal static class KvHttpRoutes
     [
         new("GetKey", HttpMethods.Get, KeyPath, typeof(byte[]), "Read a key's value.")
         {
-            Parameters = [Table, Key, .. ReadParameters, IfMatch],
-            ResponseHeaders = [ETag, RevisionHeader, StalenessHeader, AnsweringSiteHeader, SessionTokenHeader],
+            Parameters = [Table, Key, .. ReadParameters, IfMatch, ShowTtl],
+            ResponseHeaders = [ETag, RevisionHeader, TtlHeader, StalenessHeader, AnsweringSiteHeader, SessionTokenHeader],
             Handler = static (handlers, request) => handlers.GetAsync(request),
         },
         new("PutKey", HttpMethods.Put, KeyPath, typeof(Written), "Store the request body as a key's value.")

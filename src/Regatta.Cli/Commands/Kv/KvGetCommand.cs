@@ -1,4 +1,5 @@
 using System.CommandLine;
+using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 using Regatta.Client;
@@ -14,12 +15,17 @@ internal static class KvGetCommand
             "Print the value of a key, or the keys and values of a range of any size at one revision. Exits with 3 if nothing is found.");
         KeySelectionOptions keys = new(command, isReadOnly: true);
         RangeOptions range = new(command);
+        Flag showTtl = new("--show-ttl", "Also print the time until each key expires. For keys with a lease, this asks the leader site.");
+        command.Add(showTtl);
         ReadConsistencyOptions readOptions = new(command, common, "local");
         return common.SetAction(command, async (run, token) =>
         {
             RangeRequest request = range.CreateRequest(run, keys.GetSelection(run), readOptions.CreateRequest(run, Consistency.Local));
             RangePrintMode view = range.GetPrintMode(run);
-            KeyValuePrinter printer = new(new BufferedOutput(run.Context.Output), run.GetFormat(), view);
+            KeyValuePrinter printer = new(new BufferedOutput(run.Context.Output), run.GetFormat(), view)
+            {
+                Ttls = run.Get(showTtl) ? new KeyTtlLookup(run.Client, run.Table) : null,
+            };
             ClientOptions options = run.ConnectionOptions with { Answered = printer.SetProvenance };
             if (view.CountOnly)
             {
@@ -33,7 +39,7 @@ internal static class KvGetCommand
             {
                 RangeResponse reply = await client.Kv.RangeAsync(request, token);
                 keyCount = reply.Kvs.Count;
-                if (run.GetFormat() == OutputFormat.Simple && !view.KeysOnly)
+                if (run.GetFormat() == OutputFormat.Simple && !view.KeysOnly && printer.Ttls is null)
                     return keyCount > 0 ? await PrintValueAsync(run.Context, reply.Kvs[0].Value.Memory) : ReportNotFound(run, request);
                 await printer.PrintPageAsync(reply, token);
             }

@@ -35,7 +35,9 @@ internal sealed class LeaseOperations(
 
     /// <param name="id">The lease id, or 0 to choose a random id.</param>
     /// <param name="ttl">The TTL in seconds. Values below 2 are raised to 2.</param>
-    public async Task<(ReplyHeader Header, long Id, long Ttl)> GrantAsync(Call call, ByteString table, long id, long ttl)
+    /// <param name="endsWithLastKey">See <see cref="GrantLeaseCommand.EndsWithLastKey"/>.</param>
+    public async Task<(ReplyHeader Header, long Id, long Ttl)> GrantAsync(
+        Call call, ByteString table, long id, long ttl, bool endsWithLastKey = false)
     {
         if (ttl > MaxTtlSeconds)
             throw new ServerException(ErrorKind.LeaseTtlTooLarge, $"ttl_seconds must be at most {MaxTtlSeconds}");
@@ -52,7 +54,10 @@ internal sealed class LeaseOperations(
 
         async Task<(ReplyHeader, long, long)> GrantOnceAsync()
         {
-            GrantLeaseCommand grant = new(id != 0 ? id : Random.Shared.NextInt64(1, long.MaxValue), Math.Max(ttl, MinTtlSeconds));
+            GrantLeaseCommand grant = new(id != 0 ? id : Random.Shared.NextInt64(1, long.MaxValue), Math.Max(ttl, MinTtlSeconds))
+            {
+                EndsWithLastKey = endsWithLastKey,
+            };
             return ((await writes.ExecuteAsync(call, table, grant)).Header, grant.Id, grant.Ttl);
         }
     }
@@ -61,10 +66,10 @@ internal sealed class LeaseOperations(
         (await writes.ExecuteAsync(call, table, new RevokeLeaseCommand(id, RequiredTerm: 0, GrantIndex: 0))).Header;
 
     /// <summary>
-    /// Grants a new lease and puts a key with it. The put is validated first, so that an invalid put creates no lease. A follower site
-    /// cannot check the leader site's size limits; if the put exceeds them, the lease expires unused.
+    /// Grants a lease that ends with its last key, and puts a key with it. The put is validated first, so that an invalid put creates no
+    /// lease. If the put fails nevertheless, the lease expires unused.
     /// </summary>
-    /// <param name="condition">An optional condition for the put. If it does not hold, the lease expires unused.</param>
+    /// <param name="condition">An optional condition for the put. If it does not hold, the lease is revoked.</param>
     public async ValueTask<WriteResult> PutWithTtlAsync(Call call, ByteString table, TxnOp.Put put, long ttl, Compare? condition = null)
     {
         TableCommand withoutLease = CommandForms.Put(put);
@@ -72,10 +77,13 @@ internal sealed class LeaseOperations(
         RequestValidation.ThrowIfMalformed(table, withoutLease);
         if (!router.MustForward(call))
             RequestValidation.ThrowIfOverLimits(withoutLease, options.LimitsOf(table.DecodeName()));
-        (_, long lease, _) = await GrantAsync(call, table, id: 0, ttl);
+        (_, long lease, _) = await GrantAsync(call, table, id: 0, ttl, endsWithLastKey: true);
         TxnOp.Put leased = put with { LeaseId = lease };
-        return await writes.ExecuteAsync(
+        WriteResult result = await writes.ExecuteAsync(
             call, table, condition is { } compare ? CommandForms.ConditionalTxn(compare, leased) : CommandForms.Put(leased));
+        if (result.Result is TxnResult { Succeeded: false })
+            await TryRevokeAsync(call, table, lease);
+        return result;
     }
 
     /// <param name="ids">The lease ids. Must not be empty.</param>
@@ -88,7 +96,8 @@ internal sealed class LeaseOperations(
             call, table, RequiredAccess.OnAnyKey(AccessRights.Write, table.DecodeName()),
             async (served, deadline) =>
             {
-                IReadOnlyList<long> allowed = await leaseAccess.GetRenewableAsync(call, served, ids, deadline);
+                IReadOnlyList<long> allowed =
+                    await leaseAccess.GetRenewableAsync(call, served, ids, Lessor.MaxRenewalApplyWait, deadline);
                 using CancellationTokenSource cancellation =
                     CancellationTokenSource.CreateLinkedTokenSource(deadline.Token, cancellationToken);
                 TimeSpan[] remaining = await GetRemainingAsync(served, allowed, renews: true, cancellation.Token);
@@ -142,12 +151,11 @@ internal sealed class LeaseOperations(
             TimeSpan remaining = (await GetRemainingAsync(served, [id], renews: false, deadline.Token))[0];
             // The remaining time came from the table's leader. This node can lag, so catch up before reading the lease locally.
             await served.Group.ReadBarrierOrThrowAsync(deadline);
-            return remaining > TimeSpan.Zero
-                && served.Group.Reader.ReadLeases(withKeys).FirstOrDefault(lease => lease.Id == id) is { } stored
-                ? new LeaseTtlResult(
-                    served.Header(), stored.TtlSeconds, (long)remaining.TotalSeconds,
-                    withKeys ? leaseAccess.AuthorizeAndGetKeys(call, served, stored) : [])
-                : new LeaseTtlResult(served.Header(), GrantedTtl: 0, RemainingTtl: 0, []);
+            if (remaining == TimeSpan.Zero || served.Group.Reader.ReadLease(id) is not { } stored)
+                return new LeaseTtlResult(served.Header(), GrantedTtl: 0, RemainingTtl: 0, []);
+            return new LeaseTtlResult(
+                served.Header(), stored.TtlSeconds, (long)remaining.TotalSeconds,
+                withKeys ? leaseAccess.AuthorizeAndGetKeys(call, served, id) : []);
         },
         (forwarded, deadline) => leaderSite.GetLeaseAsync(forwarded, id, withKeys, deadline));
 
@@ -161,6 +169,18 @@ internal sealed class LeaseOperations(
             return new LeaseList(served.Header(), [.. leases.Select(static lease => lease.Id)]);
         },
         leaderSite.ListLeasesAsync);
+
+    private async Task TryRevokeAsync(Call call, ByteString table, long id)
+    {
+        try
+        {
+            await RevokeAsync(call, table, id);
+        }
+        catch (ServerException)
+        {
+            // The lease expires anyway.
+        }
+    }
 
     private static async Task PumpKeepAliveIdsAsync(
         Func<CancellationToken, Task<long?>> receive, ChannelWriter<long> received, CancellationToken cancellationToken)

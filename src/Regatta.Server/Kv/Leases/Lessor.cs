@@ -5,17 +5,22 @@ using Regatta.Platform;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
+using Regatta.Server.Sites.Members;
 using Regatta.Tables;
 
 namespace Regatta.Server.Kv.Leases;
 
 /// <summary>
 /// Tracks the remaining time of leases and revokes those that expire. Only a table's Raft leader at the leader site does this, using its
-/// monotonic clock. A new leader resets every lease to its full TTL, so a lease can expire late but never early. Thread-safe.
+/// monotonic clock. A new leader continues from the last checkpoint, so a lease can expire late but never early. Thread-safe.
 /// </summary>
 internal sealed partial class Lessor(
-    ServedTables tables, WriteGate writeGate, ServerOptions options, TimeProvider time, ILogger<Lessor> logger)
+    ServedTables tables, WriteGate writeGate, SiteLeadership leadership, LeaseFormatCheck format, LeaseHandover handover,
+    ServerOptions options, TimeProvider time, ILogger<Lessor> logger)
 {
+    /// <summary>How long a renewal waits for committed writes to be applied. Then it goes on without them, if it can.</summary>
+    public static readonly TimeSpan MaxRenewalApplyWait = TimeSpan.FromMilliseconds(100);
+
     /// <summary>Maximum number of lease revocations proposed concurrently, so that they can share one Raft commit.</summary>
     private const int MaxConcurrentRevocations = 512;
 
@@ -33,85 +38,138 @@ internal sealed partial class Lessor(
     /// </summary>
     private static readonly TimeSpan ProcessPauseThreshold = TimeSpan.FromSeconds(1);
 
-    /// <summary>Extra time before a lease expires, because the client counts the TTL from when it receives the reply.</summary>
-    private static readonly TimeSpan ExpiryGracePeriod = TimeSpan.FromSeconds(1);
+    private readonly Lock _gate = new();
+    private readonly ConcurrentDictionary<long, TimedTable> _timedByGroup = new();
 
-    private readonly ConcurrentDictionary<long, LeaseTimers> _timersByGroup = new();
+    // For the tables with leases that this node leads at a follower site: their last state before a promotion.
+    private readonly ConcurrentDictionary<long, AppliedState> _followedByGroup = new();
+    private readonly ConcurrentQueue<(ServedTable Table, LeaseTimers Timers, LeaseInheritance Inheritance)> _promoted = new();
     private int _idleTableCursor;
 
     /// <summary>Revokes expired leases until cancelled. A table that is waiting for a quorum does not delay other tables.</summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
         Dictionary<long, Task> running = [];
+        List<Task> inheriting = [];
         while (!cancellationToken.IsCancellationRequested)
         {
             long sleptAt = time.GetTimestamp();
             await Task.Delay(time.Align(ExpiryCheckInterval), time, cancellationToken)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (_timersByGroup.IsEmpty && HasFewTablesAndNoLeases())
+            if (_timedByGroup.IsEmpty && HasFewTablesAndNoLeases())
                 continue;
             if (time.GetElapsedTime(sleptAt) is var slept && slept > ProcessPauseThreshold)
             {
-                foreach (LeaseTimers timers in _timersByGroup.Values)
-                    timers.ExtendAll(slept);
+                foreach (TimedTable timed in _timedByGroup.Values)
+                    timed.Timers.ExtendAll(slept);
             }
 
             foreach (long groupId in running.Where(static pass => pass.Value.IsCompleted).Select(static pass => pass.Key).ToArray())
                 running.Remove(groupId);
             foreach (ServedTable table in GetTablesToCheck())
             {
-                if (!running.ContainsKey(table.Group.GroupId) && ExpireAsync(table, cancellationToken) is { IsCompleted: false } pass)
+                if (running.ContainsKey(table.Group.GroupId))
+                    continue;
+                if (LogFailureAsync(table, CheckAsync(table, cancellationToken)) is { IsCompleted: false } pass)
                     running[table.Group.GroupId] = pass;
             }
+
+            inheriting.RemoveAll(static task => task.IsCompleted);
+            while (_promoted.TryDequeue(out var next))
+                inheriting.Add(LogFailureAsync(next.Table, InheritAsync(next.Table, next.Timers, next.Inheritance, cancellationToken)));
         }
 
-        await Task.WhenAll(running.Values);
+        await Task.WhenAll([.. running.Values, .. inheriting]);
     }
 
     /// <summary>Returns the remaining time of each lease. Works only on the table's Raft leader.</summary>
     /// <returns>Zero for a lease that does not exist or cannot be renewed. Null if this node is not the table's leader.</returns>
     public async Task<TimeSpan[]?> GetRemainingTtlsAsync(
-        ServedTable table, IEnumerable<long> ids, bool renews, CancellationToken cancellationToken)
+        ServedTable table, IReadOnlyList<long> ids, bool renews, CancellationToken cancellationToken)
     {
-        long requestedAt = time.GetTimestamp();
         if (await GetTimersAsync(table, cancellationToken) is not { } timers)
             return null;
-        // Confirm the leadership: a new leader would not know of this renewal, and could expire the lease earlier than promised.
-        if (!(await table.Group.ReadBarrierAsync(cancellationToken)).Succeeded || timers.Term != table.Group.Term)
+        if (renews)
+            return await RenewAsync(table, timers, ids, cancellationToken);
+        if (!(await table.Group.ReadBarrierAsync(cancellationToken)).Succeeded)
             return null;
-        timers.Sync(table.Group.Reader);
-        return [.. ids.Select(id => timers.GetRemaining(id, renews ? requestedAt : null))];
+        timers.Sync();
+        return IsCurrent(table, timers) ? timers.GetRemaining(ids, isRenewal: false) : null;
     }
 
+    private async Task<TimeSpan[]?> RenewAsync(
+        ServedTable table, LeaseTimers timers, IReadOnlyList<long> ids, CancellationToken cancellationToken)
+    {
+        timers.Sync();
+        using LeaseTimers.PendingRenewal renewal = timers.BeginRenewal(ids);
+        // Confirm the leadership: a new leader would not know of this renewal, and could expire the lease earlier than promised.
+        if (!await ConfirmLeadershipAsync(table.Group, renewal.HasAllLeases, cancellationToken))
+            return null;
+        timers.Sync();
+        if (!IsCurrent(table, timers))
+            return null;
+        timers.Renew(ids);
+        while (timers.MustClearDeadline(ids))
+        {
+            using SemaphoreScope held = await timers.CheckpointLock.EnterAsync(cancellationToken);
+            if (timers.MustClearDeadline(ids) && !await CheckpointAsync(table, timers, timers.TakeClearingCheckpoint(), cancellationToken))
+                return null;
+        }
+
+        return timers.GetRemaining(ids, isRenewal: true);
+    }
+
+    /// <param name="hasAllLeases">If false, a committed write might grant a missing lease, so all must be applied first.</param>
+    private async Task<bool> ConfirmLeadershipAsync(ITableGroup group, bool hasAllLeases, CancellationToken cancellationToken)
+    {
+        if (!hasAllLeases)
+            return (await group.ReadBarrierAsync(cancellationToken)).Succeeded;
+        using (TimeLimit applyWait = new(MaxRenewalApplyWait, time, cancellationToken))
+        {
+            if ((await group.ReadBarrierAsync(applyWait.Token)).Succeeded)
+                return true;
+        }
+
+        return (await group.CheckLeadershipAsync(cancellationToken)).Succeeded;
+    }
+
+    private bool IsCurrent(ServedTable table, LeaseTimers timers) => IsFor(table.Group, timers) && writeGate.CanWrite(table);
+
+    private static bool IsFor(ITableGroup group, LeaseTimers timers) =>
+        !timers.IsClosed && timers.Term == group.Term && timers.Scope == group.Reader.LastApplied.GetLeaseScope();
+
     private bool HasFewTablesAndNoLeases() =>
-        tables.Snapshot.Tables is { Count: <= IdleTablesPerCheck } all && all.All(static table => table.Group.Reader.LeaseChangeCount == 0);
+        tables.Snapshot.Tables is { Count: <= IdleTablesPerCheck } all && all.All(static table => table.Group.Reader.LeaseCount == 0);
 
     /// <summary>Tables with lease timers on this node are always included. The others take turns, so that they cost little.</summary>
     private HashSet<ServedTable> GetTablesToCheck()
     {
-        (KeyValuePair<long, LeaseTimers>[] timed, ServedTableSet served) = (_timersByGroup.ToArray(), tables.Snapshot);
+        (KeyValuePair<long, TimedTable>[] timedTables, ServedTableSet served) = (_timedByGroup.ToArray(), tables.Snapshot);
         _idleTableCursor = _idleTableCursor + IdleTablesPerCheck < served.Tables.Count ? _idleTableCursor + IdleTablesPerCheck : 0;
         HashSet<ServedTable> due = new(served.Tables.Skip(_idleTableCursor).Take(IdleTablesPerCheck), ReferenceEqualityComparer.Instance);
-        foreach ((long group, LeaseTimers timers) in timed)
+        foreach ((long group, TimedTable timed) in timedTables)
         {
-            if (served.Find(timers.Incarnation) is { } table && table.Group.GroupId == group)
+            // Timers last as long as their term and scope, because a second set would not know the checkpoints that are in flight.
+            if (served.Find(timed.Incarnation) is { } table && table.Group.GroupId == group && IsFor(table.Group, timed.Timers))
                 due.Add(table);
-            else
-                _timersByGroup.TryRemove(group, out _);
+            else if (_timedByGroup.TryRemove(KeyValuePair.Create(group, timed)))
+                timed.Timers.Close();
+        }
+
+        foreach ((long group, AppliedState followed) in _followedByGroup)
+        {
+            if (served.Find(followed.Incarnation.Number) is null)
+                _followedByGroup.TryRemove(group, out _);
         }
 
         return due;
     }
 
-    private async Task ExpireAsync(ServedTable table, CancellationToken cancellationToken)
+    private async Task LogFailureAsync(ServedTable table, Task work)
     {
         try
         {
-            if (table.Group.Reader.LeaseChangeCount == 0 || await GetTimersAsync(table, cancellationToken) is not { } timers)
-                return;
-            timers.Sync(table.Group.Reader);
-            foreach ((long Id, long Granted)[] expired in timers.TakeExpired(ExpiryGracePeriod).Chunk(MaxConcurrentRevocations))
-                await Task.WhenAll(expired.Select(lease => RevokeAsync(table, timers, lease.Id, lease.Granted, cancellationToken)));
+            await work;
         }
         catch (Exception e) when (e is TableClosedException or OperationCanceledException)
         {
@@ -123,39 +181,117 @@ internal sealed partial class Lessor(
         }
     }
 
-    private async Task RevokeAsync(ServedTable table, LeaseTimers timers, long id, long grantIndex, CancellationToken cancellationToken)
+    private async Task CheckAsync(ServedTable table, CancellationToken cancellationToken)
     {
-        // The command carries our Raft term, so that it is ignored after a leader change. A new leader resets the lease to its full TTL, so
-        // the lease would no longer be expired.
-        RevokeLeaseCommand expiry = new(id, timers.Term, grantIndex)
+        if (table.Group.Reader.LeaseCount == 0 && !_timedByGroup.ContainsKey(table.Group.GroupId))
+            return;
+        RememberIfFollowed(table.Group);
+        while (await GetTimersAsync(table, cancellationToken) is { } timers)
+        {
+            timers.Sync();
+            if (timers.HasEarlierCheckpoint || format.AllNodesUnderstandCheckpoints)
+            {
+                using SemaphoreScope held = await timers.CheckpointLock.EnterAsync(cancellationToken);
+                await CheckpointAsync(table, timers, timers.TakeClearingCheckpoint(), cancellationToken);
+                await CheckpointAsync(table, timers, timers.TakeDueCheckpoint(), cancellationToken);
+            }
+
+            List<LeaseTimer> expired = timers.TakeExpired(MaxConcurrentRevocations);
+            bool[] revoked = await Task.WhenAll(expired.Select(lease => RevokeAsync(table, timers, lease, cancellationToken)));
+            if (expired.Count < MaxConcurrentRevocations || !revoked.Contains(true))
+                return;
+        }
+    }
+
+    /// <returns>False if the checkpoint might not have been applied.</returns>
+    private static async Task<bool> CheckpointAsync(
+        ServedTable table, LeaseTimers timers, CheckpointLeasesCommand? checkpoint, CancellationToken cancellationToken)
+    {
+        if (checkpoint is null)
+            return true;
+        ProposalOutcome outcome = await table.Group.ProposeAsync(checkpoint, cancellationToken);
+        timers.Complete(checkpoint, outcome);
+        return outcome.Result is AcceptedResult;
+    }
+
+    private async Task<bool> RevokeAsync(ServedTable table, LeaseTimers timers, LeaseTimer lease, CancellationToken cancellationToken)
+    {
+        // The command carries our Raft term, so that it is ignored after a leader change. The new leader might have renewed the lease.
+        RevokeLeaseCommand expiry = new(lease.Id, timers.Term, lease.GrantIndex)
         {
             Origin = new CommandOrigin(Author: "", time.GetUtcNow().ToUnixTimeMilliseconds()) { Message = "lease expired" },
         };
-        ProposalOutcome outcome = await table.Group.ProposeAsync(expiry, cancellationToken);
-        if (outcome.Result is AcceptedResult)
-            LogEnded(table.Name, id);
+        bool isRevoked = (await table.Group.ProposeAsync(expiry, cancellationToken)).Result is AcceptedResult;
+        if (isRevoked)
+            LogEnded(table.Name, lease.Id);
         else
-            timers.CancelRevocation(id);
+            timers.CancelRevocation(lease);
+        return isRevoked;
     }
 
     /// <summary>The timers of the current Raft term. Null if this node is not the leader or the table is not writable.</summary>
     private async Task<LeaseTimers?> GetTimersAsync(ServedTable table, CancellationToken cancellationToken)
     {
         ITableGroup group = table.Group;
-        if (group.LeaderNodeId != options.RaftNodeId || !writeGate.CanWrite(table) || table.IsReadOnlyForImport)
+        long term = group.Term;
+        LeaseTimers? existing = _timedByGroup.GetValueOrDefault(group.GroupId)?.Timers;
+        if (!MayCountTime(table))
         {
-            _timersByGroup.TryRemove(group.GroupId, out _);
+            existing?.Suspend();
             return null;
         }
 
-        if (_timersByGroup.TryGetValue(group.GroupId, out LeaseTimers? existing) && existing.Term == group.Term)
+        if (existing is not null && IsCurrent(table, existing))
+        {
+            existing.Resume();
             return existing;
-        // Before starting timers, apply everything that earlier leaders committed, because they might have revoked leases.
-        long term = group.Term;
-        if (!(await group.ReadBarrierAsync(cancellationToken)).Succeeded || term != group.Term)
+        }
+
+        // Before starting timers, apply everything that earlier leaders committed: they might have revoked leases or cleared deadlines.
+        if (!(await group.ReadBarrierAsync(cancellationToken)).Succeeded)
             return null;
-        LeaseTimers timers = new(table.Incarnation.Number, term, time);
-        return _timersByGroup.AddOrUpdate(group.GroupId, timers, (_, current) => current.Term >= term ? current : timers);
+        lock (_gate)
+            return MayCountTime(table) && term == group.Term ? GetOrStartTimers(table, term) : null;
+    }
+
+    private bool MayCountTime(ServedTable table) =>
+        table.Group.LeaderNodeId == options.RaftNodeId && writeGate.CanWrite(table) && !table.IsReadOnlyForImport;
+
+    private LeaseTimers GetOrStartTimers(ServedTable table, long term)
+    {
+        ITableGroup group = table.Group;
+        AppliedState applied = group.Reader.LastApplied;
+        LeaseTimers? existing = _timedByGroup.GetValueOrDefault(group.GroupId)?.Timers;
+        if (existing is not null && (existing.Term, existing.Scope) == (term, applied.GetLeaseScope()))
+            return existing;
+        existing?.Close();
+        LeaseTimers timers = new(group.Reader, term, applied.GetLeaseScope(), time);
+        timers.Sync();
+        _timedByGroup[group.GroupId] = new TimedTable(table.Incarnation.Number, timers);
+        // Read the state again, so that it covers the grants of all leases that the timers have loaded.
+        if (_followedByGroup.TryRemove(group.GroupId, out AppliedState before) && before.Term == term
+            && LeaseInheritance.Between(before, group.Reader.LastApplied) is { } inheritance)
+            _promoted.Enqueue((table, timers, inheritance));
+        return timers;
+    }
+
+    private void RememberIfFollowed(ITableGroup group)
+    {
+        AppliedState applied = group.Reader.LastApplied;
+        bool isRaftLeader = group.LeaderNodeId == options.RaftNodeId && applied.Term == group.Term;
+        if (isRaftLeader && applied.Epoch.Site != leadership.SiteId)
+            _followedByGroup[group.GroupId] = applied;
+    }
+
+    private async Task InheritAsync(
+        ServedTable table, LeaseTimers timers, LeaseInheritance inheritance, CancellationToken cancellationToken)
+    {
+        foreach (long[] ids in timers.GetInherited(inheritance).Chunk(LeaseHandover.MaxLeasesPerRequest))
+        {
+            if (await handover.FetchAsync(table, inheritance.Before, inheritance.After.Epoch, ids, cancellationToken) is not { } remaining)
+                return;
+            timers.Inherit(inheritance, ids, remaining);
+        }
     }
 
     [LoggerMessage(LogLevel.Error, "Lease expiry failed for table {Table}. The node tries again")]
@@ -164,95 +300,5 @@ internal sealed partial class Lessor(
     [LoggerMessage(LogLevel.Debug, "Lease {Lease:x} of table {Table} has ended")]
     private partial void LogEnded(string table, long lease);
 
-    /// <summary>The expiry timers of one table's leases, valid for one Raft term of this node as leader. Thread-safe.</summary>
-    private sealed class LeaseTimers(long incarnation, long term, TimeProvider time)
-    {
-        private readonly Lock _gate = new();
-        private readonly Dictionary<long, LeaseTimer> _leases = [];
-        private long _syncedChangeCount;
-
-        public long Incarnation => incarnation;
-
-        public long Term => term;
-
-        /// <summary>The timers of new leases start now.</summary>
-        public void Sync(ITableReader reader)
-        {
-            lock (_gate)
-            {
-                long changes = reader.LeaseChangeCount;
-                if (changes == _syncedChangeCount)
-                    return;
-                long now = time.GetTimestamp();
-                Dictionary<long, TableLease> stored = reader.ReadLeases(withKeys: false).ToDictionary(static lease => lease.Id);
-                foreach (TableLease lease in stored.Values)
-                {
-                    // Ids can be reused, so also compare the Raft index of the grant.
-                    if (!_leases.TryGetValue(lease.Id, out LeaseTimer existing) || existing.GrantIndex != lease.GrantIndex)
-                        _leases[lease.Id] =
-                            new LeaseTimer(lease.GrantIndex, TimeSpan.FromSeconds(lease.TtlSeconds), now, IsRevoking: false);
-                }
-
-                foreach (long removedId in _leases.Keys.Where(id => !stored.ContainsKey(id)).ToArray())
-                    _leases.Remove(removedId);
-                _syncedChangeCount = changes;
-            }
-        }
-
-        /// <param name="renewedAt">The timestamp from which to restart the lease's TTL, or null to leave the lease unchanged.</param>
-        /// <returns>Zero if the lease does not exist, is being revoked, or cannot be renewed.</returns>
-        public TimeSpan GetRemaining(long id, long? renewedAt)
-        {
-            lock (_gate)
-            {
-                if (!_leases.TryGetValue(id, out LeaseTimer lease) || lease.IsRevoking)
-                    return TimeSpan.Zero;
-                // Refuse to renew a lease that was granted before a history break. This makes its holder notice the break. It also ensures
-                // that the lease expires if its revocation was among the lost writes.
-                if (renewedAt is not null && lease.GrantIndex == TableLease.GrantedBeforeBreak)
-                    return TimeSpan.Zero;
-                if (renewedAt is { } startedAt && startedAt > lease.StartedAt)
-                    _leases[id] = lease = lease with { StartedAt = startedAt };
-                return lease.Ttl - time.GetElapsedTime(lease.StartedAt) is var remaining && remaining > TimeSpan.Zero
-                    ? remaining
-                    : TimeSpan.FromMilliseconds(1);
-            }
-        }
-
-        public void ExtendAll(TimeSpan pause)
-        {
-            lock (_gate)
-            {
-                foreach ((long id, LeaseTimer lease) in _leases.ToArray())
-                    _leases[id] = lease with { StartedAt = lease.StartedAt + (long)(pause.TotalSeconds * time.TimestampFrequency) };
-            }
-        }
-
-        /// <summary>Returns the leases that expired at least <paramref name="gracePeriod"/> ago, and blocks their renewal.</summary>
-        public (long Id, long Granted)[] TakeExpired(TimeSpan gracePeriod)
-        {
-            lock (_gate)
-            {
-                long[] expired = [.. _leases
-                    .Where(lease => !lease.Value.IsRevoking && time.GetElapsedTime(lease.Value.StartedAt) >= lease.Value.Ttl + gracePeriod)
-                    .Select(static lease => lease.Key)];
-                foreach (long id in expired)
-                    _leases[id] = _leases[id] with { IsRevoking = true };
-                return [.. expired.Select(id => (id, _leases[id].GrantIndex))];
-            }
-        }
-
-        public void CancelRevocation(long id)
-        {
-            lock (_gate)
-            {
-                if (_leases.TryGetValue(id, out LeaseTimer lease))
-                    _leases[id] = lease with { IsRevoking = false };
-            }
-        }
-    }
-
-    /// <param name="GrantIndex">The index of the Raft entry that granted the lease; it distinguishes leases that reuse an id.</param>
-    /// <param name="StartedAt">When the TTL last started to run, as a timestamp of the monotonic clock.</param>
-    private readonly record struct LeaseTimer(long GrantIndex, TimeSpan Ttl, long StartedAt, bool IsRevoking);
+    private sealed record TimedTable(long Incarnation, LeaseTimers Timers);
 }

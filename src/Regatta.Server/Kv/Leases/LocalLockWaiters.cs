@@ -3,62 +3,81 @@ using Google.Protobuf;
 namespace Regatta.Server.Kv.Leases;
 
 /// <summary>
-/// Saves reads when several callers on this node wait for the same lock or election. Only the earliest caller reads the
-/// <see cref="LockAndElectionQueue"/>, because the others cannot win before it does. This class never grants a lock. Thread-safe.
+/// Saves reads when several callers on this node wait for the same lock or election. Only the earliest caller follows the queue, because
+/// the others cannot win before it does. It then passes its <see cref="LockQueueView"/> on. This class never grants a lock. Thread-safe.
 /// </summary>
 internal sealed class LocalLockWaiters
 {
-    private static readonly Comparer<LockWaiter> ByCreateRevision =
-        Comparer<LockWaiter>.Create(
-            static (left, right) => (left.CreateRevision, left.Sequence).CompareTo((right.CreateRevision, right.Sequence)));
+    private static readonly Comparer<Waiter> ByCreateRevision = Comparer<Waiter>.Create(
+        static (left, right) => (left.Entry.CreateRevision, left.Sequence).CompareTo((right.Entry.CreateRevision, right.Sequence)));
 
     private readonly Lock _gate = new();
-    private readonly Dictionary<(ByteString Table, ByteString Name), SortedSet<LockWaiter>> _queues = [];
+    private readonly Dictionary<(ByteString Table, ByteString Name), LocalQueue> _queues = [];
     private long _lastSequence;
 
-    /// <summary>
-    /// Runs <paramref name="wait"/> once all earlier callers on this node have stopped waiting for the same lock or election.
-    /// </summary>
-    /// <param name="revision">The create revision of the caller's key, which determines its place in the queue.</param>
-    public async Task RunInOrderAsync(
-        ByteString table, ByteString name, long revision, Func<Task> wait, CancellationToken cancellationToken)
+    /// <summary>Adds a caller. Dispose the result when the caller stops waiting.</summary>
+    public Waiter Join(ByteString table, ByteString name, LockQueueEntry entry)
     {
-        LockWaiter waiter;
-        SortedSet<LockWaiter>? queue;
         lock (_gate)
         {
-            if (!_queues.TryGetValue((table, name), out queue))
-                _queues[(table, name)] = queue = new(ByCreateRevision);
-            queue.Add(waiter = new LockWaiter(revision, ++_lastSequence));
+            if (!_queues.TryGetValue((table, name), out LocalQueue? queue))
+                _queues[(table, name)] = queue = new LocalQueue(table, name);
+            Waiter waiter = new(this, queue, entry, ++_lastSequence);
+            queue.Waiters.Add(waiter);
+            return waiter;
+        }
+    }
+
+    /// <param name="sequence">Breaks ties between callers that use the same key.</param>
+    public sealed class Waiter(LocalLockWaiters owner, LocalQueue queue, LockQueueEntry entry, long sequence) : IDisposable
+    {
+        private readonly TaskCompletionSource _done = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public LockQueueEntry Entry => entry;
+
+        public long Sequence => sequence;
+
+        /// <summary>The view that only this caller uses, or null. The next caller gets it.</summary>
+        public LockQueueView? View { get; set; }
+
+        /// <summary>Returns the caller on this node that is directly before this one, or null.</summary>
+        public Waiter? FindPredecessor()
+        {
+            lock (owner._gate)
+            {
+                Waiter first = queue.Waiters.Min!;
+                return first == this ? null : queue.Waiters.GetViewBetween(first, this).Reverse().ElementAt(1);
+            }
         }
 
-        try
+        /// <summary>Waits until all earlier callers on this node have stopped waiting, and takes the view that they have left.</summary>
+        public async Task WaitForTurnAsync(CancellationToken cancellationToken)
         {
-            while (FindPredecessor(queue, waiter) is { } predecessor)
-                await predecessor.Done.Task.WaitAsync(cancellationToken);
-            await wait();
+            while (FindPredecessor() is { } predecessor)
+                await predecessor._done.Task.WaitAsync(cancellationToken);
+            lock (owner._gate)
+                (View, queue.IdleView) = (queue.IdleView, null);
         }
-        finally
+
+        public void Dispose()
         {
-            lock (_gate)
+            lock (owner._gate)
             {
-                if (queue.Remove(waiter) && queue.Count == 0)
-                    _queues.Remove((table, name));
+                queue.IdleView = View ?? queue.IdleView;
+                if (queue.Waiters.Remove(this) && queue.Waiters.Count == 0)
+                    owner._queues.Remove(queue.Key);
             }
 
-            waiter.Done.SetResult();
+            _done.SetResult();
         }
     }
 
-    private LockWaiter? FindPredecessor(SortedSet<LockWaiter> queue, LockWaiter waiter)
+    internal sealed class LocalQueue(ByteString table, ByteString name)
     {
-        lock (_gate)
-            return queue.Min == waiter ? null : queue.GetViewBetween(queue.Min, waiter with { Sequence = waiter.Sequence - 1 }).Max;
-    }
+        public (ByteString Table, ByteString Name) Key => (table, name);
 
-    /// <param name="Sequence">A sequence number that breaks ties between callers that use the same key.</param>
-    private sealed record LockWaiter(long CreateRevision, long Sequence)
-    {
-        public TaskCompletionSource Done { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        public SortedSet<Waiter> Waiters { get; } = new(ByCreateRevision);
+
+        public LockQueueView? IdleView { get; set; }
     }
 }

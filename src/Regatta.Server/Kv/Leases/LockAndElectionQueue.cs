@@ -61,11 +61,7 @@ internal sealed class LockAndElectionQueue(
         {
             if (existing is not null && !existing.Value.Span.SequenceEqual(value.Span))
                 await ProclaimAsync(call, table, entry, value);
-            // If this call created the key, first wait for the earlier callers on this node. If the key already existed, it might hold the
-            // lock, so check its position at once. Until we know that it does not hold the lock, we cannot delete it on failure.
-            await (existing is null
-                ? _localWaiters.RunInOrderAsync(table, name, entry.CreateRevision, WaitUntilFirstAsync, call.Cancellation)
-                : WaitUntilFirstAsync());
+            await WaitUntilFirstAsync();
             reauthorize();
 
             // Check that the key still exists, because its lease can expire during the wait.
@@ -81,27 +77,38 @@ internal sealed class LockAndElectionQueue(
             throw;
         }
 
-        // Watches only the preceding key, so that an unlock wakes a single waiter. If that was the only earlier key, its deletion makes the
-        // caller first, and no further read is needed.
         async Task WaitUntilFirstAsync()
         {
-            EtcdRangeQuery earlier =
-                FirstByCreateRevision(name, EtcdSortOrder.Descending) with { MaxCreateRevision = entry.CreateRevision - 1 };
-            while (await reads.ExecuteAsync(
-                call, table, new Query.Sorted(earlier), _linearizable) is { Page.Records: [var predecessor] } read)
-            {
+            using LocalLockWaiters.Waiter waiter = _localWaiters.Join(table, name, entry);
+            // If the key already existed, it might hold the lock, and a failure must not delete it. So check its position at once.
+            if (mayHaveBeenFirst && await HasLivePredecessorAsync(call, table, waiter))
                 mayHaveBeenFirst = false;
+            if (!mayHaveBeenFirst)
+                await waiter.WaitForTurnAsync(call.Cancellation);
+            if (waiter.View?.LagsTooFar(tables.Get(table).Group.Reader.Revision) == true)
+                waiter.View = null;
+            while (true)
+            {
+                if (waiter.View is null)
+                {
+                    if (!await HasKeyBeforeAsync(call, table, name, entry))
+                        return;
+                    mayHaveBeenFirst = false;
+                    waiter.View = await ReadQueueAsync(call, table, name);
+                }
+
                 ThrowIfBeforeBreak(table, entry);
-                if (await WaitForDeletionAsync(table, predecessor.Key, read.Header.Revision, call.Cancellation) && !read.Page.More)
+                if (await FollowUntilFirstAsync(table, name, waiter.View, entry, call.Cancellation))
                     return;
+                waiter.View = null;
             }
         }
     }
 
     public async Task<(ReplyHeader Header, KeyRecord? First)> GetHolderAsync(Call call, ByteString table, ByteString name)
     {
-        ReadResult read =
-            await reads.ExecuteAsync(call, table, new Query.Sorted(FirstByCreateRevision(name, EtcdSortOrder.Ascending)), _linearizable);
+        EtcdRangeQuery first = new(KeysOf(name), Limit: 1) { SortTarget = EtcdSortTarget.CreateRevision, Order = EtcdSortOrder.Ascending };
+        ReadResult read = await reads.ExecuteAsync(call, table, new Query.Sorted(first), _linearizable);
         return (read.Header, read.Page!.Records.FirstOrDefault());
     }
 
@@ -147,9 +154,6 @@ internal sealed class LockAndElectionQueue(
     private static KeyRange KeysOf(ByteString name) =>
         KeyRange.Interval((byte[])[.. name.Span, (byte)'/'], (byte[])[.. name.Span, (byte)'/' + 1]);
 
-    private static EtcdRangeQuery FirstByCreateRevision(ByteString name, EtcdSortOrder order) =>
-        new(KeysOf(name), Limit: 1) { SortTarget = EtcdSortTarget.CreateRevision, Order = order };
-
     private static ServerException LeaseEndedError() => new(ErrorKind.LeaseEndedInQueue, ServerError.LeaseNotFound.Message);
 
     /// <summary>A key's create revision is its fencing token, and the lost writes might have given other holders higher tokens.</summary>
@@ -187,13 +191,40 @@ internal sealed class LockAndElectionQueue(
         }
     }
 
-    /// <returns>False if the watch ended early, in which case the key might still exist.</returns>
-    private async Task<bool> WaitForDeletionAsync(
-        ByteString table, ReadOnlyMemory<byte> key, long after, CancellationToken cancellationToken)
+    private async Task<bool> HasLivePredecessorAsync(Call call, ByteString table, LocalLockWaiters.Waiter waiter)
     {
-        await foreach ((_, WatchEvent change) in watches.WatchChangesAsync(table, KeyRange.Single(key), after, cancellationToken))
+        if (waiter.FindPredecessor()?.Entry is not { } earlier || earlier.CreateRevision == waiter.Entry.CreateRevision)
+            return false;
+        EtcdRangeQuery key = new(KeyRange.Single(earlier.Key), KeysOnly: true);
+        ReadResult read = await reads.ExecuteAsync(call, table, new Query.Sorted(key), _linearizable);
+        return read.Page!.Records is [var record] && record.Header.CreateRevision == earlier.CreateRevision;
+    }
+
+    /// <summary>Its reply has at most one key, so a free lock needs none of the permits and memory of a large read.</summary>
+    private async Task<bool> HasKeyBeforeAsync(Call call, ByteString table, ByteString name, LockQueueEntry entry)
+    {
+        EtcdRangeQuery earlier = new(KeysOf(name), Limit: 1, KeysOnly: true) { MaxCreateRevision = entry.CreateRevision - 1 };
+        return (await reads.ExecuteAsync(call, table, new Query.Sorted(earlier), _linearizable)).Page!.Records.Any();
+    }
+
+    private async Task<LockQueueView> ReadQueueAsync(Call call, ByteString table, ByteString name)
+    {
+        EtcdRangeQuery all = new(KeysOf(name), KeysOnly: true) { SortTarget = EtcdSortTarget.CreateRevision };
+        ReadResult read = await reads.ExecuteAsync(call, table, new Query.Sorted(all), _linearizable);
+        call.ReplyMemory.TrimReservation(0);
+        return new LockQueueView(read.Header.Revision, read.Page!.Records);
+    }
+
+    /// <returns>False if the watch ended early, in which case the view is out of date.</returns>
+    private async Task<bool> FollowUntilFirstAsync(
+        ByteString table, ByteString name, LockQueueView view, LockQueueEntry entry, CancellationToken cancellationToken)
+    {
+        if (view.IsFirst(entry.CreateRevision))
+            return true;
+        await foreach ((_, WatchEvent change) in watches.WatchChangesAsync(table, KeysOf(name), view.Revision, cancellationToken))
         {
-            if (change.IsDelete)
+            view.Apply(change);
+            if (view.IsFirst(entry.CreateRevision))
                 return true;
         }
 

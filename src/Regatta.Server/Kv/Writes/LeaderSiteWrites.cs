@@ -8,6 +8,7 @@ using Regatta.Server.Kv.Quotas;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
+using Regatta.Server.Sites.Members;
 using Regatta.Server.Sites.Routing;
 using Regatta.Tables;
 
@@ -17,7 +18,7 @@ namespace Regatta.Server.Kv.Writes;
 internal sealed class LeaderSiteWrites(
     ServedTables tables, WriteGate gate, TxnWorkLimiter cost, SortedReads sorted, WriteOriginStamper origins,
     SessionConsistency sessions, LeaseAuthorizer leases, ReadOnlyCheck readOnly, QuotaCheck quotas, ReplyMemoryReserver replies,
-    DryRunProposals dryRuns, ServerOptions options)
+    DryRunProposals dryRuns, LeaseFormatCheck leaseFormat, ServerOptions options)
 {
     public async ValueTask<WriteResult> ProposeAsync(
         Call call, ByteString name, TableCommand command, long sessionRevision, CallDeadline deadline)
@@ -27,6 +28,8 @@ internal sealed class LeaderSiteWrites(
         if (command is GrantLeaseCommand && StagedTableNames.IsDraft(table.Name))
             throw ServerError.FailedPrecondition(
                 "a draft cannot have leases; keep locks and expiring keys in a table that does not use staged releases").ToException();
+        if (command is GrantLeaseCommand { EndsWithLastKey: true } grant && !leaseFormat.AllNodesUnderstandCheckpoints)
+            command = grant with { EndsWithLastKey = false };
         // Check the session again: while the write waited, the table might have been replaced, or the session's revision discarded.
         sessions.ThrowIfReplaced(call, name, table);
         sessions.ThrowIfDiscarded(call, name, sessionRevision);

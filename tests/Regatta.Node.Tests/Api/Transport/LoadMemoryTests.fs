@@ -37,6 +37,28 @@ let private waiting =
         Task.WaitAny [| for wait in waits -> wait |] |> ignore
         Expect.equal (waits |> List.map _.IsFaulted) [ false; true; false; false ] "which calls are refused")
 
+let private renewals =
+    testCase "a port without memory admits renewals of leases, but only a bounded number" (fun () ->
+        let port = port ()
+        let connection = ClientConnection(port, new DefaultConnectionContext())
+        let pending = TaskCompletionSource()
+        let serve = CallMemoryTracker.WithTracking(null, (fun _ -> pending.Task), (fun _ _ -> Task.CompletedTask))
+
+        let admitted (count: int) (service: Google.Protobuf.Reflection.ServiceDescriptor) (name: string) =
+            let isAdmitted _ =
+                let http = Microsoft.AspNetCore.Http.DefaultHttpContext()
+                http.Features.Set connection
+                http.Request.Path <- Microsoft.AspNetCore.Http.PathString $"/{service.FullName}/{service.FindMethodByName(name).Name}"
+                not (serve.Invoke http).IsCompleted
+
+            Seq.init count isAdmitted |> Seq.filter id |> Seq.length
+
+        port.ForceReserve(12L * mebibyte + 1L)
+        Expect.isLessThan (admitted 20 KV.Descriptor "Put") 20 "puts"
+        Expect.equal (admitted 20 Lease.Descriptor "LeaseKeepAlive") 20 "renewals of etcd's API"
+        Expect.isTrue (List.contains (admitted 1000 Regatta.Protocol.V1Ext.Leases.Descriptor "Renew") [ 50..200 ]) "a flood of renewals"
+        pending.SetResult())
+
 let private buffers =
     Nodes.test "the connection with the most unread bytes is closed when a port buffers too much" (fun () ->
         task {
@@ -165,4 +187,4 @@ let private json =
             Expect.equal (Text.Encoding.UTF8.GetString(body.ToArray())) """{"name":"a \" b \\","isLearner":true}""" "the body"
         })
 
-let tests = testList "memory under load" [ waiting; buffers; reads; backlog; revisions; transactions; json ]
+let tests = testList "memory under load" [ renewals; waiting; buffers; reads; backlog; revisions; transactions; json ]

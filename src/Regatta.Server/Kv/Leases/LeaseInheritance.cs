@@ -1,0 +1,25 @@
+using Regatta.Core;
+
+namespace Regatta.Server.Kv.Leases;
+
+/// <summary>
+/// Two states of a table between which a planned promotion has made this site the leader site. This node was the table's Raft leader
+/// throughout, so it knows of every renewal since. It may therefore use the times that the former leader site has stored.
+/// </summary>
+internal sealed record LeaseInheritance(AppliedState Before, AppliedState After)
+{
+    /// <param name="before">A state that this node saw as the Raft leader, while another site led.</param>
+    /// <returns>Null unless a planned promotion, and no election or history break, lies between the two states.</returns>
+    public static LeaseInheritance? Between(AppliedState before, AppliedState after)
+    {
+        bool isHandover = after.Epoch.Number == before.Epoch.Number + 1 && !after.Epoch.IsForced;
+        bool isUnbroken = (before.Term, before.Incarnation, before.Break) == (after.Term, after.Incarnation, after.Break);
+        return isHandover && isUnbroken ? new LeaseInheritance(before, after) : null;
+    }
+
+    /// <summary>
+    /// False for a lease that might have been granted after the promotion, perhaps with a reused id. A lease from a snapshot has the index
+    /// of another site's log, which can be higher than all of this site's.
+    /// </summary>
+    public bool Covers(LeaseTimer lease) => lease.GrantIndex <= Before.Index || (lease.GrantIndex > After.Index && !lease.IsNew);
+}
