@@ -195,6 +195,8 @@ internal static class ServerServiceRegistration
         .Add<LeaseOperations>().Add<Lessor>().Add<LockAndElectionQueue>().Add<TableHistory>().Add<TableDiffer>()
         .Add<KeyReverts>().Add<RevisionLogPager>().Add<GoRegattaReadBarrier>()
         .AddSingleton(static provider => ReadScheduler.ForThisMachine(provider.GetRequiredService<ServerOptions>().HeapBytes / 12))
+        .Add<OpenWatchStreams>()
+        .AddLoop<OpenWatchStreams>(static streams => streams.RunAsync)
         .AddLoop<RingAlias>(static alias => alias.MonitorRedirectsAsync)
         .AddLoop<TableSizeMonitor>(static sizes => sizes.RunAsync)
         .Add<LeaseHandover>()

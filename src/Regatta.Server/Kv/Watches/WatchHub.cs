@@ -22,7 +22,7 @@ namespace Regatta.Server.Kv.Watches;
 internal sealed class WatchHub(
     ServedTables tables, RingAlias alias, ReleaseFeedbackCollector feedback, Authorizer access, TableCatalogue catalogue,
     SiteLeadership leadership, ReadFreshnessGate freshness, WatchStartCheck startCheck, ReadScheduler scheduler, ServerOptions options,
-    TimeProvider time)
+    OpenWatchStreams streams, TimeProvider time)
     : IAsyncDisposable
 {
     public const string ReadAgainHint = "read the table again, then watch from that read's revision + 1";
@@ -49,8 +49,16 @@ internal sealed class WatchHub(
     public async Task RunAsync(Call call, IWatchConnection client, CancellationToken cancellationToken)
     {
         tables.ThrowIfClosed();
-        using WatchStream stream = new(this, call, client, access.PolicyChanged, tables.PlacementChanged, alias.ReadSourceChanged, time);
-        await stream.RunAsync(options.ApiProgressInterval, cancellationToken);
+        using WatchStream stream = new(this, call, client, time);
+        streams.Add(stream);
+        try
+        {
+            await stream.RunAsync(options.ApiProgressInterval, cancellationToken);
+        }
+        finally
+        {
+            streams.Remove(stream);
+        }
     }
 
     /// <summary>Returns a table's newest revision, and the revision up to which clients have compacted it.</summary>
@@ -284,8 +292,10 @@ internal sealed class WatchHub(
 
     private TableWatches GetWatches(ServedTable table)
     {
+        if (_watchesByGroup.TryGetValue(table.Group, out TableWatches? existing))
+            return existing;
         // Forgets deleted tables. Their watches have already ended.
-        if (_watchesByGroup.Count > tables.Snapshot.Tables.Count)
+        if (_watchesByGroup.Count >= tables.Snapshot.Tables.Count)
         {
             foreach (ITableGroup deleted in _watchesByGroup.Keys.Except(tables.Snapshot.Tables.Select(static served => served.Group)))
                 _watchesByGroup.TryRemove(deleted, out _);

@@ -7,10 +7,7 @@ namespace Regatta.Server.Kv.Watches;
 /// Serves one client's stream, which can carry many watches. One loop reads the client's requests, another one sends one message at a time
 /// from any watch that has changes. Changes that the client has not received yet stay in the table's changelog and are not buffered.
 /// </summary>
-internal sealed partial class WatchStream(
-    WatchHub hub, Call call, IWatchConnection client, WakeAllSignal rulesChanged, WakeAllSignal placementChanged,
-    WakeAllSignal ringsChanged, TimeProvider time)
-    : IDisposable
+internal sealed partial class WatchStream(WatchHub hub, Call call, IWatchConnection client, TimeProvider time) : IDisposable
 {
     // The maximum number of replies that can wait to be sent. At this limit, the stream stops reading the client's requests.
     private const int MaxQueuedResponses = 16;
@@ -35,9 +32,6 @@ internal sealed partial class WatchStream(
         using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         using ITimer progressTimer = time.CreateTimer(_ => RequestProgress(), null, progressInterval, progressInterval);
         Task readLoop = ReadLoopAsync(cancellation.Token);
-        Task rulesLoop = OnEachChangeAsync(rulesChanged, Reauthorize, cancellation.Token);
-        Task placementLoop = OnEachChangeAsync(placementChanged, Reauthorize, cancellation.Token);
-        Task ringsLoop = OnEachChangeAsync(ringsChanged, static watch => watch.Wake(), cancellation.Token);
         try
         {
             await WriteLoopAsync(readLoop, cancellation.Token);
@@ -46,10 +40,15 @@ internal sealed partial class WatchStream(
         {
             await cancellation.CancelAsync();
             await readLoop.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            await Task.WhenAll(rulesLoop, placementLoop, ringsLoop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             CloseAll(byServer: cancellationToken.IsCancellationRequested && !call.Cancellation.IsCancellationRequested);
         }
     }
+
+    /// <summary>Ends the watches that the client may no longer have. Thread-safe.</summary>
+    public void ReauthorizeAll() => Array.ForEach(GetStartedWatches(), Reauthorize);
+
+    /// <summary>Lets each watch check whether it must move to another ring's table. Thread-safe.</summary>
+    public void WakeAll() => Array.ForEach(GetStartedWatches(), static watch => watch.Wake());
 
     /// <summary>Call this after <see cref="RunAsync"/> has ended.</summary>
     public void Dispose() => _responseSlots.Dispose();
@@ -90,18 +89,10 @@ internal sealed partial class WatchStream(
         _sendQueue.Writer.TryWrite(new SendQueueItem(null, null, IsEndOfRequests: true));
     }
 
-    private async Task OnEachChangeAsync(WakeAllSignal signal, Action<OpenWatch> visit, CancellationToken cancellationToken)
+    private OpenWatch[] GetStartedWatches()
     {
-        while (!cancellationToken.IsCancellationRequested)
-        {
-            Task changed = signal.Next;
-            OpenWatch[] watches;
-            lock (_gate)
-                watches = [.. _watches.Values.Where(static watch => watch.HasStarted)];
-            foreach (OpenWatch watch in watches)
-                visit(watch);
-            await signal.WaitOrCancelAsync(changed, cancellationToken);
-        }
+        lock (_gate)
+            return [.. _watches.Values.Where(static watch => watch.HasStarted)];
     }
 
     private void Reauthorize(OpenWatch watch)
@@ -143,7 +134,7 @@ internal sealed partial class WatchStream(
         await QueueResponseAsync(
             new WatchMessage.Created(watch.Id, header, watch.Table.Incarnation, watch.IncludesChainHash ? watch.Start.Chain : null),
             cancellationToken);
-        // OnEachChangeAsync skips this watch until HasStarted is set. Check access again after setting it, in case the rules have changed
+        // ReauthorizeAll skips this watch until HasStarted is set. Check access again after setting it, in case the rules have changed
         // since the watch was opened.
         watch.HasStarted = true;
         Reauthorize(watch);
