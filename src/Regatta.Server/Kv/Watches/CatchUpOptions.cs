@@ -14,5 +14,5 @@ internal sealed record CatchUpOptions(Func<CancellationToken, ValueTask> WaitFor
     public int MaxMatches { get; init; } = 256;
 
     /// <summary>The pause after a scan has reached the end of the changelog. Watches that resume meanwhile share the next scan.</summary>
-    public TimeSpan Linger { get; init; } = TimeSpan.FromMilliseconds(25);
+    public TimeSpan Linger { get; init; } = TimeSpan.FromMilliseconds(100);
 }
