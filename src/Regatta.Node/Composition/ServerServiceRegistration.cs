@@ -195,6 +195,7 @@ internal static class ServerServiceRegistration
         .Add<LeaseOperations>().Add<Lessor>().Add<LockAndElectionQueue>().Add<TableHistory>().Add<TableDiffer>()
         .Add<KeyReverts>().Add<RevisionLogPager>().Add<GoRegattaReadBarrier>()
         .AddSingleton(static provider => ReadScheduler.ForThisMachine(provider.GetRequiredService<ServerOptions>().HeapBytes / 12))
+        .AddSingleton(static provider => new CatchUpOptions(provider.GetRequiredService<ReadScheduler>().WaitForTurnAsync))
         .Add<OpenWatchStreams>()
         .AddLoop<OpenWatchStreams>(static streams => streams.RunAsync)
         .AddLoop<RingAlias>(static alias => alias.MonitorRedirectsAsync)

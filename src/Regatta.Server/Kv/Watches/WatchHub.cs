@@ -9,7 +9,6 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Events;
 using Regatta.Server.Kv.Readers;
-using Regatta.Server.Kv.Reads;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Staleness;
@@ -21,7 +20,7 @@ namespace Regatta.Server.Kv.Watches;
 /// <summary>Opens, authorizes and limits this node's watches, with one <c>TableWatches</c> per watched table. Thread-safe.</summary>
 internal sealed class WatchHub(
     ServedTables tables, RingAlias alias, ReleaseFeedbackCollector feedback, Authorizer access, TableCatalogue catalogue,
-    SiteLeadership leadership, ReadFreshnessGate freshness, WatchStartCheck startCheck, ReadScheduler scheduler, ServerOptions options,
+    SiteLeadership leadership, ReadFreshnessGate freshness, WatchStartCheck startCheck, CatchUpOptions catchUp, ServerOptions options,
     OpenWatchStreams streams, TimeProvider time)
     : IAsyncDisposable
 {
@@ -36,7 +35,7 @@ internal sealed class WatchHub(
     /// <summary>The maximum total size, in bytes, of one revision's events when they must be sent in a single message.</summary>
     public long MaxRevisionBytes => Math.Min(256 << 20, options.HeapBytes / 12);
 
-    public CatchUpOptions CatchUp { get; } = new(scheduler.WaitForTurnAsync);
+    public CatchUpOptions CatchUp => catchUp;
 
     public WatchBufferBudget BufferBudget { get; } = new(options.HeapBytes / 6);
 
