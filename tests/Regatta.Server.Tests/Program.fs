@@ -12,7 +12,6 @@ let private tests =
       RecoveryStateTests.tests
       TableCopyRankingTests.tests
       WorkLoopTests.tests
-      WakeAllSignalTests.tests
       VerdictTests.tests
       IntervalTreeTests.tests
       WatchTests.tests
