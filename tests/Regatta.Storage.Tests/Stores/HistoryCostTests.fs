@@ -1,4 +1,4 @@
-/// What the index of old key versions costs, counted in bytes that RocksDB's iterators read. See docs/design/costs.md.
+/// What the index of old key versions costs, counted in steps of RocksDB's iterators. See docs/design/costs.md.
 module Regatta.Storage.Tests.HistoryCostTests
 
 open System
@@ -11,8 +11,8 @@ open Regatta.Storage.Stores
 
 let private key = Bytes.ofText "key"
 
-/// rocksdb_iter_read_bytes
-let private bytesRead = Native.count [ 9 ]
+/// RocksDB's internal_key_skipped_count, which counts each step to the next entry.
+let private steps = Native.count [ 10 ]
 
 /// Writes so many versions of the key, each in a revision of its own.
 let private overwrite (store: TableStore) (count: int) =
@@ -35,12 +35,12 @@ let private pastReads =
     testCase "a read at an earlier revision costs the same among 10,000 versions of its key as among 100" (fun () ->
         let costAmong count =
             withVersions count (fun store ->
-                bytesRead (fun () ->
+                steps (fun () ->
                     use view = nonNull (store.OpenViewAt(int64 count / 2L))
                     let versions = [ for _, header, _ in Store.content view -> header.Version ]
                     Expect.equal versions [ int64 count / 2L ] "the version"))
 
-        Expect.isLessThan (costAmong 10_000) (2L * costAmong 100) "bytes read")
+        Expect.isLessThan (costAmong 10_000) (costAmong 100 + 20L) "steps")
 
 let private cleanup =
     testCase "cleaning the index costs the same for each write with 160,000 readable revisions as with 40,000" (fun () ->
@@ -53,7 +53,7 @@ let private cleanup =
                     overwrite store 10_000
                     store.UpdateValueSaveCutoff limits
 
-                    bytesRead (fun () ->
+                    steps (fun () ->
                         store.CompactChangelog limits |> ignore
                         store.CompactChangelog limits |> ignore
 
@@ -65,7 +65,7 @@ let private cleanup =
                 List.sum [ for _ in 1..4 -> writeAndClean () ])
 
         let small, large = costWith 40_000, costWith 160_000
-        Expect.isGreaterThan large 0L "the index is cleaned"
-        Expect.isLessThan large (small * 3L / 2L) "bytes read for 40,000 writes")
+        Expect.isGreaterThan large 160_000L "steps, which include one whole pass"
+        Expect.isLessThan large (small * 3L / 2L) "steps for 40,000 writes")
 
 let tests = testList "cost of old versions" [ pastReads; cleanup ]
