@@ -162,6 +162,8 @@ internal sealed partial class TableImports(
     /// </summary>
     private static void ReserveBatch(Call call, long bytes)
     {
+        // Release the earlier charge: only a connection's sole reservation may exceed its share.
+        call.ReplyMemory.TrimReservation(0);
         if (!call.ReplyMemory.TryReserve(Math.Min(bytes, call.ReplyMemory.MaxReplyBytes / 2)))
         {
             throw new ServerException(

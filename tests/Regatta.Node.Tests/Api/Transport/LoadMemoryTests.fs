@@ -147,6 +147,23 @@ let private revisions =
         let outcomes = List.map resize [ 0, 60L; 1, 40L; 1, 41L; 0, 100L; 0, 101L ]
         Expect.equal outcomes [ "fits"; "fits"; "Unavailable"; "fits"; "ResourceExhausted" ] "the outcomes")
 
+let private imports =
+    Nodes.test "the parts of an imported batch count as call memory, and may exceed their connection's share" (fun () ->
+        Nodes.using [ "limits.max-call-bytes", "16MiB" ] (fun node ->
+            task {
+                let ports = node.Node.Services.GetService typeof<Composition.PortFactory> |> nonNull :?> Composition.PortFactory
+                use call = Regatta.Protocol.V1Ext.Import.ImportClient(node.Clients.Invoker).Apply()
+                let part = Regatta.Protocol.V1Ext.ImportApplyRequest(Table = "t", More = true)
+                part.Changes.Add(Regatta.Protocol.V1Ext.ImportedKey(Kv = Regatta.Protocol.Mvcc.KeyValue(Value = Bytes.ofLength 500_000)))
+
+                for _ in 1..10 do
+                    do! call.RequestStream.WriteAsync part
+                    let! wantsMore = call.ResponseStream.MoveNext noCancel
+                    Expect.isTrue wantsMore "the node asks for the next part"
+
+                Expect.isGreaterThan ports.ClientConnections.ReservedBytes 5_000_000L "the bytes that are counted"
+            }))
+
 let private transactions =
     Nodes.test "the ranges of an etcd transaction share the limit of one answer, also at past revisions" (fun () ->
         task {
@@ -187,4 +204,4 @@ let private json =
             Expect.equal (Text.Encoding.UTF8.GetString(body.ToArray())) """{"name":"a \" b \\","isLearner":true}""" "the body"
         })
 
-let tests = testList "memory under load" [ renewals; waiting; buffers; reads; backlog; revisions; transactions; json ]
+let tests = testList "memory under load" [ renewals; waiting; buffers; reads; backlog; revisions; imports; transactions; json ]
