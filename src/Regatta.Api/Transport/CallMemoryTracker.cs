@@ -88,16 +88,24 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         context.Features[typeof(IRequestBodyPipeFeature)] = memory;
         bool isUnauthenticated = connection.Owner.ReservedBytes > connection.Owner.Limits.MaxUnauthenticatedBytes
             && port?.AuthenticationCheck?.IsUnauthenticated(new IncomingGrpcCall(port, new RawGrpcCallContext(context))) == true;
-        Task callTask = call(context, state);
-        if (callTask.IsCompletedSuccessfully && memory._reservedBytes == 0)
+        connection.OnCallStarting();
+        try
         {
-            memory._requestBudget?.Close();
-            return callTask;
-        }
+            Task callTask = call(context, state);
+            if (callTask.IsCompletedSuccessfully && memory._reservedBytes == 0)
+            {
+                memory._requestBudget?.Close();
+                return callTask;
+            }
 
-        return isUnauthenticated
-            ? connection.Owner.UnauthenticatedLimiter.TrackAsync(context, memory.AwaitAndReleaseAsync(callTask))
-            : memory.AwaitAndReleaseAsync(callTask);
+            return isUnauthenticated
+                ? connection.Owner.UnauthenticatedLimiter.TrackAsync(context, memory.AwaitAndReleaseAsync(callTask))
+                : memory.AwaitAndReleaseAsync(callTask);
+        }
+        finally
+        {
+            connection.OnCallStarted();
+        }
     }
 
     public static CallMemoryTracker Of(ServerCallContext context) => Of(HttpCallContext.GetHttpContextOf(context));

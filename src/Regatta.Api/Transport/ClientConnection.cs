@@ -33,6 +33,7 @@ internal sealed class ClientConnection(ClientConnections manager, ConnectionCont
     private readonly Lock _gate = new();
     private readonly HashSet<CallMemoryTracker> _pendingCalls = [];
     private int _coveredCallCount;
+    private int _startingCallCount;
     private bool _mustRequeue;
     private volatile bool _isMemoryHolder;
     private long _lastCallAt;
@@ -122,7 +123,15 @@ internal sealed class ClientConnection(ClientConnections manager, ConnectionCont
         }
     }
 
+    /// <summary>Whether a call runs that has not waited for anything yet, and so is not among the pending calls.</summary>
+    public bool HasStartingCalls => Volatile.Read(ref _startingCallCount) > 0;
+
     public void MarkUsed() => _wasEverUsed = true;
+
+    public void OnCallStarting() => Interlocked.Increment(ref _startingCallCount);
+
+    /// <summary>Call this when the call has ended, or after <see cref="Add"/>.</summary>
+    public void OnCallStarted() => Interlocked.Decrement(ref _startingCallCount);
 
     /// <returns>Whether the connection's own memory covers the call's fixed overhead.</returns>
     public bool Add(CallMemoryTracker call)

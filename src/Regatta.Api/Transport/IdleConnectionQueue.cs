@@ -39,9 +39,11 @@ internal sealed class IdleConnectionQueue(TimeSpan minIdleTime, TimeProvider tim
         long now = time.GetTimestamp();
         while (_queue.First?.Value is { } oldest && time.GetElapsedTime(oldest.Slot.QueuedAt, now) >= minIdleTime)
         {
+            // Read this first: a call is pending before it stops being a starting one.
+            bool hasStartingCalls = oldest.HasStartingCalls;
             if (oldest.TryRequeueAfterLastCall())
                 _queue.RemoveFirst();
-            else if (time.GetElapsedTime(oldest.LastCallAt, now) < minIdleTime)
+            else if (hasStartingCalls || time.GetElapsedTime(oldest.LastCallAt, now) < minIdleTime)
                 MoveToEnd(oldest);
             else
                 return oldest;

@@ -90,6 +90,19 @@ let private activeClient () =
         port.Wait 0.6
         Expect.isFalse (port.Admits "app") "a newcomer displaces it"
 
+let private blockedCall () =
+    let port = Port 1
+    let connection, http = port.Connect(), DefaultHttpContext()
+    http.Features.Set connection
+
+    let serve _ =
+        port.Call(connection, "app", false) |> ignore
+        port.Wait 60.
+        Expect.isFalse (port.Admits "app") "a newcomer displaces it"
+        Task.CompletedTask
+
+    CallMemoryTracker.WithTracking(null, RequestDelegate serve, (fun _ error -> raise error)).Invoke(http).Wait()
+
 let private unadmitted () =
     let port = Port 8
     let watchers = port.Fill "app"
@@ -201,6 +214,7 @@ let tests =
         "connection limit"
         [ testCase "a newcomer is refused while all connections have an open call, and displaces one that is idle" refusal
           testCase "a client that makes one call after another is not idle" activeClient
+          testCase "a connection whose call has not yet given up its thread is not idle" blockedCall
           testCase "a flood of silent connections displaces only itself, and leaves room for administrators" unadmitted
           testCase "a client far above its fair share loses connections to others, and cannot take them back" fairShare
           testCase "refusing a newcomer and searching for memory cost the same among 20 watchers and among 2,000" work
