@@ -106,4 +106,28 @@ let private restartedBesideReads =
             Expect.isFalse node.Host.FatalFailure.IsCompleted "and the node has not failed"
         }
 
-let tests = testList "GroupHost" [ testList "supervision" [ restarted; restartedBesideReads ] ]
+let private leadershipCheck =
+    taskCase "a leadership check succeeds while a read barrier waits for a committed write to be applied"
+    <| fun () ->
+        task {
+            use directory = new TemporaryDirectory()
+            use node = new Node(directory.Path, options)
+            let! group = node.Start 7L
+            let! _ = put group "before" "1"
+            let inner = nonNull (node.Host.Groups.Find 7L)
+            let committed = inner.Log.CommitIndex
+            inner.SuspendApplying true
+            let write = propose group "waiting" "1"
+            do! await (Task.Run(fun () -> SpinWait.SpinUntil(fun () -> inner.Log.CommitIndex > committed)))
+            let read = group.ReadBarrierAsync(CancellationToken.None).AsTask()
+            let! check = awaitResult (group.CheckLeadershipAsync(CancellationToken.None).AsTask())
+            Expect.isTrue check.Succeeded "the check"
+            Expect.isFalse write.IsCompleted "the write is applied"
+            inner.SuspendApplying false
+            inner.ResumeApplying()
+            let! _ = awaitResult read
+            let! outcome = awaitResult write
+            Expect.equal outcome.Failure GroupFailure.None "the write"
+        }
+
+let tests = testList "GroupHost" [ testList "supervision" [ restarted; restartedBesideReads ]; leadershipCheck ]
