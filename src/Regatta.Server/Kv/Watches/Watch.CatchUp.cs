@@ -1,5 +1,4 @@
 using Regatta.Core;
-using Regatta.Server.Events;
 
 namespace Regatta.Server.Kv.Watches;
 

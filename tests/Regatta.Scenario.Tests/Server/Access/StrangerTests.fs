@@ -42,8 +42,7 @@ let private walk =
 
             let ports = Ports.Take()
 
-            let address =
-                [ "--replication.address"; $"https://127.0.0.1:{ports.Replication}"; "--tls.client-auth"; "false" ]
+            let address = [ "--replication.address"; $"https://127.0.0.1:{ports.Replication}"; "--tls.client-auth"; "false" ]
 
             let node = fleet.Node("leader", ports, named "hidden-site" @ forSites @ address)
             do! node.Start()
