@@ -168,6 +168,7 @@ let private lifecycle =
                   Regatta.Testing.Needs.unix "changing an open file"
                   use path = new TemporaryDirectory()
                   use directory = NodeDirectory.Open(path.Path, NodeRole.Follower, 1L, Nullable history)
+                  directory.SetPromotedEpoch 0L
                   do! StoredEntries.withStore directory.LogPath (fun store -> StoredEntries.fill store 7L 4 100_000)
                   let following = GroupHostOptions(Log = smallLog, RecordUpstreamCatchUpNeeded = Action<int64 array> ignore)
                   let start () = GroupHost.OpenAsync(directory, following, NullLoggerFactory.Instance, TimeProvider.System)

@@ -204,4 +204,5 @@ let private json =
             Expect.equal (Text.Encoding.UTF8.GetString(body.ToArray())) """{"name":"a \" b \\","isLearner":true}""" "the body"
         })
 
-let tests = testList "memory under load" [ renewals; waiting; buffers; reads; backlog; revisions; imports; transactions; json ]
+let tests =
+    testList "memory under load" [ renewals; waiting; buffers; reads; backlog; revisions; imports; transactions; json ]
