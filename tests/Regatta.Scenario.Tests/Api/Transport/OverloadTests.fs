@@ -25,21 +25,23 @@ let private holdImportMemory (invoker: CallInvoker) =
             do! call.ResponseStream.MoveNext noCancellation :> Task
     }
 
-let private smallNodeTest (name: string) (body: Node -> Task<unit>) =
+let private smallNodeTestWith (options: string list) (name: string) (body: Node -> Task<unit>) =
     testCaseTask name (fun () ->
         task {
             use fleet = Fleet.Real OwnProcesses
-            let! node = SmallNodeTests.startSmall (fleet.LeaderSite(1, [])) []
+            let! node = SmallNodeTests.startSmall (fleet.LeaderSite(1, [])) options
             do! body node
             Expect.isFalse (node.Log.Contains "OutOfMemory") node.Log
         })
 
-let private shedding (node: Node) =
+let private smallNodeTest = smallNodeTestWith []
+
+let private floodOfImports (expected: StatusCode) (node: Node) =
     task {
         let! watch = ExpiringTokenTests.watch node.Etcd (Metadata())
         use channel = dial node.Ports.Clients None
         let! status = fullStatusOf (holdImportMemory channel.Current.Invoker)
-        Expect.equal status.StatusCode StatusCode.Unavailable $"{status}"
+        Expect.equal status.StatusCode expected $"{status}"
         do! node.Run "kv put a 1" |> succeeds
         Expect.isFalse watch.IsCompleted "another client's watch has ended"
     }
@@ -78,7 +80,12 @@ let private hugeName (node: Node) =
     }
 
 let tests =
-    [ smallNodeTest "a node whose heap is nearly full closes its busiest connection" shedding
+    [ smallNodeTest "imports that exceed the memory of calls are refused" (floodOfImports StatusCode.ResourceExhausted)
+      // This budget exceeds the heap, and so stops nothing.
+      smallNodeTestWith
+          [ "--limits.max-call-bytes"; "2GiB" ]
+          "a node whose heap is nearly full closes its busiest connection"
+          (floodOfImports StatusCode.Unavailable)
       smallNodeTest "a table name of megabytes is refused without being decoded" hugeName
       for name in [ "Put"; "Watch" ] do
           smallNodeTest $"a request for {name} that cannot be parsed does not stay in memory" (malformed name) ]

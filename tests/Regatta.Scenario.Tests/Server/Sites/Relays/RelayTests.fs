@@ -139,6 +139,9 @@ let private fenced =
                                 return e.Status.Detail.Contains "(the table is fenced)"
                         })
 
+            // The relay also refuses the table while the leader site merely has less, which is nothing to adopt yet.
+            do! untilPrints "fenced" (fun () -> relay.Head.Run "table list")
+
             for node in relay do
                 let! dryRun = node.Run "table adopt default --dry-run"
                 Expect.equal (dryRun.Code, dryRun.Errors) (0, "") "a dry run, which leaves the table fenced"
