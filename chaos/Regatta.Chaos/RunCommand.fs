@@ -97,13 +97,16 @@ let runCommand () =
     let soak =
         option "--soak" "add TLS, releases and backups, and fail if the nodes' resources grow; --time then includes checking" false
 
+    let crowd =
+        option "--crowd" "add 2,000 watchers and 20,000 leases, rolling restarts, a planned promotion and a history break" false
+
     let quiet = option "--quiet" "only the verdict" false
     let command = Command("run", "Runs nodes, clients and faults, checks all that was seen, and writes a report.")
 
     for opt in [ sites :> Option; relays; nodes; time; tableRun; nemeses; workloads; seed; output; planted; engine; toxiproxy; quiet ] do
         command.Options.Add opt
 
-    for opt in [ namespaces :> Option; upgradeFrom; soak ] do
+    for opt in [ namespaces :> Option; upgradeFrom; soak; crowd ] do
         command.Options.Add opt
 
     command.SetAction(fun (arguments: ParseResult) ->
@@ -113,6 +116,7 @@ let runCommand () =
               NodesPerSite = arguments.GetRequiredValue nodes }
 
         let previous, isSoak = arguments.GetRequiredValue upgradeFrom, arguments.GetRequiredValue soak
+        let hasCrowd = arguments.GetRequiredValue crowd
 
         let chosen =
             match split (arguments.GetRequiredValue workloads) with
@@ -145,6 +149,9 @@ let runCommand () =
         | Ok _, _ when isSoak && (topology.Sites < 2 || topology.NodesPerSite < 3 || topology.Relays <> 0) ->
             Console.Error.WriteLine "--soak needs at least two sites of three nodes, and no relays"
             2
+        | Ok _, _ when hasCrowd && (isSoak || previous <> "" || arguments.GetRequiredValue namespaces || topology.Sites < 2) ->
+            Console.Error.WriteLine "--crowd needs at least two sites, and excludes --soak, --upgrade-from and --namespaces"
+            2
         | Ok nemeses, Ok workloads ->
             let seed =
                 match arguments.GetRequiredValue seed with
@@ -158,6 +165,7 @@ let runCommand () =
             let variant regatta =
                 if isSoak then Soak.variant regatta length output
                 elif previous <> "" then Upgrade.variant (Path.GetFullPath previous) regatta length
+                elif hasCrowd then Crowd.variant regatta length
                 else Variant.plain
 
             let options regatta =

@@ -78,10 +78,8 @@ let private terminate (context: FaultContext) =
               Heal = Nemesis.healWith (startAll [ host ]) }
     }
 
-let private rollingRestart (context: FaultContext) =
+let restartInTurn (hosts: Host list) =
     task {
-        let hosts = context.Fleet.Site(Nemesis.anySite context)
-
         for host in hosts do
             do! host.Terminate()
             let! _ = host.WaitForReady()
@@ -92,6 +90,8 @@ let private rollingRestart (context: FaultContext) =
               HoldTime = TimeSpan.Zero
               Heal = Nemesis.noHeal (Injected "each was ready again before the next one ended") }
     }
+
+let private rollingRestart (context: FaultContext) = restartInTurn (context.Fleet.Site(Nemesis.anySite context))
 
 let private killDuringStartup (context: FaultContext) =
     task {

@@ -38,13 +38,10 @@ let lacks (nodes: NodeId list) (upgrades: Map<NodeId, NodeUpgrade>) (promotions:
       if not (List.contains (oldVersions, newVersions) promotions) then "no promotion from the old version to the new one"
       if not (List.contains (newVersions, oldVersions) promotions) then "no promotion from the new version to the old one" ]
 
-/// Takes the steps, evenly spread over the time with load. Not thread-safe.
-type private Upgrader(run: RunContext, regatta: string, length: TimeSpan) =
-    let pending = Queue<Step>(steps run.Fleet.Topology)
-    let interval = length / float (pending.Count + 1)
+/// Takes the steps. Not thread-safe.
+type private Upgrader(run: RunContext, regatta: string) =
     let upgrades = Dictionary<NodeId, NodeUpgrade>()
     let promotions = List<Set<string> * Set<string>>()
-    let mutable dueAt = interval
 
     let versionOf (host: Host) =
         task {
@@ -94,15 +91,7 @@ type private Upgrader(run: RunContext, regatta: string, length: TimeSpan) =
               SkipReason = Nemesis.needsNothing
               Inject = fun _ -> upgrade (run.Fleet.Host node) }
 
-    /// The last step is followed by an interval of load, too.
-    member _.HasSteps() = pending.Count > 0 || run.Recorder.LoadTime.Elapsed < dueAt
-
-    member _.TakeDueStep() =
-        if pending.Count > 0 && run.Recorder.LoadTime.Elapsed >= dueAt then
-            dueAt <- run.Recorder.LoadTime.Elapsed + interval
-            Some(toNemesis (pending.Dequeue()))
-        else
-            None
+    member _.Steps = steps run.Fleet.Topology |> List.map toNemesis
 
     member _.Finish() =
         let counted =
@@ -121,12 +110,13 @@ type private Upgrader(run: RunContext, regatta: string, length: TimeSpan) =
 /// `previous` and `regatta` are the paths of the old program and the new one.
 let variant (previous: string) (regatta: string) (length: TimeSpan) =
     let start (run: RunContext) =
-        let upgrader = Upgrader(run, regatta, length)
+        let upgrader = Upgrader(run, regatta)
+        let schedule = StepSchedule(run.Recorder, upgrader.Steps, length)
 
         Task.FromResult
             { Variant.idle with
-                TakeDueStep = upgrader.TakeDueStep
-                HasSteps = upgrader.HasSteps
+                TakeDueStep = schedule.TakeDueStep
+                HasSteps = schedule.HasSteps
                 Finish = upgrader.Finish }
 
     { Variant.plain with
