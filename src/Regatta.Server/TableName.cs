@@ -34,11 +34,16 @@ internal static class TableName
     /// refuses only those that have a meaning here, or are unsafe in paths and on terminals.
     /// </summary>
     /// <returns>Null if the name is valid. Otherwise the error of <see cref="Validate"/>.</returns>
-    public static string? ValidateCopy(string name) =>
-        name is "" or "." or ".." or LeaderSiteTables.CatalogueTableName || name.AsSpan().ContainsAny('/', '\\', '@')
-        || Encoding.UTF8.GetByteCount(name) > MaxLength || UntrustedText.SanitizeLine(name) != name
-            ? Validate(name)
-            : null;
+    public static string? ValidateCopy(string name)
+    {
+        bool isReserved = name is "" or "." or ".." or LeaderSiteTables.CatalogueTableName;
+        bool hasSeparator = name.AsSpan().ContainsAny('/', '\\', '@');
+        if (isReserved || hasSeparator)
+            return Validate(name);
+        bool isTooLong = Encoding.UTF8.GetByteCount(name) > MaxLength;
+        bool isUnprintable = UntrustedText.SanitizeLine(name) != name;
+        return isTooLong || isUnprintable ? Validate(name) : null;
+    }
 
     // Show unprintable characters as code points, because the message goes to terminals and logs.
     private static string DescribeCharacter(string name, int index) =>

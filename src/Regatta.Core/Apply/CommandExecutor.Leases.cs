@@ -33,8 +33,7 @@ internal sealed partial class CommandExecutor
 
     private CommandResult? Revoke(RevokeLeaseCommand command, bool wantResult)
     {
-        if (!Leases.Contains(command.Id) || (command.RequiredTerm != 0 && command.RequiredTerm != CurrentEntry.Term)
-            || (command.GrantIndex != 0 && command.GrantIndex != Leases.GrantIndexOf(command.Id)))
+        if (!CanRevoke(command))
         {
             view.Revision--;
             return ToResult(TxnRefusal.LeaseNotFound, wantResult);
@@ -46,5 +45,14 @@ internal sealed partial class CommandExecutor
         if (_changes.IsEmpty)
             view.Revision--;
         return ToResult(null, wantResult);
+    }
+
+    private bool CanRevoke(RevokeLeaseCommand command)
+    {
+        if (!Leases.Contains(command.Id))
+            return false;
+        bool isInTerm = command.RequiredTerm == 0 || command.RequiredTerm == CurrentEntry.Term;
+        bool isSameGrant = command.GrantIndex == 0 || command.GrantIndex == Leases.GrantIndexOf(command.Id);
+        return isInTerm && isSameGrant;
     }
 }

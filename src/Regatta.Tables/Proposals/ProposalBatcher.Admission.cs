@@ -87,16 +87,22 @@ internal sealed partial class ProposalBatcher
         long maxBytes = Math.Min(grant?.Bytes ?? LatencyWindow.SmallBytes, _options.MaxEntryBytes);
         while (_batchBeingBuilt.Count < _options.MaxEntryCommands && _queuedProposals.PeekOldest() is { } next)
         {
-            // A write that exceeds the size of an entry gets its own, and so does the installation of a snapshot.
-            bool isAllowed = _batchBeingBuilt.Count == 0
-                ? grant is not null || next.EncodedBytes <= LatencyWindow.SmallBytes
-                : takenBytes + next.EncodedBytes <= maxBytes && next.Command is not InstallCommand && !IsInstallBatch();
-            if (!isAllowed)
+            if (!CanAdd(next))
                 break;
             takenBytes += Take(next);
         }
 
         return takenBytes;
+
+        // A write that exceeds the size of an entry gets its own, and so does the installation of a snapshot.
+        bool CanAdd(Proposal next)
+        {
+            if (_batchBeingBuilt.Count == 0)
+                return grant is not null || next.EncodedBytes <= LatencyWindow.SmallBytes;
+            if (next.Command is InstallCommand || IsInstallBatch())
+                return false;
+            return takenBytes + next.EncodedBytes <= maxBytes;
+        }
     }
 
     private void TakeOvertaking()
