@@ -13,6 +13,7 @@ let private tests =
       CommitNoticeTests.tests
       HeartbeatTests.tests
       BusyPoolTests.tests
+      ApplierTests.tests
       BarrierTests.tests
       TableGroupLifecycleTests.tests
       HostedGroupTests.tests

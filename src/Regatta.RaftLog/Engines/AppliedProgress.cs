@@ -6,10 +6,14 @@ namespace Regatta.RaftLog.Engines;
 /// </summary>
 internal sealed class AppliedProgress
 {
+    private static readonly Comparer<Waiter> ByTarget = Comparer<Waiter>.Create(
+        static (left, right) => (left.Target, left.Sequence).CompareTo((right.Target, right.Sequence)));
+
     private readonly Lock _gate = new();
-    private readonly PriorityQueue<TaskCompletionSource, long> _indexWaiters = new();
-    private readonly PriorityQueue<TaskCompletionSource, long> _revisionWaiters = new();
+    private readonly SortedSet<Waiter> _indexWaiters = new(ByTarget);
+    private readonly SortedSet<Waiter> _revisionWaiters = new(ByTarget);
     private readonly List<TaskCompletionSource> _dueWaiters = [];
+    private long _lastSequence;
     private long _index;
     private long _revision;
     private Exception? _failure;
@@ -56,8 +60,8 @@ internal sealed class AppliedProgress
             if (_failure is not null)
                 return;
             _failure = failure;
-            waiters.AddRange(_indexWaiters.UnorderedItems.Select(item => item.Element));
-            waiters.AddRange(_revisionWaiters.UnorderedItems.Select(item => item.Element));
+            waiters.AddRange(_indexWaiters);
+            waiters.AddRange(_revisionWaiters);
             _indexWaiters.Clear();
             _revisionWaiters.Clear();
         }
@@ -66,18 +70,17 @@ internal sealed class AppliedProgress
             waiter.TrySetException(failure);
     }
 
-    private async Task WaitAsync(
-        PriorityQueue<TaskCompletionSource, long> queue, long target, bool byIndex, CancellationToken cancellationToken)
+    private async Task WaitAsync(SortedSet<Waiter> queue, long target, bool byIndex, CancellationToken cancellationToken)
     {
         cancellationToken.ThrowIfCancellationRequested();
-        TaskCompletionSource waiter = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        Waiter waiter = new(target, Interlocked.Increment(ref _lastSequence));
         lock (_gate)
         {
             if ((byIndex ? _index : _revision) >= target)
                 return;
             if (_failure is not null)
                 throw _failure;
-            queue.Enqueue(waiter, target);
+            queue.Add(waiter);
         }
 
         await using CancellationTokenRegistration registration = cancellationToken.UnsafeRegister(
@@ -85,19 +88,27 @@ internal sealed class AppliedProgress
         await waiter.Task.ConfigureAwait(false);
     }
 
-    private void Cancel(PriorityQueue<TaskCompletionSource, long> queue, TaskCompletionSource waiter, CancellationToken cancellationToken)
+    private void Cancel(SortedSet<Waiter> queue, Waiter waiter, CancellationToken cancellationToken)
     {
         lock (_gate)
-            queue.Remove(waiter, out _, out _);
+            queue.Remove(waiter);
         waiter.TrySetCanceled(cancellationToken);
     }
 
-    private void TakeDue(PriorityQueue<TaskCompletionSource, long> queue, long current)
+    private void TakeDue(SortedSet<Waiter> queue, long current)
     {
-        while (queue.TryPeek(out TaskCompletionSource? waiter, out long target) && target <= current)
+        while (queue.Min is { } waiter && waiter.Target <= current)
         {
-            queue.Dequeue();
+            queue.Remove(waiter);
             _dueWaiters.Add(waiter);
         }
+    }
+
+    /// <param name="sequence">Tells the waiters for one target apart.</param>
+    private sealed class Waiter(long target, long sequence) : TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
+    {
+        public long Target => target;
+
+        public long Sequence => sequence;
     }
 }
