@@ -33,6 +33,12 @@ public sealed record CommandOrigin(string Author, long UnixTimeMs)
     /// changelog.
     /// </summary>
     public ActivityContext? Trace { get; init; }
+
+    /// <summary>
+    /// The address or site that a write without an author came from, so that such clients can take turns. Null otherwise. It is not
+    /// encoded, so only the node that received the write knows it.
+    /// </summary>
+    public string? Sender { get; init; }
 }
 
 public sealed record PutCommand(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, bool WantPrevious) : TableCommand;

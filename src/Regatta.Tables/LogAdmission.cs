@@ -3,8 +3,8 @@ using Regatta.Raft.Loop;
 namespace Regatta.Tables;
 
 /// <summary>
-/// Shares a node's Raft log between the tables that it leads (G14). Small entries pass at once. Large ones need room in a
-/// <see cref="LatencyWindow"/>, from their proposal until their table begins to apply them. So a flood waits here, where others can
+/// Shares a node's Raft log between the tables that it leads (G14). A table's first few bytes in flight pass at once. More need room
+/// in a <see cref="LatencyWindow"/>, from their proposal until their table begins to apply them. So a flood waits here, where others can
 /// overtake it, and not in the log. Thread-safe.
 /// </summary>
 /// <remarks>Waiting tables get equal bytes, by start-time fair queueing. See docs/design/decisions/0105.</remarks>
@@ -18,7 +18,7 @@ internal sealed class LogAdmission(TimeProvider time)
     private readonly Lock _gate = new();
     private readonly LatencyWindow _window = new(time, slack: TimeSpan.FromMilliseconds(25), MaxWindowBytes);
     private readonly PriorityQueue<Request, long> _requestsByStart = new();
-    private readonly List<LogGrant> _grants = [];
+    private readonly LinkedList<LogGrant> _grants = [];
     private ITimer? _expiryTimer;
     private long _grantedBytes;
 
@@ -32,7 +32,7 @@ internal sealed class LogAdmission(TimeProvider time)
     private TimeSpan PauseLeft => _pause - time.GetElapsedTime(_pausedAt);
 
     /// <summary>Returns a grant, or null if the table must wait for its callback. A table makes one request at a time.</summary>
-    /// <param name="minBytes">The size of the table's next write. One that exceeds the window is granted alone.</param>
+    /// <param name="minBytes">At least the size of the table's next write. One that exceeds the window is granted alone.</param>
     /// <param name="maxBytes">How much the table could use.</param>
     public LogGrant? Acquire(LogShare table, long minBytes, long maxBytes)
     {
@@ -47,13 +47,17 @@ internal sealed class LogAdmission(TimeProvider time)
         }
     }
 
-    /// <summary>Takes back the part of a table's latest grant that no write has fitted into.</summary>
-    public void Trim(LogShare table, LogGrant grant, long unusedBytes)
+    /// <summary>
+    /// Charges a table's latest grant with the bytes that its entry has. They can be more than was granted, if the turn has meanwhile
+    /// passed to a larger write.
+    /// </summary>
+    public void Settle(LogShare table, LogGrant grant, long usedBytes)
     {
         lock (_gate)
         {
-            if (unusedBytes <= 0 || !_grants.Contains(grant))
+            if (grant.Node.List is null)
                 return;
+            long unusedBytes = grant.Bytes - usedBytes;
             grant.Bytes -= unusedBytes;
             grant.BytesInFlight -= unusedBytes;
             _grantedBytes -= unusedBytes;
@@ -84,8 +88,16 @@ internal sealed class LogAdmission(TimeProvider time)
         if (grant is null)
             return;
         lock (_gate)
-            _grantedBytes -= _grants.Remove(grant) ? grant.Bytes : 0;
+            Remove(grant);
         GrantWaiting();
+    }
+
+    private void Remove(LogGrant grant)
+    {
+        if (grant.Node.List is null)
+            return;
+        _grants.Remove(grant.Node);
+        _grantedBytes -= grant.Bytes;
     }
 
     private bool Fits(Request request)
@@ -102,7 +114,7 @@ internal sealed class LogAdmission(TimeProvider time)
         _virtualTime = request.Start;
         request.Table.Finish = request.Start + bytes;
         LogGrant grant = new(bytes, _grantedBytes, time.GetTimestamp()) { IsOneWrite = bytes == request.MinBytes };
-        _grants.Add(grant);
+        _grants.AddLast(grant.Node);
         return grant;
     }
 
@@ -113,7 +125,7 @@ internal sealed class LogAdmission(TimeProvider time)
             if (table.TryAccept(grant))
                 continue;
             lock (_gate)
-                _grantedBytes -= _grants.Remove(grant) ? grant.Bytes : 0;
+                Remove(grant);
         }
     }
 
@@ -121,11 +133,8 @@ internal sealed class LogAdmission(TimeProvider time)
     {
         lock (_gate)
         {
-            while (_grants.Count > 0 && time.GetElapsedTime(_grants[0].GrantedAt) >= MaxHoldTime)
-            {
-                _grantedBytes -= _grants[0].Bytes;
-                _grants.RemoveAt(0);
-            }
+            while (_grants.First?.Value is { } oldest && time.GetElapsedTime(oldest.GrantedAt) >= MaxHoldTime)
+                Remove(oldest);
 
             if (!_requestsByStart.TryPeek(out Request next, out _))
                 return null;
@@ -140,8 +149,8 @@ internal sealed class LogAdmission(TimeProvider time)
     private void ScheduleExpiry()
     {
         TimeSpan wait = PauseLeft;
-        if (wait <= TimeSpan.Zero && _grants.Count > 0)
-            wait = MaxHoldTime - time.GetElapsedTime(_grants[0].GrantedAt);
+        if (wait <= TimeSpan.Zero && _grants.First?.Value is { } oldest)
+            wait = MaxHoldTime - time.GetElapsedTime(oldest.GrantedAt);
         // Timers count whole milliseconds, and a delay of 0 would spin.
         TimeSpan delay = TimeSpan.FromMilliseconds(Math.Max(1, Math.Ceiling(wait.TotalMilliseconds)));
         _expiryTimer ??= time.CreateTimer(_ => GrantWaiting(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
@@ -161,7 +170,7 @@ internal sealed class LogShare(Func<LogGrant, bool> tryAccept)
     public bool TryAccept(LogGrant grant) => tryAccept(grant);
 }
 
-/// <summary>The permission to propose one large entry.</summary>
+/// <summary>The permission to propose one entry.</summary>
 /// <param name="bytesInFlight">The bytes of all grants at that time, including this one.</param>
 internal sealed class LogGrant(long bytes, long bytesInFlight, long grantedAt)
 {
@@ -172,4 +181,7 @@ internal sealed class LogGrant(long bytes, long bytesInFlight, long grantedAt)
     public long GrantedAt => grantedAt;
 
     public bool IsOneWrite { get; init; }
+
+    /// <summary>In the admission's list until the grant is released or has expired.</summary>
+    public LinkedListNode<LogGrant> Node => field ??= new(this);
 }

@@ -42,6 +42,12 @@ internal sealed class Proposal : IValueTaskSource<ProposalOutcome>
 
     public ProposalStage Stage { get; set; }
 
+    /// <summary>The proposal's place in the <see cref="ProposalQueue"/>.</summary>
+    public LinkedListNode<Proposal> QueueNode => field ??= new(this);
+
+    /// <summary>Set while a client's write is in the <see cref="ProposalQueue"/>.</summary>
+    public ProposalQueue.Flow? Flow { get; set; }
+
     /// <summary>
     /// Whether the caller cancelled while its command was being encoded. The cancellation takes effect right after encoding.
     /// </summary>
@@ -88,7 +94,7 @@ internal sealed class Proposal : IValueTaskSource<ProposalOutcome>
         ProposalOutcome outcome = _completion.GetResult(token);
         // Unregister fails if the cancellation callback has started. The callback may still use this object, so it must not be pooled.
         bool isUnregistered = _cancellation == default || _cancellation.Unregister();
-        // Only successful proposals can be reused: a failed one may still be referenced by the queue or an entry.
+        // Only successful proposals can be reused: a failed one may still be referenced by an entry.
         if (isUnregistered && outcome.Result is not null)
             ReturnToPool();
         return outcome;

@@ -8,11 +8,13 @@ namespace Regatta.Tables.Proposals;
 /// The proposals that share one Raft log entry, in the order of its commands. Completes them when the entry is applied or fails.
 /// </summary>
 /// <param name="grant">Null for a small entry.</param>
-internal sealed class ProposalBatch(ProposalBatcher batcher, Proposal[] proposals, LogAdmission admission, LogGrant? grant, long proposedAt)
+/// <param name="ungrantedBytes">The bytes of the writes that no grant covers.</param>
+internal sealed class ProposalBatch(
+    ProposalBatcher batcher, Proposal[] proposals, LogAdmission admission, LogGrant? grant, long ungrantedBytes, long proposedAt)
     : IProposalWaiters
 {
     private readonly TaskCompletionSource _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private int _isCommitted;
+    private int _isRoomReleased;
     private int _isCompleted;
     private int _isNextEntryAllowed;
 
@@ -25,10 +27,10 @@ internal sealed class ProposalBatch(ProposalBatcher batcher, Proposal[] proposal
 
     public void OnCommitted()
     {
-        if (Interlocked.Exchange(ref _isCommitted, 1) == 0)
+        if (Interlocked.Exchange(ref _isRoomReleased, 1) == 0)
         {
             admission.RecordCommitted(grant, proposedAt);
-            admission.Release(grant);
+            batcher.ReleaseRoom(grant, ungrantedBytes);
         }
 
         AllowNextEntry();
@@ -49,7 +51,8 @@ internal sealed class ProposalBatch(ProposalBatcher batcher, Proposal[] proposal
     {
         if (Interlocked.Exchange(ref _isCompleted, 1) == 0)
         {
-            admission.Release(grant);
+            if (Interlocked.Exchange(ref _isRoomReleased, 1) == 0)
+                batcher.ReleaseRoom(grant, ungrantedBytes);
             batcher.Complete(proposals, failure, reason);
             _completion.SetResult();
         }

@@ -3,9 +3,12 @@ using Regatta.Raft.Loop;
 
 namespace Regatta.Tables.Proposals;
 
-// Chooses the writes of the next entry. Only TryAcceptGrant and DequeueBatch are called without the lock.
+// Chooses the writes of the next entry. Only ReleaseRoom, TryAcceptGrant and DequeueBatch are called without the lock.
 internal sealed partial class ProposalBatcher
 {
+    // A table that has waited gets room for an entry that is not small, because only those adapt the window.
+    private const int MinGrantBytes = 2 * LatencyWindow.SmallBytes;
+
     private readonly LogAdmission _admission;
     private readonly LogShare _share;
     private bool _isAwaitingGrant;
@@ -13,24 +16,49 @@ internal sealed partial class ProposalBatcher
     /// <summary>A grant that has arrived after a wait, and is not used yet.</summary>
     private LogGrant? _grant;
 
-    /// <summary>Small writes get an eighth more bytes, so that a flood of large ones cannot have them refused.</summary>
+    // The bytes that were proposed without a grant and are not committed yet. Less than 2 * SmallBytes, apart from a checkpoint.
+    private long _ungrantedBytes;
+
+    private bool HasUngrantedRoom => _ungrantedBytes < LatencyWindow.SmallBytes;
+
+    /// <summary>Call this once for each entry, when it is committed or has failed.</summary>
+    public void ReleaseRoom(LogGrant? grant, long ungrantedBytes)
+    {
+        _admission.Release(grant);
+        lock (_gate)
+        {
+            _ungrantedBytes -= ungrantedBytes;
+            if (_isEntryInProgress || _isPaused || !CanBuildEntry())
+                return;
+            _isEntryInProgress = true;
+        }
+
+        _schedule(this);
+    }
+
+    /// <summary>A client with few waiting writes may exceed the limits by an eighth, so that a flood cannot have it refused.</summary>
     private bool HasRoomFor(Proposal proposal)
     {
-        if (ProposalQueue.IsCheckpoint(proposal))
+        if (_pendingCount == 0 || ProposalQueue.IsCheckpoint(proposal))
             return true;
-        if (_pendingCount >= _options.MaxPendingWrites)
+        int excessCount = _pendingCount + 1 - _options.MaxPendingWrites;
+        long excessBytes = _pendingBytes + proposal.EncodedBytes - _options.MaxPendingBytes;
+        if (excessCount <= 0 && excessBytes <= 0)
+            return true;
+        if (excessCount > _options.MaxPendingWrites / 8 || excessBytes > _options.MaxPendingBytes / 8)
             return false;
-        long reserveBytes = ProposalQueue.IsSmallWrite(proposal) ? _options.MaxPendingBytes / 8 : 0;
-        return _pendingCount == 0 || _pendingBytes + proposal.EncodedBytes - reserveBytes <= _options.MaxPendingBytes;
+        return _queuedProposals.HasShortFlow(proposal, _options.MaxPendingWrites / 64, _options.MaxPendingBytes / 64);
     }
 
     private bool CanBuildEntry()
     {
         if (!_isAwaitingGrant)
             return _queuedProposals.Count > 0 || _grant is not null;
-        return _queuedProposals.PeekOldest() is { EncodedBytes: <= LatencyWindow.SmallBytes }
-            || _queuedProposals.PeekOvertaking() is not null;
+        return MayGoWithoutGrant(_queuedProposals.PeekNext()) || MayGoWithoutGrant(_queuedProposals.PeekOvertaking());
     }
+
+    private bool MayGoWithoutGrant(Proposal? proposal) =>
+        proposal is { EncodedBytes: <= LatencyWindow.SmallBytes } && (HasUngrantedRoom || ProposalQueue.IsCheckpoint(proposal));
 
     private bool TryAcceptGrant(LogGrant grant)
     {
@@ -50,8 +78,8 @@ internal sealed partial class ProposalBatcher
     }
 
     /// <summary>Fills <see cref="_batchBeingBuilt"/>, which can stay empty.</summary>
-    /// <returns>The entry's grant, if it has one. The caller must release it.</returns>
-    private LogGrant? DequeueBatch()
+    /// <returns>The arguments of <see cref="ReleaseRoom"/>, which the caller must call.</returns>
+    private (LogGrant? Grant, long UngrantedBytes) DequeueBatch()
     {
         _batchBeingBuilt.Clear();
         lock (_gate)
@@ -61,31 +89,37 @@ internal sealed partial class ProposalBatcher
             _grant = null;
             // Take nothing if Pause() was called after this run was scheduled. The writes stay queued until Resume().
             if (_isPaused)
-                return grant;
-            grant ??= RequestGrantIfLarge();
-            long takenBytes = TakeOldest(grant);
-            if (grant is not null)
-                _admission.Trim(_share, grant, grant.Bytes - takenBytes);
+                return (grant, 0);
+            grant ??= RequestGrantIfNeeded();
+            long ungrantedBefore = _ungrantedBytes;
+            long takenBytes = TakeInTurn(grant);
+            if (grant is null)
+                _ungrantedBytes += takenBytes;
+            else
+                _admission.Settle(_share, grant, takenBytes);
             TakeOvertaking();
-            return grant;
+            return (grant, _ungrantedBytes - ungrantedBefore);
         }
     }
 
-    private LogGrant? RequestGrantIfLarge()
+    private LogGrant? RequestGrantIfNeeded()
     {
-        if (_isAwaitingGrant || _queuedProposals.PeekOldest() is not { } oldest || _queuedProposals.Bytes <= LatencyWindow.SmallBytes)
+        if (_isAwaitingGrant || _queuedProposals.PeekNext() is not { } next)
             return null;
-        LogGrant? grant = _admission.Acquire(_share, oldest.EncodedBytes, Math.Min(_queuedProposals.Bytes, _options.MaxEntryBytes));
+        if (HasUngrantedRoom && _queuedProposals.Bytes <= LatencyWindow.SmallBytes)
+            return null;
+        long minBytes = Math.Max(next.EncodedBytes, MinGrantBytes);
+        LogGrant? grant = _admission.Acquire(_share, minBytes, Math.Min(_queuedProposals.Bytes, _options.MaxEntryBytes));
         _isAwaitingGrant = grant is null;
         return grant;
     }
 
     /// <returns>The bytes taken.</returns>
-    private long TakeOldest(LogGrant? grant)
+    private long TakeInTurn(LogGrant? grant)
     {
         long takenBytes = 0;
-        long maxBytes = Math.Min(grant?.Bytes ?? LatencyWindow.SmallBytes, _options.MaxEntryBytes);
-        while (_batchBeingBuilt.Count < _options.MaxEntryCommands && _queuedProposals.PeekOldest() is { } next)
+        long maxBytes = Math.Min(grant?.Bytes ?? (LatencyWindow.SmallBytes - _ungrantedBytes), _options.MaxEntryBytes);
+        while (_batchBeingBuilt.Count < _options.MaxEntryCommands && _queuedProposals.PeekNext() is { } next)
         {
             if (!CanAdd(next))
                 break;
@@ -98,7 +132,7 @@ internal sealed partial class ProposalBatcher
         bool CanAdd(Proposal next)
         {
             if (_batchBeingBuilt.Count == 0)
-                return grant is not null || next.EncodedBytes <= LatencyWindow.SmallBytes;
+                return grant is not null || MayGoWithoutGrant(next);
             if (next.Command is InstallCommand || IsInstallBatch())
                 return false;
             return takenBytes + next.EncodedBytes <= maxBytes;
@@ -107,12 +141,13 @@ internal sealed partial class ProposalBatcher
 
     private void TakeOvertaking()
     {
-        long roomBytes = IsInstallBatch() ? 0 : LatencyWindow.SmallBytes;
-        while (_batchBeingBuilt.Count < _options.MaxEntryCommands && _queuedProposals.PeekOvertaking() is { } next)
+        if (IsInstallBatch())
+            return;
+        while (HasUngrantedRoom && _batchBeingBuilt.Count < _options.MaxEntryCommands)
         {
-            if (next.EncodedBytes > roomBytes)
+            if (_queuedProposals.PeekOvertaking() is not { } next)
                 return;
-            roomBytes -= Take(next);
+            _ungrantedBytes += Take(next);
         }
     }
 

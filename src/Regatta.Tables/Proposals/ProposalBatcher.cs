@@ -76,7 +76,6 @@ internal sealed partial class ProposalBatcher : IThreadPoolWorkItem
         }
     }
 
-    /// <summary>The number of proposals in the queue, including cancelled ones that have not been removed yet.</summary>
     internal int QueueLength
     {
         get
@@ -109,8 +108,6 @@ internal sealed partial class ProposalBatcher : IThreadPoolWorkItem
                 return Refused(closed);
             if (!HasRoomFor(proposal))
                 return Failed(GroupFailure.Overloaded, "Too many writes are waiting for this table; nothing was written, try again later.");
-            if (_queuedProposals.Count >= 2 * _options.MaxPendingWrites)
-                _queuedProposals.RemoveCancelled();
             _pendingCount++;
             _pendingBytes += proposal.EncodedBytes;
             _queuedProposals.Enqueue(proposal);
@@ -140,6 +137,7 @@ internal sealed partial class ProposalBatcher : IThreadPoolWorkItem
             }
 
             wasQueued = proposal.Stage == ProposalStage.Waiting;
+            _queuedProposals.Remove(proposal);
             MarkDone(proposal);
         }
 
@@ -249,10 +247,10 @@ internal sealed partial class ProposalBatcher : IThreadPoolWorkItem
             return;
         }
 
-        LogGrant? grant = DequeueBatch();
+        (LogGrant? grant, long ungrantedBytes) = DequeueBatch();
         if (_batchBeingBuilt.Count == 0)
         {
-            _admission.Release(grant);
+            ReleaseRoom(grant, ungrantedBytes);
             EndEntryBuild(null);
             AllowNextEntry();
             return;
@@ -272,7 +270,7 @@ internal sealed partial class ProposalBatcher : IThreadPoolWorkItem
         catch (Exception e) when (e is ArgumentException or OutOfMemoryException)
         {
             FailAll(proposals, e);
-            _admission.Release(grant);
+            ReleaseRoom(grant, ungrantedBytes);
             EndEntryBuild(null);
             AllowNextEntry();
             return;
@@ -280,7 +278,7 @@ internal sealed partial class ProposalBatcher : IThreadPoolWorkItem
 
         MarkEncoded(proposals);
         RaftMetrics.ProposedCommands.Add(proposals.Length);
-        ProposalBatch batch = new(this, proposals, _admission, grant, _time.GetTimestamp());
+        ProposalBatch batch = new(this, proposals, _admission, grant, ungrantedBytes, _time.GetTimestamp());
         Task? replication = null;
         try
         {

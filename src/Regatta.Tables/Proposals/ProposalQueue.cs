@@ -3,8 +3,8 @@ using Regatta.Core;
 namespace Regatta.Tables.Proposals;
 
 /// <summary>
-/// The writes of one table that wait for a log entry, oldest first. One exception keeps a client's flood from delaying other clients: a
-/// client's small write may overtake clients' large writes. Not thread-safe: guarded by the lock of its <see cref="ProposalBatcher"/>.
+/// The writes of one table that wait for a log entry. Clients take turns, one write each, so that one's flood does not starve the others
+/// (G14). A client's small and large writes take separate turns. Not thread-safe: guarded by the lock of its <see cref="ProposalBatcher"/>.
 /// </summary>
 /// <remarks>
 /// Writes that wait together are concurrent, so clients cannot rely on their order. The server's own commands can, so they neither overtake
@@ -14,96 +14,155 @@ internal sealed class ProposalQueue
 {
     private const int MaxSmallWriteBytes = 8 << 10;
 
-    private readonly Queue<(long Sequence, Proposal Proposal)> _largeWrites = new();
-    private readonly Queue<(long Sequence, Proposal Proposal)> _others = new();
-    private readonly Queue<Proposal> _checkpoints = new();
-    private long _lastSequence;
+    private readonly LinkedList<Proposal> _checkpoints = [];
 
-    /// <summary>Includes cancelled proposals that have not been removed yet.</summary>
-    public int Count => _largeWrites.Count + _others.Count + _checkpoints.Count;
+    // The server's oldest command, and all that came after it.
+    private readonly LinkedList<Proposal> _inOrder = [];
 
-    /// <inheritdoc cref="Count"/>
+    private readonly Dictionary<FlowKey, Flow> _flows = [];
+
+    // The flows that have ready writes, next one first. Those of small writes are in both lists.
+    private readonly LinkedList<Flow> _turns = [];
+    private readonly LinkedList<Flow> _smallTurns = [];
+
+    public int Count { get; private set; }
+
     public long Bytes { get; private set; }
-
-    public static bool IsSmallWrite(Proposal proposal) => proposal.EncodedBytes <= MaxSmallWriteBytes && IsFromClient(proposal);
 
     /// <summary>A table proposes one checkpoint at a time, so they cannot starve other writes.</summary>
     public static bool IsCheckpoint(Proposal proposal) => proposal.Command is CheckpointLeasesCommand;
 
+    /// <summary>Whether this is a client's write, and the writes that wait for the same turns are below both limits.</summary>
+    public bool HasShortFlow(Proposal proposal, int maxCount, long maxBytes)
+    {
+        if (GetKey(proposal) is not { } key)
+            return false;
+        return !_flows.TryGetValue(key, out Flow? flow) || (flow.Count < maxCount && flow.Bytes < maxBytes);
+    }
+
     public void Enqueue(Proposal proposal)
     {
+        Count++;
         Bytes += proposal.EncodedBytes;
-        if (IsCheckpoint(proposal))
+        if (GetKey(proposal) is { } key)
         {
-            _checkpoints.Enqueue(proposal);
-            return;
+            if (!_flows.TryGetValue(key, out Flow? flow))
+                _flows[key] = flow = new Flow(key);
+            flow.Count++;
+            flow.Bytes += proposal.EncodedBytes;
+            proposal.Flow = flow;
         }
 
-        bool isLargeWrite = proposal.EncodedBytes > MaxSmallWriteBytes && IsFromClient(proposal);
-        (isLargeWrite ? _largeWrites : _others).Enqueue((++_lastSequence, proposal));
+        (IsCheckpoint(proposal) ? _checkpoints : _inOrder).AddLast(proposal.QueueNode);
+        MakeWritesReady();
     }
 
-    /// <summary>Returns a checkpoint, or else the oldest proposal that is not cancelled. Null if there is none.</summary>
-    public Proposal? PeekOldest()
-    {
-        RemoveCancelledHeads();
-        if (_checkpoints.Count > 0)
-            return _checkpoints.Peek();
-        if (_largeWrites.Count == 0)
-            return _others.Count == 0 ? null : _others.Peek().Proposal;
-        bool isOtherOlder = _others.Count > 0 && _others.Peek().Sequence < _largeWrites.Peek().Sequence;
-        return (isOtherOlder ? _others : _largeWrites).Peek().Proposal;
-    }
+    /// <summary>Returns the proposal whose turn it is, or null if there is none.</summary>
+    public Proposal? PeekNext() => _checkpoints.First?.Value ?? _turns.First?.Value.Ready.First!.Value ?? _inOrder.First?.Value;
 
     /// <summary>Returns the next small write if large ones wait beside it, and it may go first. Otherwise returns null.</summary>
-    public Proposal? PeekOvertaking()
-    {
-        RemoveCancelledHeads();
-        if (_largeWrites.Count == 0 || _others.Count == 0)
-            return null;
-        Proposal next = _others.Peek().Proposal;
-        return IsSmallWrite(next) ? next : null;
-    }
+    public Proposal? PeekOvertaking() => _turns.Count > _smallTurns.Count ? _smallTurns.First?.Value.Ready.First!.Value : null;
 
-    /// <summary>Removes the proposal that was just peeked.</summary>
+    /// <summary>Removes the proposal that was just peeked, which ends the turn of its flow.</summary>
     public void Dequeue(Proposal proposal)
     {
-        if (IsCheckpoint(proposal))
+        Flow? flow = proposal.Flow;
+        Remove(proposal);
+        if (flow?.Turn.List is null)
+            return;
+        LeaveTurns(flow);
+        JoinTurns(flow);
+    }
+
+    /// <summary>Does nothing if the proposal is not in the queue.</summary>
+    public void Remove(Proposal proposal)
+    {
+        if (proposal.QueueNode.List is not { } list)
+            return;
+        list.Remove(proposal.QueueNode);
+        Count--;
+        Bytes -= proposal.EncodedBytes;
+        if (proposal.Flow is not { } flow)
         {
-            Bytes -= _checkpoints.Dequeue().EncodedBytes;
+            MakeWritesReady();
             return;
         }
 
-        bool isLargeWrite = _largeWrites.Count > 0 && _largeWrites.Peek().Proposal == proposal;
-        Bytes -= (isLargeWrite ? _largeWrites : _others).Dequeue().Proposal.EncodedBytes;
+        proposal.Flow = null;
+        flow.Count--;
+        flow.Bytes -= proposal.EncodedBytes;
+        if (flow.Ready.Count == 0)
+            LeaveTurns(flow);
+        if (flow.Count == 0)
+            _flows.Remove(flow.Key);
     }
 
-    /// <summary>Empties the queue, and returns the proposals that are not cancelled, oldest first.</summary>
+    /// <summary>Empties the queue, and returns its proposals.</summary>
     public List<Proposal> TakeAll()
     {
         List<Proposal> proposals = [];
-        while (PeekOldest() is { } proposal)
+        while (PeekNext() is { } proposal)
         {
-            Dequeue(proposal);
+            Remove(proposal);
             proposals.Add(proposal);
         }
 
         return proposals;
     }
 
-    /// <summary>Keeps the queue from growing while the log is stalled.</summary>
-    public void RemoveCancelled() => TakeAll().ForEach(Enqueue);
-
-    private static bool IsFromClient(Proposal proposal) =>
-        proposal.Command is (PutCommand or DeleteRangeCommand or TxnCommand) and { Origin: not null };
-
-    private void RemoveCancelledHeads()
+    /// <returns>Null for a command of the server, such as the expiry of a lease.</returns>
+    private static FlowKey? GetKey(Proposal proposal)
     {
-        while (_checkpoints.Count > 0 && _checkpoints.Peek().Stage != ProposalStage.Waiting)
-            Bytes -= _checkpoints.Dequeue().EncodedBytes;
-        while (_largeWrites.Count > 0 && _largeWrites.Peek().Proposal.Stage != ProposalStage.Waiting)
-            Bytes -= _largeWrites.Dequeue().Proposal.EncodedBytes;
-        while (_others.Count > 0 && _others.Peek().Proposal.Stage != ProposalStage.Waiting)
-            Bytes -= _others.Dequeue().Proposal.EncodedBytes;
+        bool isClientCommand = proposal.Command
+            is PutCommand or DeleteRangeCommand or TxnCommand or GrantLeaseCommand or RevokeLeaseCommand { RequiredTerm: 0 };
+        if (!isClientCommand || proposal.Command.Origin is not { } origin)
+            return null;
+        return new FlowKey(origin.Sender ?? origin.Author, IsSmall: proposal.EncodedBytes <= MaxSmallWriteBytes);
+    }
+
+    private static void LeaveTurns(Flow flow)
+    {
+        flow.Turn.List?.Remove(flow.Turn);
+        flow.SmallTurn.List?.Remove(flow.SmallTurn);
+    }
+
+    private void JoinTurns(Flow flow)
+    {
+        _turns.AddLast(flow.Turn);
+        if (flow.Key.IsSmall)
+            _smallTurns.AddLast(flow.SmallTurn);
+    }
+
+    /// <summary>Moves the clients' writes that follow no command of the server to their flows.</summary>
+    private void MakeWritesReady()
+    {
+        while (_inOrder.First is { Value.Flow: { } flow } write)
+        {
+            _inOrder.Remove(write);
+            flow.Ready.AddLast(write);
+            if (flow.Ready.Count == 1)
+                JoinTurns(flow);
+        }
+    }
+
+    internal readonly record struct FlowKey(string Client, bool IsSmall);
+
+    /// <summary>The waiting writes of one client that are all small or all large.</summary>
+    internal sealed class Flow(FlowKey key)
+    {
+        public FlowKey Key => key;
+
+        /// <summary>The writes that follow no command of the server, oldest first.</summary>
+        public LinkedList<Proposal> Ready { get; } = [];
+
+        /// <summary>Includes the writes that are not ready.</summary>
+        public int Count { get; set; }
+
+        /// <inheritdoc cref="Count"/>
+        public long Bytes { get; set; }
+
+        public LinkedListNode<Flow> Turn => field ??= new(this);
+
+        public LinkedListNode<Flow> SmallTurn => field ??= new(this);
     }
 }

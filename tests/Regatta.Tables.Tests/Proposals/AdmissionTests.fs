@@ -21,8 +21,11 @@ type private Entry = { Table: int; Bytes: int; Batch: ProposalBatch }
 
 let private fromServer (size: int) = PutCommand(ReadOnlyMemory [| 1uy |], ReadOnlyMemory(Array.zeroCreate size), false)
 
-let private fromClient (size: int) =
-    PutCommand(ReadOnlyMemory [| 1uy |], ReadOnlyMemory(Array.zeroCreate size), false, Origin = CommandOrigin("client", 0L))
+let private from (origin: CommandOrigin) (size: int) =
+    PutCommand(ReadOnlyMemory [| 1uy |], ReadOnlyMemory(Array.zeroCreate size), false, Origin = origin)
+
+let private fromClient = from (CommandOrigin("client", 0L))
+let private fromOther = from (CommandOrigin("other", 0L))
 
 /// The tables of a node on one thread. They share a log that applies its entries in order, when the test says so.
 type private Node(options: GroupOptions) =
@@ -55,6 +58,8 @@ type private Node(options: GroupOptions) =
     member val IdleTime = TimeSpan.Zero with get, set
 
     member _.Log = List.ofSeq log
+    member _.HasEntries = log.Count > 0
+    member _.Oldest = log.Peek()
     member _.Batcher(table: int) = batchers[table]
 
     member _.Advance(delay: TimeSpan) =
@@ -109,6 +114,27 @@ let private flooded (tables: int list) (disk: float) =
 let private holds (command: TableCommand) (entry: Entry) =
     entry.Batch.Proposals.ToArray() |> Array.exists (fun proposal -> obj.ReferenceEquals(proposal.Command, command))
 
+/// Applies all entries, and returns their commands.
+let private drain (node: Node) =
+    [ while node.HasEntries do
+          yield! node.Oldest.Batch.Proposals.ToArray() |> Array.map _.Command
+          node.Apply slowDisk |> ignore ]
+
+let private positionOf (command: TableCommand) (order: TableCommand list) =
+    order |> List.findIndex (fun other -> obj.ReferenceEquals(other, command))
+
+/// Floods table 0 with 4 MB. Returns how many of the writes that still wait then enter the log before the command.
+let private overtakenBy (flood: TableCommand) (node: Node) (command: TableCommand) =
+    for _ in 1L .. 4_000_000L / EntryWriter.Measure flood do
+        node.Propose(0, flood) |> ignore
+
+    let inLog = node.Log |> List.sumBy _.Batch.Proposals.Length
+    Expect.isGreaterThan (node.Batcher(0).QueueLength) 4 "writes that wait"
+    node.Propose(0, command) |> ignore
+    positionOf command (drain node) - inLog
+
+let private isRefused (outcome: Task<ProposalOutcome>) = outcome.IsCompleted && outcome.Result.Failure = GroupFailure.Overloaded
+
 let tests =
     testList
         "log admission"
@@ -119,6 +145,49 @@ let tests =
                   node.Propose(0, small) |> ignore
                   Expect.isTrue (holds small (List.last node.Log)) "it is in the log at once"
                   Expect.equal (logBytes node / large) 1 "large writes before it")
+
+          for size in [ 4_000; 60_000 ] do
+              testCase $"a flood of writes of {size} bytes waits before the log, and another table's write does not" (fun () ->
+                  let node = Node()
+                  let flood, small = fromClient size, fromClient 10
+
+                  for _ in 1 .. 12_000_000 / size do
+                      node.Propose(1, flood) |> ignore
+
+                  Expect.isLessThan (logBytes node) 1_200_000 "bytes in the log at first"
+
+                  while node.Batcher(1).QueueLength * size > 4_000_000 do
+                      node.Apply slowDisk |> ignore
+
+                  Expect.isLessThan (logBytes node) 600_000 "bytes in the log once the window has adapted"
+                  node.Propose(0, small) |> ignore
+                  Expect.isTrue (holds small (List.last node.Log)) "the other write is in the log at once")
+
+          for floodSize, size in [ 4_000, 4_000; 60_000, 10; 60_000, 60_000; large, large ] do
+              testCase $"a client's write of {size} bytes follows at most one waiting write of a flood of {floodSize}" (fun () ->
+                  Expect.isLessThanOrEqual (overtakenBy (fromClient floodSize) (Node()) (fromOther size)) 1 "writes before it")
+
+          testCase "a large write waits for one window of a flood of small ones, not for all of it" (fun () ->
+              Expect.isLessThan (overtakenBy (fromClient 4_000) (Node()) (fromOther large)) 35 "of 1,000 writes, those before it")
+
+          testCase "clients without a name take turns by their address" (fun () ->
+              let fromAddress address = from (CommandOrigin("", 0L, Sender = address)) large
+              Expect.equal (overtakenBy (fromAddress "10.0.0.1") (Node()) (fromAddress "10.0.0.2")) 1 "writes before it")
+
+          testCase "a client's grant of a lease takes its turn like a write" (fun () ->
+              let grant = GrantLeaseCommand(1L, 60L, Origin = CommandOrigin("other", 0L))
+              Expect.isLessThanOrEqual (overtakenBy (fromClient large) (Node()) grant) 1 "writes before it")
+
+          testCase "a client that fills a table's queue does not get another client's writes refused" (fun () ->
+              let node = Node(GroupOptions(MaxPendingWrites = 640))
+              let refusals command = [ for _ in 1..700 -> node.Propose(0, command) ] |> List.filter isRefused |> List.length
+              Expect.equal (refusals (fromClient 4_000)) 60 "the flood's writes beyond the limit"
+              Expect.equal (refusals (fromOther 4_000)) 690 "the other client's writes beyond its part of the reserve")
+
+          testCase "an entry that is larger than its grant takes that much of the window" (fun () ->
+              let admission, first, second = LogAdmission(FakeTimeProvider()), LogShare(fun _ -> true), LogShare(fun _ -> true)
+              admission.Settle(first, nonNull (admission.Acquire(first, 200_000L, 200_000L)), 2_000_000L)
+              Expect.isNull (admission.Acquire(second, 200_000L, 200_000L)) "another table's grant")
 
           testCase "all writes of a flood are applied" (fun () ->
               let node = Node()
@@ -199,21 +268,12 @@ let tests =
               for command in [ last; barrier; small ] do
                   node.Propose(0, command) |> ignore
 
-              let order =
-                  [ while not node.Log.IsEmpty do
-                        yield! node.Log.Head.Batch.Proposals.ToArray() |> Array.map _.Command
-                        node.Apply slowDisk |> ignore ]
-
-              let positions =
-                  [ for command in [ last; barrier; small ] -> order |> List.findIndex (fun c -> obj.ReferenceEquals(c, command)) ]
-
+              let order = drain node
+              let positions = [ for command in [ last; barrier; small ] -> positionOf command order ]
               Expect.equal positions [ order.Length - 3 .. order.Length - 1 ] "their places in the log")
 
           testCase "a flood that fills a table's queue does not get small writes refused" (fun () ->
               let node = Node(GroupOptions(MaxPendingBytes = 4L * EntryWriter.Measure(fromClient large)))
               node.Flood([ 0 ], 4)
-
-              let isRefused (outcome: Task<ProposalOutcome>) = outcome.IsCompleted && outcome.Result.Failure = GroupFailure.Overloaded
-
               Expect.isTrue (isRefused (node.Propose(0, fromClient large))) "a large write"
               Expect.isFalse (isRefused (node.Propose(0, fromClient 10))) "a small write") ]

@@ -120,7 +120,7 @@ let tests =
                       Expect.equal outcome'.Failure GroupFailure.Cancelled "taken back"
 
                   let last = log.Propose(put 1001 1)
-                  Expect.isLessThanOrEqual log.Batcher.QueueLength 20 "the queue"
+                  Expect.equal log.Batcher.QueueLength 1 "the writes that the queue keeps in memory"
                   apply entry 1
                   let next = log.Next()
                   Expect.equal (numbers next) [ 1001 ] "only the one that still waits"

@@ -17,9 +17,12 @@ internal sealed class WriteOriginStamper(Authorizer access, ServerOptions option
         string author = access.GetCaller(call).Name;
         ActivityContext? trace =
             Activity.Current is { Recorded: true, IdFormat: ActivityIdFormat.W3C } span && IsTracingEnabled ? span.Context : null;
-        return command with
+        CommandOrigin origin = new(author, time.GetUtcNow().ToUnixTimeMilliseconds())
         {
-            Origin = new(author, time.GetUtcNow().ToUnixTimeMilliseconds()) { Message = call.CommitMessage, Trace = trace },
+            Message = call.CommitMessage,
+            Trace = trace,
+            Sender = author.Length == 0 ? call.ClientName : null,
         };
+        return command with { Origin = origin };
     }
 }
