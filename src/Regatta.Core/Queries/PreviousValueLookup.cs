@@ -52,6 +52,8 @@ public sealed class PreviousValueLookup(Func<long, ChangeParts, IChangeReader> o
     {
         (_cachedChangesRevision, _cachedOldRecordsRevision, _cachedChanges, _cachedChangesBytes, _cachedOldRecordsBytes) = (0, 0, [], 0, 0);
         _cachedOldRecords.Clear();
+        // A watch would otherwise keep the room for its largest revision for as long as it is open.
+        _cachedOldRecords.TrimExcess();
     }
 
     private ImmutableArray<Change> Read(long revision)

@@ -17,13 +17,14 @@ internal sealed class PreviousValueReader(Func<long, ChangeParts, IChangeReader>
 
     // Caches the last revision that was loaded, because several changes of one transaction often need the same revision.
     private long _cachedRevision;
+    private long _cachedBytes;
     private long _bytesRead;
     private ImmutableArray<Change> _cachedChanges = [];
 
     public long BytesRead => _pastValues.BytesRead + _bytesRead;
 
     /// <inheritdoc cref="PreviousValueLookup.CachedBytes"/>
-    public long CachedBytes => _pastValues.CachedBytes;
+    public long CachedBytes => _pastValues.CachedBytes + _cachedBytes;
 
     /// <summary>Contains only the key and mod revision. Null if the key did not exist before the event.</summary>
     public static KeyRecord? CompactedPlaceholder(in WatchEvent change) =>
@@ -42,9 +43,9 @@ internal sealed class PreviousValueReader(Func<long, ChangeParts, IChangeReader>
         for (int index = change.IndexInRevision - 1; index >= 0; index--)
         {
             if (index < _cachedChanges.Length && _cachedChanges[index] is Change.Put put && put.Key.Span.SequenceEqual(change.Key.Span))
-                return new KeyRecord(
+                return CopyIfSmall(new KeyRecord(
                     put.Key, new RecordHeader(put.CreateRevision, change.PreviousModRevision, put.Version) { LeaseId = put.Lease },
-                    put.Value);
+                    put.Value));
         }
 
         return CompactedPlaceholder(change);
@@ -53,7 +54,7 @@ internal sealed class PreviousValueReader(Func<long, ChangeParts, IChangeReader>
     public void ClearCache()
     {
         _pastValues.ClearCache();
-        (_cachedRevision, _cachedChanges) = (0, []);
+        (_cachedRevision, _cachedBytes, _cachedChanges) = (0, 0, []);
     }
 
     /// <summary>Copies a record that is a small part of its revision, or it would keep the whole revision in memory.</summary>
@@ -70,7 +71,8 @@ internal sealed class PreviousValueReader(Func<long, ChangeParts, IChangeReader>
             return false;
         _cachedChanges = ChangeCodec.Read(record.Record).Changes;
         _cachedRevision = revision;
-        _bytesRead += record.Record.Length;
+        _cachedBytes = record.Record.Length;
+        _bytesRead += _cachedBytes;
         return true;
     }
 }

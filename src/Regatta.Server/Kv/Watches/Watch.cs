@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using Regatta.Core;
+using Regatta.Server.Calls;
 using Regatta.Server.Events;
 using Regatta.Storage;
 
@@ -110,10 +111,20 @@ internal sealed partial class Watch
         }
     }
 
-    /// <summary>The bytes of a large revision that stay in memory between calls of <see cref="Next"/>, or 0. Not thread-safe.</summary>
-    public long RetainedBytes =>
-        Math.Max(_leftoverEvents is null ? 0 : _leftoverBufferBytes, _decoder.RetainedBytes) + (_previousValueReader?.CachedBytes ?? 0)
-            is > 2 * MaxBytesWithPrevious and var bytes ? bytes : 0;
+    /// <summary>
+    /// The bytes that stay in memory between calls of <see cref="Next"/>, or 0 if they need no reservation. They are those of a large
+    /// revision, or of events whose previous values take several messages. Not thread-safe.
+    /// </summary>
+    public long RetainedBytes
+    {
+        get
+        {
+            long eventBytes = Math.Max(_leftoverEvents is null ? 0 : _leftoverBufferBytes, _decoder.RetainedBytes);
+            long bytes = eventBytes + (_previousValueReader?.CachedBytes ?? 0);
+            long uncountedBytes = _previousValueReader is null ? 2 * MaxBytesWithPrevious : IReplyMemoryBudget.MaxUnreservedBytes;
+            return bytes > uncountedBytes ? bytes : 0;
+        }
+    }
 
     /// <summary>Set by <see cref="TableWatches"/> while holding its lock.</summary>
     internal bool IsClosed { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
@@ -161,6 +172,7 @@ internal sealed partial class Watch
         if (batch.Items[0].Revision > maxRevision)
         {
             _leftoverEvents = batch;
+            _previousValueReader?.ClearCache();
             lock (_gate)
                 _isProgressDue = false;
             return new WatchItem.Progress(maxRevision, Chain: null);

@@ -157,6 +157,21 @@ let tests =
                           do! watches.DisposeAsync()
                   })
 
+          testCaseTask "a watch with previous values reports the events that it keeps between two messages" (fun () ->
+              task {
+                  let table = LeaderSiteTable(Random 1, incarnation)
+                  table.WriteMany 2500
+                  let watches = TableWatches(table, Turns.WithoutScans, table.Time)
+                  let watch = watches.Watch(WatchSubscription(everything.Range, true), WatchStart(1L, 0L, Nullable()), ignore)
+                  watch.Start()
+                  let first = nonNull (watch.Next()) :?> WatchItem.Events
+                  Expect.isFalse first.IsRevisionComplete "the revision fits one message"
+                  Expect.isTrue (watch.RetainedBytes > 2500L * 80L && watch.RetainedBytes < 512L * 1024L) $"{watch.RetainedBytes} bytes"
+                  drain watch |> ignore
+                  Expect.equal watch.RetainedBytes 0L "bytes after the last message"
+                  do! watches.DisposeAsync()
+              })
+
           testCaseTask "a watch stays with the shared reader after its first event, and one that has caught up joins it at once" (fun () ->
               task {
                   let table, _ = forked Seed.current
