@@ -88,6 +88,7 @@ internal sealed partial class TableImports(
         long bytes = first.CalculateSize();
         for (ImportApplyRequest part = first; part.More && bytes <= MaxBatchBytes; bytes += part.CalculateSize())
         {
+            ThrowIfTooMany(changes.Count);
             ReserveBatch(call, bytes + ((long)changes.Count * ChangeOverheadBytes));
             part = await receive(cancellationToken);
             changes.AddRange(part.Changes);
@@ -172,11 +173,23 @@ internal sealed partial class TableImports(
         }
     }
 
+    /// <summary>Tiny changes take far more memory than their bytes, which the capped charge does not bound.</summary>
+    private void ThrowIfTooMany(int changeCount)
+    {
+        long maxCount = options.HeapBytes / 4 / ChangeOverheadBytes;
+        if (changeCount <= maxCount)
+            return;
+        throw new ServerException(
+            ErrorKind.OutOfRange,
+            $"a batch has more than {maxCount} imported changes; send fewer revisions at a time, or give the node more memory");
+    }
+
     /// <summary>Grants the leases that the table does not have yet, and verifies that the existing ones have the expected TTL.</summary>
     private static async Task GrantLeasesAsync(ServedTable table, IReadOnlyList<LeaseInfo> leases, CallDeadline deadline)
     {
-        Dictionary<long, long> ttlById =
-            table.Group.Reader.ReadLeases(withKeys: false).ToDictionary(static lease => lease.Id, static lease => lease.TtlSeconds);
+        Dictionary<long, long> ttlById = leases.Select(static lease => lease.Id).Distinct()
+            .Select(table.Group.Reader.ReadLease).OfType<TableLease>()
+            .ToDictionary(static lease => lease.Id, static lease => lease.TtlSeconds);
         if (leases.FirstOrDefault(lease => ttlById.GetValueOrDefault(lease.Id, lease.TtlSeconds) != lease.TtlSeconds) is { } mismatch)
         {
             throw ServerError.FailedPrecondition(

@@ -164,34 +164,54 @@ let private imports =
                 Expect.isGreaterThan ports.ClientConnections.ReservedBytes 5_000_000L "the bytes that are counted"
             }))
 
+/// Runs the body on a node with a heap of 64 MiB.
+let private withSmallNode (settings: (string * string) list) (body: Clients -> Task<unit>) =
+    task {
+        use scratch = new Scratch()
+        let options = Options.MemoryBudgets.ScaleToMemory(Nodes.options scratch.Path settings, 64L * mebibyte)
+
+        use! node =
+            RegattaNode.StartAsync(options, Startup.NodeEnvironment(), NullLoggerFactory.Instance, TimeProvider.System, noCancel)
+
+        use clients = new Clients(node)
+        do! body clients
+    }
+
+let private tinyChanges =
+    Nodes.test "an imported batch is refused if the objects of its changes would take a quarter of the heap" (fun () ->
+        withSmallNode [] (fun clients ->
+            task {
+                use call = Regatta.Protocol.V1Ext.Import.ImportClient(clients.Invoker).Apply()
+                let part = Regatta.Protocol.V1Ext.ImportApplyRequest(Table = "t", More = true)
+                part.Changes.AddRange(Seq.replicate 4096 (Regatta.Protocol.V1Ext.ImportedKey()))
+
+                for _ in 1..16 do
+                    do! call.RequestStream.WriteAsync part
+                    let! wantsMore = call.ResponseStream.MoveNext noCancel
+                    Expect.isTrue wantsMore "the node asks for the next part"
+
+                do! call.RequestStream.WriteAsync part
+                let! status = Status.ofCall (call.ResponseStream.MoveNext noCancel)
+                Expect.stringContains status.Detail "more than 65536 imported changes" "the refusal"
+            }))
+
 let private transactions =
     Nodes.test "the ranges of an etcd transaction share the limit of one answer, also at past revisions" (fun () ->
-        task {
-            use scratch = new Scratch()
+        withSmallNode [ "tables.names", "t"; "etcd.listen", "0=t" ] (fun clients ->
+            task {
+                let kv, key = KV.KVClient clients.Etcd, Bytes.text "k"
+                let! put = kv.PutAsync(PutRequest(Key = key, Value = Bytes.ofLength 1_000_000))
 
-            let options =
-                Options.MemoryBudgets.ScaleToMemory(
-                    Nodes.options scratch.Path [ "tables.names", "t"; "etcd.listen", "0=t" ],
-                    64L * mebibyte
-                )
+                for revision in [ 0L; put.Header.Revision ] do
+                    for count, expected in [ 8, StatusCode.OK; 9, StatusCode.ResourceExhausted ] do
+                        let txn = TxnRequest()
+                        txn.Success.AddRange(Seq.replicate count (RequestOp(RequestRange = RangeRequest(Key = key, Revision = revision))))
+                        let! status = Status.ofCall (kv.TxnAsync(txn).ResponseAsync)
+                        Expect.equal status.StatusCode expected $"{count} values at revision {revision}"
 
-            use! node =
-                RegattaNode.StartAsync(options, Startup.NodeEnvironment(), NullLoggerFactory.Instance, TimeProvider.System, noCancel)
-
-            use clients = new Clients(node)
-            let kv, key = KV.KVClient clients.Etcd, Bytes.text "k"
-            let! put = kv.PutAsync(PutRequest(Key = key, Value = Bytes.ofLength 1_000_000))
-
-            for revision in [ 0L; put.Header.Revision ] do
-                for count, expected in [ 8, StatusCode.OK; 9, StatusCode.ResourceExhausted ] do
-                    let txn = TxnRequest()
-                    txn.Success.AddRange(Seq.replicate count (RequestOp(RequestRange = RangeRequest(Key = key, Revision = revision))))
-                    let! status = Status.ofCall (kv.TxnAsync(txn).ResponseAsync)
-                    Expect.equal status.StatusCode expected $"{count} values at revision {revision}"
-
-                let! _ = kv.DeleteRangeAsync(DeleteRangeRequest(Key = key))
-                ()
-        })
+                    let! _ = kv.DeleteRangeAsync(DeleteRangeRequest(Key = key))
+                    ()
+            }))
 
 let private json =
     Nodes.test "compact JSON keeps the spaces within strings" (fun () ->
@@ -205,4 +225,4 @@ let private json =
         })
 
 let tests =
-    testList "memory under load" [ renewals; waiting; buffers; reads; backlog; revisions; imports; transactions; json ]
+    testList "memory under load" [ renewals; waiting; buffers; reads; backlog; revisions; imports; tinyChanges; transactions; json ]
