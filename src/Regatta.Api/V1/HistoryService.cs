@@ -50,7 +50,7 @@ internal sealed class HistoryService(TableHistory history, KeyReverts keys, Hist
     public override async Task Key(
         KeyHistoryRequest request, IServerStreamWriter<KeyHistoryResponse> responseStream, ServerCallContext context)
     {
-        await foreach (var page in history.ReadKeyHistoryAsync(IncomingGrpcCall.Of(context), request.Table, request.Key.Memory))
+        await foreach (var page in history.ReadKeyHistoryAsync(IncomingGrpcCall.Of(context), request.Table, request.Key.Memory, since: 0))
         {
             KeyHistoryResponse reply = new();
             reply.Changes.AddRange(page.Select(static entry => new Protocol.V1Ext.KeyChange

@@ -3,11 +3,20 @@ using Regatta.Core.Changes;
 
 namespace Regatta.Core.Queries;
 
-/// <summary>Searches the changelog for all changes to the given key. Not thread-safe.</summary>
-/// <param name="from">The first revision to search. If it was compacted, the search starts at the oldest remaining one.</param>
-public sealed class KeyHistorySearch(ITableReader table, ReadOnlyMemory<byte> key, long from)
+/// <summary>
+/// Searches the changelog for the changes to the given key. It reads the revisions of the key's <see cref="KeyVersionChain"/>, and scans
+/// only those before the chain. Not thread-safe.
+/// </summary>
+/// <param name="since">The search may leave out the changes before the last one that is at or before this revision.</param>
+public sealed class KeyHistorySearch(ITableReader table, ReadOnlyMemory<byte> key, long since)
 {
-    private IChangeReader _changes = table.OpenChanges(from, ChangeParts.All);
+    private readonly KeyVersionChain _chain = new(table, key, since);
+    private bool _isChainKnown;
+
+    // Reads the revisions up to _lastRevision: first those of the scan, then each of the chain. Null in between.
+    private IChangeReader? _changes;
+    private long _lastRevision;
+    private bool _isScanning;
 
     /// <summary>The key's last change in the revision being read, or null if none was found yet.</summary>
     private KeyChange? _lastChange;
@@ -19,23 +28,62 @@ public sealed class KeyHistorySearch(ITableReader table, ReadOnlyMemory<byte> ke
     private ReadOnlyMemory<byte> _revisionMainRecord;
 
     /// <param name="results">Receives the key's changes, oldest first, and at most one per revision.</param>
-    /// <returns>False if the end of the changelog was reached.</returns>
+    /// <returns>False if the search has ended.</returns>
     /// <exception cref="TableClosedException">The table was closed.</exception>
     public bool TrySearchMore(int maxBytes, ICollection<KeyChange> results)
     {
-        switch (_changes.Read(maxBytes))
+        if (!_isChainKnown)
         {
-            case ChangelogRead.Compacted compacted:
-                _changes = table.OpenChanges(compacted.OldestRevision, ChangeParts.All);
-                return true;
-            case ChangelogRead.Records { Items: var records }:
-                foreach (StoredChange record in records)
-                    ProcessRecord(record, results);
-                return true;
-            default:
-                FinishRevision(results);
-                return false;
+            FollowChain();
+            return true;
         }
+
+        if (_changes is null)
+        {
+            if (!_chain.Revisions.TryPop(out _lastRevision))
+                return false;
+            _changes = table.OpenChanges(_lastRevision, ChangeParts.All);
+            _isScanning = false;
+        }
+
+        if (!TryProcess(_changes.Read(_isScanning ? maxBytes : 1), results))
+        {
+            FinishRevision(results);
+            _changes = null;
+        }
+
+        return true;
+    }
+
+    private void FollowChain()
+    {
+        _isChainKnown = !_chain.TryFollow();
+        if (!_isChainKnown || _chain.LastUnsearchedRevision == 0)
+            return;
+        _changes = table.OpenChanges(1, ChangeParts.All);
+        _lastRevision = _chain.LastUnsearchedRevision;
+        _isScanning = true;
+    }
+
+    /// <returns>False if no record up to <see cref="_lastRevision"/> is left.</returns>
+    private bool TryProcess(ChangelogRead read, ICollection<KeyChange> results)
+    {
+        if (read is ChangelogRead.Compacted compacted)
+        {
+            _changes = table.OpenChanges(compacted.OldestRevision, ChangeParts.All);
+            return true;
+        }
+
+        if (read is not ChangelogRead.Records { Items: var records })
+            return false;
+        foreach (StoredChange record in records)
+        {
+            if (record.Revision > _lastRevision)
+                return false;
+            ProcessRecord(record, results);
+        }
+
+        return true;
     }
 
     private void ProcessRecord(in StoredChange record, ICollection<KeyChange> results)

@@ -13,9 +13,15 @@ let private describe (record: KeyRecord | null) =
     | record -> $"{text record.Value}@{record.Header.ModRevision}"
 
 let private historyOf key (table: TableUnderTest) =
-    let history, found = KeyHistorySearch(table.Store, bytes key, 1L), ResizeArray()
+    let history, found = KeyHistorySearch(table.Store, bytes key, 0L), ResizeArray()
     stepsUntil (fun () -> not (history.TrySearchMore(1, found))) |> ignore
     [ for change in found -> change.Revision, describe change.Record, Option.ofObj change.Origin ]
+
+/// The revisions that a search finds, and its steps. Each step reads at most one changelog record.
+let private searchCost since (table: TableUnderTest) =
+    let history, found = KeyHistorySearch(table.Store, bytes "k", since), ResizeArray()
+    let steps = Seq.initInfinite (fun _ -> history.TrySearchMore(1, found)) |> Seq.takeWhile id |> Seq.length
+    [ for change in found -> change.Revision ], steps
 
 let private logOf (log: RevisionSummaryReader) =
     [ while log.NextRevision > 0L do
@@ -78,6 +84,32 @@ let tests =
                   Expect.equal (historyOf "saved" table) [ 1L, "old@1", None; 6L, "new@6", None ] "the changes"
 
               Expect.equal (historyOf "save" (compacted ())) [] "another key")
+
+          testCase "a key's history costs the same however many other writes follow the key's creation" (fun () ->
+              let measure others =
+                  let between = List.replicate others (put "other" "")
+                  let table = tableAfter [ put "k" "1"; yield! between; put "k" "2"; yield! between; put "k" "3"; yield! between ]
+                  let revisions, steps = searchCost 0L table
+                  Expect.equal revisions [ 1L; int64 others + 2L; 2L * int64 others + 3L ] "the revisions"
+                  table.Memory.CompactChangelog(table.Applied.Revision - 1L)
+                  steps, snd (searchCost 0L table)
+
+              Expect.equal (measure 200) (measure 20) "steps, before and after the creation is compacted")
+
+          testCase "a search back to a given revision costs the same however many writes precede it" (fun () ->
+              let measure earlier =
+                  let table = tableAfter [ yield! List.replicate earlier (put "other" ""); yield! List.replicate earlier (put "k" "") ]
+                  let last = table.Applied.Revision
+                  let revisions, steps = searchCost (last - 1L) table
+                  Expect.equal revisions [ last - 1L; last ] "the revisions"
+                  steps
+
+              Expect.equal (measure 200) (measure 20) "steps")
+
+          testCase "a key's history has the changes before the key was created again, and each of them once" (fun () ->
+              let again = txnOf [ deleteOp (single "k"); putOp "k" "3"; putOp "k" "4" ]
+              let table = tableAfter [ put "k" "1"; delete allKeys; put "k" "2"; again; put "other" ""; put "k" "5" ]
+              Expect.equal (fst (searchCost 0L table)) [ 1L; 2L; 3L; 4L; 6L ] "the revisions")
 
           testCase "the log counts all changes of a huge revision, and names the first ones in order" (fun () ->
               let keys, table = hugeDelete ()

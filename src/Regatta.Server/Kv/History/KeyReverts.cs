@@ -54,8 +54,15 @@ internal sealed class KeyReverts(
             && reader.MayHaveDiscarded(target.Revision))
             throw ServerError.RevisionDiscarded(target.Revision, reader.Break).ToException();
 
-        KeyChange earlier = await FindVersionAsync(history.ReadKeyHistoryAsync(call, table, key), state, revision, previewRevision);
-        KeyDifference difference = new(key, read.Page!.Records.FirstOrDefault(), earlier.Record);
+        KeyRecord? current = read.Page!.Records.FirstOrDefault();
+        long since = state switch
+        {
+            DiffTarget.AtRevision chosen => chosen.Revision,
+            null when current is not null => current.Header.ModRevision - 1,
+            _ => 0,
+        };
+        KeyChange earlier = await FindVersionAsync(history.ReadKeyHistoryAsync(call, table, key, since), state, revision, previewRevision);
+        KeyDifference difference = new(key, current, earlier.Record);
         if (difference is { Differs: true, IsLeased: true })
         {
             throw new ServerException(ErrorKind.KeyLeased, difference.Current is { Header.LeaseId: not 0 }

@@ -136,13 +136,14 @@ internal sealed class TableHistory(
     /// <summary>
     /// Streams a key's changes in pages, oldest first. Each comes with an upper bound on its write time, or null if unknown.
     /// </summary>
+    /// <param name="since">The changes before the last one that is at or before this revision may be left out.</param>
     public async IAsyncEnumerable<(KeyChange Change, DateTimeOffset? Time)[]> ReadKeyHistoryAsync(
-        Call call, ByteString name, ReadOnlyMemory<byte> key)
+        Call call, ByteString name, ReadOnlyMemory<byte> key, long since)
     {
         Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, name.DecodeName(), KeyRange.Single(key)));
         ITableReader reader = (await GetFreshSourceAsync(call, tables.Get(name))).Group.Reader;
         await call.ReplyMemory.ReserveForReadAsync(call.Cancellation);
-        KeyHistorySearch history = new(reader, key, from: 1);
+        KeyHistorySearch history = new(reader, key, since);
         List<KeyChange> changes = [];
         IReadOnlyList<RevisionTime> times = reader.RevisionTimes;
         long oldest = reader.ReadChainHash(reader.Revision).OldestRevision;
