@@ -49,7 +49,8 @@ public static class ChangeCodec
     {
         ChainHash chain = ReadChainHash(record);
         var reader = new ByteReader(record[HeaderBytes..EndOfChanges(record.Span)], "Changelog record");
-        var changes = ImmutableArray.CreateBuilder<Change>();
+        // Most revisions have one change, and then the builder's array needs no copy.
+        var changes = ImmutableArray.CreateBuilder<Change>(initialCapacity: 1);
         while (reader.Remaining > 0)
             changes.Add(ReadChange(ref reader));
         return new ChangeRecord(chain, changes.DrainToImmutable());

@@ -38,15 +38,12 @@ internal sealed class RequireLeaderCheck(
 
     /// <summary>Serves a stream, and cancels it if its client requires a leader and there has been none for some time.</summary>
     /// <exception cref="ServerException">The stream was cancelled because the table has no leader.</exception>
-    public async Task ServeWhileHasLeaderAsync(
-        Call call, ByteString table, Func<CancellationToken, Task> serve, CancellationToken cancellationToken)
-    {
-        if (!call.RequiresLeader)
-        {
-            await serve(cancellationToken);
-            return;
-        }
+    public Task ServeWhileHasLeaderAsync(
+        Call call, ByteString table, Func<CancellationToken, Task> serve, CancellationToken cancellationToken) =>
+        call.RequiresLeader ? ServeUntilLeaderLossAsync(table, serve, cancellationToken) : serve(cancellationToken);
 
+    private async Task ServeUntilLeaderLossAsync(ByteString table, Func<CancellationToken, Task> serve, CancellationToken cancellationToken)
+    {
         using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         Task serving = serve(cancellation.Token);
         Task leaderLost = WaitForLeaderLossAsync(table, cancellation.Token);

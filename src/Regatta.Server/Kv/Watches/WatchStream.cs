@@ -20,10 +20,9 @@ internal sealed partial class WatchStream(WatchHub hub, Call call, IWatchConnect
     private readonly Dictionary<long, OpenWatch> _watches = [];
     private readonly SemaphoreSlim _responseSlots = new(MaxQueuedResponses);
 
-    // An unbounded channel is safe here. Each watch is queued at most once, plus once for each ring change, and at most MaxQueuedResponses
-    // replies are queued.
-    private readonly Channel<SendQueueItem> _sendQueue =
-        Channel.CreateUnbounded<SendQueueItem>(new UnboundedChannelOptions { SingleReader = true });
+    // The queue needs no limit. Each watch is queued at most once, plus once for each ring change, and at most MaxQueuedResponses replies
+    // are queued. It is a bounded channel only because that starts small: an empty unbounded one takes 2 KiB.
+    private readonly Channel<SendQueueItem> _sendQueue = Channel.CreateBounded<SendQueueItem>(int.MaxValue);
 
     private (WatchProgressBarrier Barrier, TaskCompletionSource Completion)? _pendingProgress;
 
@@ -152,9 +151,15 @@ internal sealed partial class WatchStream(WatchHub hub, Call call, IWatchConnect
         _ = readLoop.ContinueWith(
             task => _sendQueue.Writer.TryComplete(task.Exception?.InnerException), CancellationToken.None,
             TaskContinuationOptions.NotOnRanToCompletion, TaskScheduler.Default);
+        // A read that takes the token would allocate for every message, and each collection would have to visit every stream.
+        using CancellationTokenRegistration onCancelled =
+            cancellationToken.Register(() => _sendQueue.Writer.TryComplete(new OperationCanceledException(cancellationToken)));
         bool hasAllRequests = false;
-        await foreach (SendQueueItem work in _sendQueue.Reader.ReadAllAsync(cancellationToken))
+        while (await _sendQueue.Reader.WaitToReadAsync(CancellationToken.None))
         {
+            cancellationToken.ThrowIfCancellationRequested();
+            if (!_sendQueue.Reader.TryRead(out SendQueueItem work))
+                continue;
             if (work.Response is { } response)
             {
                 await client.SendAsync(response, cancellationToken);
