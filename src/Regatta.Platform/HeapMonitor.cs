@@ -10,7 +10,7 @@ public sealed class HeapMonitor
     // What a small container needs beside the heap: RocksDB, TLS, the program's pages, and a child process.
     private const long NativeReserveBytes = 112 << 20;
 
-    // The least growth between two forced collections. It exceeds the budget of the young generation.
+    // The least growth between two forced collections. It exceeds the usual budget of the young generation.
     private const long MinGrowthBetweenGcsBytes = 16 << 20;
 
     // The allocation between two checks.
