@@ -22,8 +22,16 @@ internal sealed class SocketLimitingTransport(IConnectionListenerFactory inner, 
     /// <param name="endpoint">
     /// The address to listen on, or a <see cref="HttpVersionRouter.DummyEndpoint"/>, which is already a listener and is returned unchanged.
     /// </param>
-    public async ValueTask<IConnectionListener> BindAsync(EndPoint endpoint, CancellationToken cancellationToken = default) =>
-        endpoint as IConnectionListener ?? new SocketLimitingListener(await inner.BindAsync(endpoint, cancellationToken), permits);
+    public async ValueTask<IConnectionListener> BindAsync(EndPoint endpoint, CancellationToken cancellationToken = default)
+    {
+        if (endpoint is IConnectionListener bound)
+            return bound;
+        IConnectionListener listener = await inner.BindAsync(endpoint, cancellationToken);
+        // A quiet port holds a permit while it waits. Add that one, or many such ports would leave none for a connection beyond the limit.
+        // Only that connection displaces a silent one.
+        permits.Release();
+        return new SocketLimitingListener(listener, permits);
+    }
 
     /// <summary>
     /// Enables TCP keep-alive. HTTP/1.1 has no pings, so an idle watch from a dead host would otherwise hold its socket forever.

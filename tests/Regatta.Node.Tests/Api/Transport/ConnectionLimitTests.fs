@@ -155,6 +155,25 @@ let private gate () =
         let budgets = PortBudgets(nonNull (OptionCatalog.Apply(options, settings).Options))
         Expect.isLessThanOrEqual (sockets budgets.Clients + sockets budgets.Replication) (options.OpenFiles.MaxConnections + 48) "sockets"
 
+let private quietPorts () =
+    let quiet =
+        { new IConnectionListener with
+            member _.EndPoint = Net.IPEndPoint(0L, 0)
+            member _.AcceptAsync _ = ValueTask<ConnectionContext | null>(TaskCompletionSource<ConnectionContext | null>().Task)
+            member _.UnbindAsync _ = ValueTask.CompletedTask
+            member _.DisposeAsync() = ValueTask.CompletedTask }
+
+    let sockets =
+        { new IConnectionListenerFactory with
+            member _.BindAsync(_, _) = ValueTask<IConnectionListener> quiet }
+
+    use permits = new SemaphoreSlim(10)
+
+    for _ in 1..20 do
+        SocketLimitingTransport(sockets, permits).BindAsync(quiet.EndPoint).Result.AcceptAsync() |> ignore
+
+    Expect.equal permits.CurrentCount 10 "sockets that a busy port can open"
+
 let private fullNode (node: RunningNode) =
     task {
         use clients = new Clients(node.Node)
@@ -218,6 +237,7 @@ let tests =
           testCase "a flood of silent connections displaces only itself, and leaves room for administrators" unadmitted
           testCase "a client far above its fair share loses connections to others, and cannot take them back" fairShare
           testCase "refusing a newcomer and searching for memory cost the same among 20 watchers and among 2,000" work
+          testCase "ports that wait for a connection take no sockets from the others" quietPorts
           testCase "a node of 1 GiB with 20,000 files takes 5,000 connections, and no setting lets them take the tables' files" gate
 
           Nodes.test "a full node refuses a newcomer with the reason, serves probes and administrators, and reports it" (fun () ->
