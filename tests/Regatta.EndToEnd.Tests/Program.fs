@@ -18,6 +18,7 @@ let private tests =
             Etcd.StreamTests.tests
             Etcd.RangeStreamTests.tests
             Etcd.LeaseTests.tests
+            Etcd.OverloadTests.tests
             Etcd.HeldLockTests.tests ] ]
 
 // From the files that `dotnet test` does not compile.

@@ -38,6 +38,7 @@ let private tests =
       LockRightsTests.tests
       LockQueueTests.tests
       TtlTests.tests
+      RenewalTests.tests
       PlacementTests.tests
       PurgeTests.tests
       JoinTests.all

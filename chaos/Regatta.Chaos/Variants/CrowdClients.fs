@@ -20,12 +20,7 @@ type CrowdContext(run: RunContext) =
 
     let findings = ConcurrentQueue<string * string>()
 
-    let leaseCalls = new SemaphoreSlim 64
-
     static member Table = "crowd"
-
-    /// All nodes share this machine with the holders, whose retries would otherwise take the processors that could answer them.
-    member _.LeaseCallSlots = leaseCalls
 
     /// Set before the history break begins. Until then, no watch may end as compacted, and no lease may end early.
     member val MayHaveBroken = false with get, set
@@ -39,9 +34,7 @@ type CrowdContext(run: RunContext) =
               if name = check then finding ]
 
     interface IDisposable with
-        member _.Dispose() =
-            channels |> Array.iter _.Dispose()
-            leaseCalls.Dispose()
+        member _.Dispose() = channels |> Array.iter _.Dispose()
 
 module internal CrowdCalls =
     let table = Calls.bytes CrowdContext.Table
@@ -178,8 +171,6 @@ type LeaseHolder(crowd: CrowdContext, key: string, seed: int) =
                 do! sleep.ConfigureAwait ConfigureAwaitOptions.SuppressThrowing
 
                 if not stop.IsCancellationRequested then
-                    do! crowd.LeaseCallSlots.WaitAsync()
                     let! answer = Calls.tryCall (fun () -> keep (crowd.AnyNode rng))
-                    crowd.LeaseCallSlots.Release() |> ignore
                     delay <- if answer.IsSome && hasKey then interval else 1.0 + 4.0 * rng.NextDouble()
         }

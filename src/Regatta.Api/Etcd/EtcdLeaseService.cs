@@ -22,14 +22,26 @@ internal sealed class EtcdLeaseService(EtcdTableIdentity table, LeaseOperations 
     public override async Task<LeaseRevokeResponse> LeaseRevoke(LeaseRevokeRequest request, ServerCallContext context) =>
         new() { Header = table.CreateResponseHeader(await leases.RevokeAsync(IncomingGrpcCall.Of(context), table.Name, request.ID)) };
 
-    public override Task LeaseKeepAlive(
+    public override async Task LeaseKeepAlive(
         IAsyncStreamReader<LeaseKeepAliveRequest> requestStream, IServerStreamWriter<LeaseKeepAliveResponse> responseStream,
-        ServerCallContext context) => streams.RunAsync(context, streamToken => leases.KeepAliveAsync(
-            IncomingGrpcCall.Of(context),
-            table.Name,
-            async token => await requestStream.MoveNext(token) ? requestStream.Current.ID : null,
-            (header, id, ttl, token) => responseStream.WriteAsync(KeepAliveResponse(header, id, ttl), token),
-            streamToken));
+        ServerCallContext context)
+    {
+        ClientConnection connection = CallMemoryTracker.Of(context).Connection;
+        await connection.WaitForRenewalCallAsync(context.CancellationToken);
+        await streams.RunAsync(
+            context, token => leases.KeepAliveAsync(IncomingGrpcCall.Of(context), table.Name, ReceiveAsync, SendAsync, token));
+
+        async Task<long?> ReceiveAsync(CancellationToken token)
+        {
+            if (!await requestStream.MoveNext(token))
+                return null;
+            await connection.WaitForRenewalMessageAsync(token);
+            return requestStream.Current.ID;
+        }
+
+        Task SendAsync(ReplyHeader header, long id, long ttl, CancellationToken token) =>
+            responseStream.WriteAsync(KeepAliveResponse(header, id, ttl), token);
+    }
 
     /// <summary>Handles a keep-alive forwarded by a follower site: renews the given leases and returns their TTLs.</summary>
     public async Task<Protocol.V1Ext.EtcdReply> KeepAliveAsync(IReadOnlyList<long> ids, ServerCallContext context)

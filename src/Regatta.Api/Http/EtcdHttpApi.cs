@@ -37,7 +37,7 @@ internal sealed class EtcdHttpApi(
         RequestDelegate guardedMetrics =
             CallMemoryTracker.WithTracking(port, http => ServeMetricsAsync(http, table, port), Gateway.SendErrorAsync);
         RequestDelegate guardedProbe =
-            CallMemoryTracker.WithTracking(port, HealthCheckLimiter.Limit(http => ServeProbeAsync(http, table)), Gateway.SendErrorAsync);
+            CallMemoryTracker.WithTracking(port, HttpProbes.Limit(http => ServeProbeAsync(http, table)), Gateway.SendErrorAsync);
         return http => (HttpMethods.IsPost(http.Request.Method), http.Request.Path.Value) switch
         {
             (true, { } path) when IsGrpc(http) =>

@@ -49,8 +49,8 @@ internal static class RestServer
             // Allow a larger body, because JSON encodes bytes in base64.
             limits.MaxRequestBodySize = connections.Limits.MaxRequestBytes * 2;
         }).Build();
-        application.MapGet("/healthz", HealthCheckLimiter.Limit(context => SendTextAsync(context, StatusCodes.Status200OK, "ok\n")));
-        application.MapGet("/readyz", HealthCheckLimiter.Limit(context => handlers() is { } node
+        application.MapGet("/healthz", HttpProbes.Limit(context => SendTextAsync(context, StatusCodes.Status200OK, "ok\n")));
+        application.MapGet("/readyz", HttpProbes.Limit(context => handlers() is { } node
             ? ServeReadyAsync(context, node)
             : SendTextAsync(context, StatusCodes.Status503ServiceUnavailable, JoinLines([startupStatus()]))));
         application.MapGet("/metrics", (RequestDelegate)(context => handlers() is { } node

@@ -127,6 +127,8 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
             headers.Add(ForwardedCallHeaders.ToHeader(state));
         if (call.Caller.IsAuthenticated)
             headers.Add(ForwardedCallHeaders.ToHeader(call.Caller));
+        if (call.IsRenewal)
+            headers.Add(ForwardedCallHeaders.RenewalHeader, "true");
         if (call.TablesToken is { } token)
             headers.Add("authorization", $"Bearer {token}");
         return new CallOptions(headers, deadline, cancellationToken);

@@ -323,9 +323,15 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         if (!port.IsMemoryExhausted || connection.HasFewCalls)
             return true;
         // Only renewals of leases may use the last part, so that overload ends no lease. A flood of them stops there, too.
-        bool isRenewal = context.Request.Path.Value is "/regatta.v1ext.Leases/Renew" or "/etcdserverpb.Lease/LeaseKeepAlive";
-        return isRenewal && port.ReservedBytes <= port.Limits.MaxTotalCallMemoryBytes / 4 * 7;
+        return IsRenewal(context.Request) && port.ReservedBytes <= port.Limits.MaxTotalCallMemoryBytes / 4 * 7;
     }
+
+    private static bool IsRenewal(HttpRequest request) => request.Path.Value switch
+    {
+        "/regatta.v1ext.Leases/Renew" or "/etcdserverpb.Lease/LeaseKeepAlive" => true,
+        "/regatta.v1ext.Etcd/Call" => request.Headers.ContainsKey(ForwardedCallHeaders.RenewalHeader),
+        _ => false,
+    };
 
     private bool FitsReservation(in ReadResult read) => read.Buffer.Length <= ReservedRequestBytes;
 

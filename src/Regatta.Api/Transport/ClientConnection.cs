@@ -32,6 +32,8 @@ internal sealed class ClientConnection(ClientConnections manager, ConnectionCont
 
     private readonly Lock _gate = new();
     private readonly HashSet<CallMemoryTracker> _pendingCalls = [];
+    private readonly FloodLimiter.Account _healthChecks = new();
+    private readonly FloodLimiter.Account _renewals = new();
     private int _coveredCallCount;
     private int _startingCallCount;
     private bool _mustRequeue;
@@ -46,8 +48,6 @@ internal sealed class ClientConnection(ClientConnections manager, ConnectionCont
     public ConnectionBufferPool? Buffers { get; set; }
 
     public ReadRateCounter StagedTableReadRate { get; } = new();
-
-    public ReadRateCounter HealthCheckRate { get; } = new();
 
     public CancellationToken Closed => context.ConnectionClosed;
 
@@ -127,6 +127,21 @@ internal sealed class ClientConnection(ClientConnections manager, ConnectionCont
     public bool HasStartingCalls => Volatile.Read(ref _startingCallCount) > 0;
 
     public void MarkUsed() => _wasEverUsed = true;
+
+    /// <summary>Call this before each health check.</summary>
+    public Task WaitForHealthCheckAsync(CancellationToken cancellationToken)
+    {
+        MarkUsed();
+        return manager.HealthChecks.WaitForCallAsync(_healthChecks, cancellationToken);
+    }
+
+    /// <summary>Call this before each call that renews leases. Strangers are about to be refused, and must not take a share.</summary>
+    public Task WaitForRenewalCallAsync(CancellationToken cancellationToken) =>
+        Slot.State == ConnectionState.Admitted ? manager.Renewals.WaitForCallAsync(_renewals, cancellationToken) : Task.CompletedTask;
+
+    /// <summary>Call this for each message of a stream of renewals.</summary>
+    public Task WaitForRenewalMessageAsync(CancellationToken cancellationToken) =>
+        Slot.State == ConnectionState.Admitted ? manager.Renewals.WaitForMessageAsync(_renewals, cancellationToken) : Task.CompletedTask;
 
     public void OnCallStarting() => Interlocked.Increment(ref _startingCallCount);
 

@@ -17,6 +17,9 @@ namespace Regatta.Api.Transport;
 /// </remarks>
 internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvider time, ILogger<ClientConnections> logger)
 {
+    private const int HealthChecksPerSecond = 1000;
+    private const int RenewalsPerSecondAndProcessor = 2500;
+
     // When memory is low, we may close a connection if one of its calls has held memory for this long. On a usable network link, a message
     // never stalls for this long.
     private static readonly TimeSpan MemoryHoldTimeout = TimeSpan.FromSeconds(1);
@@ -53,7 +56,9 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
     /// <summary>Limits the number of connections. Set it to share the limit of another port.</summary>
     public ConnectionLimiter Limiter { get; init; } = new(limits.MaxConnections, time, logger);
 
-    public HealthCheckLimiter HealthChecks { get; } = new(time);
+    public FloodLimiter HealthChecks { get; } = new(HealthChecksPerSecond, time);
+
+    public FloodLimiter Renewals { get; } = new(RenewalsPerSecondAndProcessor * Math.Max(2, Environment.ProcessorCount), time);
 
     public LargeReadLimiter LargeReads { get; } = new(time);
 

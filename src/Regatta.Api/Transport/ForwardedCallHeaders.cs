@@ -36,6 +36,9 @@ internal static class ForwardedCallHeaders
     /// <summary>The header in which a client names the site that it wants to change: the site's id in base64.</summary>
     public const string ExpectedSiteHeader = "regatta-expected-site";
 
+    /// <summary>Marks a forwarded call as a renewal of leases, so that a port without memory can admit it before reading it.</summary>
+    public const string RenewalHeader = "regatta-renewal";
+
     // The header that identifies the original client of a forwarded call. It is binary, because names can contain any character. It is
     // trusted only on the replication port.
     private const string OriginalCallerHeader = "regatta-caller-bin";
@@ -54,14 +57,14 @@ internal static class ForwardedCallHeaders
     private const string RelayPathHeader = "regatta-sites-bin";
     private const int MaxRelayPathChars = 2048;
 
-    public static Metadata.Entry ToHeader(Caller caller) => new(OriginalCallerHeader, Encoding.UTF8.GetBytes(FormatCaller(caller)));
+    public static Metadata.Entry ToHeader(Caller caller) => new(OriginalCallerHeader, Encoding.UTF8.GetBytes(caller.JoinNames()));
 
     public static Metadata.Entry ToHeader(FollowerPosition state) =>
         new(ReplicatedPositionHeader, string.Create(
             CultureInfo.InvariantCulture, $"{state.Incarnation}.{state.Revision}.{state.Chain.Value:x}"));
 
     public static Metadata.Entry ToRelayPathHeader(IEnumerable<Caller> sites) =>
-        new(RelayPathHeader, Encoding.UTF8.GetBytes(string.Concat(sites.Select(static site => FormatCaller(site) + '\n'))));
+        new(RelayPathHeader, Encoding.UTF8.GetBytes(string.Concat(sites.Select(static site => site.JoinNames() + '\n'))));
 
     public static Metadata.Entry ToHeader(CallRelayOptions relay) => new(RelayHeader, string.Create(
         CultureInfo.InvariantCulture,
@@ -116,8 +119,6 @@ internal static class ForwardedCallHeaders
                 $"the header {ReplicatedPositionHeader} is malformed (\"{values}\"); it is only for calls between sites, "
                     + "so clients should leave it out").ToException();
     }
-
-    private static string FormatCaller(Caller caller) => string.Join('\0', [caller.Name, .. caller.Groups]);
 
     private static Caller ParseCaller(string text)
     {

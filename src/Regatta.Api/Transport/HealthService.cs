@@ -24,8 +24,7 @@ internal sealed class HealthService(NodeReadiness readiness, HealthRequestHandle
 
     public override async Task<HealthCheckResponse> Check(HealthCheckRequest request, ServerCallContext context)
     {
-        ClientConnection connection = CallMemoryTracker.Of(context).Connection;
-        await connection.Owner.HealthChecks.WaitAsync(connection, context.CancellationToken);
+        await CallMemoryTracker.Of(context).Connection.WaitForHealthCheckAsync(context.CancellationToken);
         HealthCheckResponse.Types.ServingStatus status = GetStatus(request.Service, isPoll: false);
         if (check.GetLagScore(IncomingGrpcCall.Of(context), request.Service) is { } lag)
             context.ResponseTrailers.Add(
@@ -39,6 +38,7 @@ internal sealed class HealthService(NodeReadiness readiness, HealthRequestHandle
         HealthCheckRequest request, IServerStreamWriter<HealthCheckResponse> responseStream, ServerCallContext context)
     {
         CancellationToken cancellationToken = context.CancellationToken;
+        await CallMemoryTracker.Of(context).Connection.WaitForHealthCheckAsync(cancellationToken);
         using PeriodicTimer timer = new(PollInterval, time);
         HealthCheckResponse.Types.ServingStatus? lastStatus = null;
         do

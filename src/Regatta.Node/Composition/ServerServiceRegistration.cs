@@ -192,6 +192,8 @@ internal static class ServerServiceRegistration
         .Add<QuotaCheck>().Add<QuotaCache>().Add<QuotaAdmin>().Add<TableSizeMonitor>().Add<WriteRateLimiter>()
         .Add<ReadPipeline>().Add<LocalReads>().Add<SortedReads>().Add<TxnWorkLimiter>().Add<ReplyMemoryReserver>().Add<WatchHub>()
         .Add<PagedKeyListings>().Add<LongPollReads>().Add<ConditionalWrites>().Add<RingAlias>().Add<RingReadRouter>()
+        .Add<LessorClient>()
+        .Add<RenewalBatcher>()
         .Add<LeaseOperations>().Add<Lessor>().Add<LockAndElectionQueue>().Add<TableHistory>().Add<TableDiffer>()
         .Add<KeyReverts>().Add<RevisionLogPager>().Add<GoRegattaReadBarrier>()
         .AddSingleton(static provider => ReadScheduler.ForThisMachine(provider.GetRequiredService<ServerOptions>().HeapBytes / 12))

@@ -94,10 +94,10 @@ internal sealed class CallDeadline : IDisposable
             _expiryTimer.Change(timeout, Timeout.InfiniteTimeSpan);
     }
 
-    internal void Start(CancellationToken stopping)
+    internal void Start(DateTime expiresAt, CancellationToken stopping)
     {
         _callerRegistration = stopping.UnsafeRegister(static state => ((CallDeadline)state!).OnCallerCancelled(), this);
-        ExpiresAt = DateTime.MaxValue;
+        ExpiresAt = expiresAt;
     }
 
     private static TimeSpan SubtractMargin(TimeSpan remaining) =>

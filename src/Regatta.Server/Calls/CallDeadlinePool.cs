@@ -35,10 +35,14 @@ internal sealed class CallDeadlinePool(TimeSpan defaultDeadline, TimeProvider ti
     public CallDeadline Start(Call call, TimeSpan defaultTimeout) =>
         Start(call, call.IsCleaningUp ? DateTime.MaxValue : call.Deadline, defaultTimeout);
 
-    public CallDeadline StartUnlimited(CancellationToken stopping)
+    public CallDeadline StartUnlimited(CancellationToken stopping) => StartShared(DateTime.MaxValue, stopping);
+
+    /// <summary>Starts the deadline of a request that several calls share. It has no timer: only the token cancels it.</summary>
+    /// <param name="expiresAt">The deadline in UTC that the request's receiver is given.</param>
+    public CallDeadline StartShared(DateTime expiresAt, CancellationToken cancellationToken)
     {
         CallDeadline deadline = new(this);
-        deadline.Start(stopping);
+        deadline.Start(expiresAt, cancellationToken);
         return deadline;
     }
 

@@ -72,6 +72,9 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
 
     public bool HasName(string name) => Name == name || Groups.Contains(name);
 
+    /// <summary>The name and the groups, separated by NUL. That is all that another site learns of a forwarded call's client.</summary>
+    public string JoinNames() => string.Join('\0', [Name, .. Groups]);
+
     public override string ToString() =>
         Name.Length > 0 ? $"'{Name}'" : IsAuthenticated ? $"a member of '{Groups[0]}'" : "an unknown caller";
 }

@@ -1,14 +1,12 @@
 using System.Threading.Channels;
 using Google.Protobuf;
 using Regatta.Core;
-using Regatta.Protocol.Peer;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Writes;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
-using Regatta.Server.Sites.Members;
 using Regatta.Server.Sites.Routing;
 
 namespace Regatta.Server.Kv.Leases;
@@ -19,8 +17,8 @@ namespace Regatta.Server.Kv.Leases;
 /// </summary>
 internal sealed class LeaseOperations(
     Authorizer access, WritePipeline writes, SessionConsistency sessions, LeaderSiteRouter router, ILeaderSiteForwarder leaderSite,
-    Lessor lessor, PeerRpcClient rpc, ServedTables tables, SiteLeadership leadership, WriteGate gate, LeaseAuthorizer leaseAccess,
-    RequireLeaderCheck leaders, ReadOnlyCheck readOnly, LeaderChangeNotifier elections, ServerOptions options, TimeProvider time)
+    LessorClient lessor, RenewalBatcher batcher, ServedTables tables, SiteLeadership leadership, WriteGate gate,
+    LeaseAuthorizer leaseAccess, RequireLeaderCheck leaders, ReadOnlyCheck readOnly, ServerOptions options, TimeProvider time)
 {
     /// <summary>The minimum TTL in seconds, as in etcd. A shorter lease could expire during a leader election.</summary>
     private const long MinTtlSeconds = 2;
@@ -29,9 +27,6 @@ internal sealed class LeaseOperations(
 
     /// <summary>Maximum number of renewals from one stream that are batched into one request to the table's leader.</summary>
     private const int MaxRenewalBatch = 8192;
-
-    private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(1);
-    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
 
     /// <param name="id">The lease id, or 0 to choose a random id.</param>
     /// <param name="ttl">The TTL in seconds. Values below 2 are raised to 2.</param>
@@ -100,10 +95,9 @@ internal sealed class LeaseOperations(
                     await leaseAccess.GetRenewableAsync(call, served, ids, Lessor.MaxRenewalApplyWait, deadline);
                 using CancellationTokenSource cancellation =
                     CancellationTokenSource.CreateLinkedTokenSource(deadline.Token, cancellationToken);
-                TimeSpan[] remaining = await GetRemainingAsync(served, allowed, renews: true, cancellation.Token);
-                return new LeaseRenewals(served.Header(), [.. remaining.Select(static ttl => (long)Math.Ceiling(ttl.TotalSeconds))]);
+                return await lessor.RenewAsync(served, allowed, deadline.ExpiresAt, cancellation.Token);
             },
-            (forwarded, deadline) => leaderSite.RenewLeasesAsync(forwarded, ids, deadline));
+            (forwarded, deadline) => ForwardRenewalsAsync(forwarded, ids, deadline));
         // Subtract the duration of the call, because the client counts the TTL from when it receives the reply.
         long elapsedSeconds = call.IsFromSite ? 0 : (long)time.GetElapsedTime(startedAt).TotalSeconds;
         return renewals with { Ttls = [.. renewals.Ttls.Select(ttl => ttl == 0 ? 0 : Math.Max(1, ttl - elapsedSeconds))] };
@@ -148,7 +142,7 @@ internal sealed class LeaseOperations(
         async (served, deadline) =>
         {
             await leaseAccess.AuthorizeAsync(call, served, AccessRights.Read, [id], deadline);
-            TimeSpan remaining = (await GetRemainingAsync(served, [id], renews: false, deadline.Token))[0];
+            TimeSpan remaining = await lessor.GetRemainingAsync(served, id, deadline.Token);
             // The remaining time came from the table's leader. This node can lag, so catch up before reading the lease locally.
             await served.Group.ReadBarrierOrThrowAsync(deadline);
             if (remaining == TimeSpan.Zero || served.Group.Reader.ReadLease(id) is not { } stored)
@@ -169,6 +163,25 @@ internal sealed class LeaseOperations(
             return new LeaseList(served.Header(), [.. leases.Select(static lease => lease.Id)]);
         },
         leaderSite.ListLeasesAsync);
+
+    private async Task<LeaseRenewals> ForwardRenewalsAsync(ForwardedCall call, IReadOnlyList<long> ids, CallDeadline deadline)
+    {
+        // This node has checked the session. The leader site need not: it renews no lease from before a history break.
+        ForwardedCall shared = call with { IgnoresSession = true, IsRenewal = true };
+        bool needsNoWrite = tables.Find(call.Table) is { Group.UnavailableReason: null } table
+            && LeaseTimers.NeedNoWrite(table.Group.Reader, ids);
+        RenewalRoute route = new(call.Table.DecodeName(), GroupId: 0, call.Caller.JoinNames(), needsNoWrite);
+        try
+        {
+            return await batcher.RenewAsync(
+                route, ids, (batch, batchDeadline) => leaderSite.RenewLeasesAsync(shared, batch, batchDeadline), deadline.ExpiresAt,
+                deadline.Token);
+        }
+        catch (Exception e) when (e is OperationCanceledException or ServerException && deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.ExpiredError($"the leader site did not answer in time; {RaftErrors.LocalReadsHint}");
+        }
+    }
 
     private async Task TryRevokeAsync(Call call, ByteString table, long id)
     {
@@ -230,36 +243,5 @@ internal sealed class LeaseOperations(
                 return await runLocally(served, deadline);
             },
             deadline => forward(router.PrepareForwardedCall(call, table), deadline));
-    }
-
-    /// <summary>Asks the table's Raft leader, retrying until the deadline.</summary>
-    private async Task<TimeSpan[]> GetRemainingAsync(ServedTable table, IReadOnlyList<long> ids, bool renews, CancellationToken deadline)
-    {
-        NodeRequest request = new()
-        {
-            LeaseTime = new() { Table = ByteString.CopyFromUtf8(table.Name), Ids = { ids }, Renews = renews },
-        };
-        try
-        {
-            while (true)
-            {
-                ChangeWaiter waiter = new();
-                waiter.Register(elections.Changed, leadership.Changed);
-                long leader = table.Group.LeaderNodeId;
-                if (leader == options.RaftNodeId && await lessor.GetRemainingTtlsAsync(table, ids, renews, deadline) is { } remaining)
-                    return remaining;
-                if (leader != options.RaftNodeId && leader != 0
-                    && await rpc.TryCallAsync(leader, request, PeerTimeout, deadline) is { LeaseTime: { } response })
-                    return [.. response.LeftMs.Select(static ms => TimeSpan.FromMilliseconds(ms))];
-                await waiter.WaitAsync(leader == 0 ? ChangeWaiter.FallbackPollInterval : RetryDelay, time, deadline);
-                deadline.ThrowIfCancellationRequested();
-                // Stop retrying if this site is no longer the leader site, because no node here could answer.
-                gate.ThrowUnlessWritable(table);
-            }
-        }
-        catch (OperationCanceledException) when (deadline.IsCancellationRequested)
-        {
-            throw ServerError.NoLeader.ToException();
-        }
     }
 }

@@ -51,6 +51,12 @@ internal sealed partial class LeaseTimers
 
     private long Now => _clockAtStart + (long)_time.GetElapsedTime(_startedAt).TotalMilliseconds;
 
+    /// <summary>
+    /// Whether renewing these leases waits for no write, as far as this reader knows. They all exist, and are too short for a checkpoint.
+    /// </summary>
+    public static bool NeedNoWrite(ITableReader reader, IReadOnlyList<long> ids) =>
+        ids.All(id => reader.ReadLease(id) is { TtlSeconds: <= ReconnectMs / 1000 });
+
     /// <summary>Starts the timers of new leases, and drops those of removed leases.</summary>
     public void Sync()
     {

@@ -33,10 +33,10 @@ internal sealed partial class Lessor(
     private static readonly TimeSpan ExpiryCheckInterval = TimeSpan.FromMilliseconds(200);
 
     /// <summary>
-    /// If the process was paused for longer than this, all leases are extended, because renewals that were sent in time might still be
-    /// unread.
+    /// If a check is later than this, the process was paused or its thread pool is overloaded. Renewals that were sent in time might still
+    /// be waiting as well, so the time since the previous check does not count.
     /// </summary>
-    private static readonly TimeSpan ProcessPauseThreshold = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan MaxCheckDelay = TimeSpan.FromMilliseconds(200);
 
     private readonly Lock _gate = new();
     private readonly ConcurrentDictionary<long, TimedTable> _timedByGroup = new();
@@ -58,7 +58,8 @@ internal sealed partial class Lessor(
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (_timedByGroup.IsEmpty && HasFewTablesAndNoLeases())
                 continue;
-            if (time.GetElapsedTime(sleptAt) is var slept && slept > ProcessPauseThreshold)
+            TimeSpan slept = time.GetElapsedTime(sleptAt);
+            if (slept > ExpiryCheckInterval + MaxCheckDelay)
             {
                 foreach (TimedTable timed in _timedByGroup.Values)
                     timed.Timers.ExtendAll(slept);

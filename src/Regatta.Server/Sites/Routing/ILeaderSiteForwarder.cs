@@ -19,6 +19,9 @@ internal sealed record ForwardedCall(Call ClientCall, ByteString Table, Guid His
 {
     public bool IsToGoRegatta { get; init; }
 
+    /// <summary>Whether the call renews leases. It may then use the memory that the leader site keeps for renewals.</summary>
+    public bool IsRenewal { get; init; }
+
     /// <summary>
     /// Whether to skip the session checks. Set for calls, such as table administration, that do not read or write the data that the session
     /// tracks.

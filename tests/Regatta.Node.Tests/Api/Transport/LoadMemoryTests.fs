@@ -44,17 +44,21 @@ let private renewals =
         let pending = TaskCompletionSource()
         let serve = CallMemoryTracker.WithTracking(null, (fun _ -> pending.Task), (fun _ _ -> Task.CompletedTask))
 
-        let admitted (count: int) (service: Google.Protobuf.Reflection.ServiceDescriptor) (name: string) =
+        let admittedWith (headers: string list) (count: int) (service: Google.Protobuf.Reflection.ServiceDescriptor) (name: string) =
             let isAdmitted _ =
                 let http = Microsoft.AspNetCore.Http.DefaultHttpContext()
                 http.Features.Set connection
                 http.Request.Path <- Microsoft.AspNetCore.Http.PathString $"/{service.FullName}/{service.FindMethodByName(name).Name}"
+                headers |> List.iter (fun header -> http.Request.Headers[header] <- "true")
                 not (serve.Invoke http).IsCompleted
 
             Seq.init count isAdmitted |> Seq.filter id |> Seq.length
 
+        let admitted, forwarded = admittedWith [], Regatta.Protocol.V1Ext.Etcd.Descriptor
         port.ForceReserve(12L * mebibyte + 1L)
         Expect.isLessThan (admitted 20 KV.Descriptor "Put") 20 "puts"
+        Expect.equal (admitted 20 forwarded "Call") 0 "forwarded writes"
+        Expect.equal (admittedWith [ ForwardedCallHeaders.RenewalHeader ] 20 forwarded "Call") 20 "forwarded renewals"
         Expect.equal (admitted 20 Lease.Descriptor "LeaseKeepAlive") 20 "renewals of etcd's API"
         Expect.isTrue (List.contains (admitted 1000 Regatta.Protocol.V1Ext.Leases.Descriptor "Renew") [ 50..200 ]) "a flood of renewals"
         pending.SetResult())

@@ -28,11 +28,11 @@ let private slowWrites (node: RunningNode) =
 let private healthChecks () =
     let port = ClientConnections(ListenerLimits(10, 1L <<< 20, 10, 1000L), FakeTimeProvider(), NullLogger<_>.Instance)
     let connect () = ClientConnection(port, new DefaultConnectionContext())
-    let isAnswered connection = port.HealthChecks.WaitAsync(connection, CancellationToken.None).IsCompleted
-    let flooder = connect ()
-    let answered = [ for _ in 1..3000 -> isAnswered flooder ] |> List.filter id
-    Expect.hasLength answered 1000 "the flood's checks that are answered at once"
-    Expect.isTrue (isAnswered (connect ())) "another connection's check is answered at once"
+    let isAnswered (connection: ClientConnection) = connection.WaitForHealthCheckAsync(CancellationToken.None).IsCompleted
+    let countAnswered connection = [ for _ in 1..300 -> isAnswered connection ] |> List.filter id |> List.length
+    Expect.equal (countAnswered (connect ())) 100 "the flood's checks that are answered in a tenth of a second"
+    Expect.equal (countAnswered (connect ())) 50 "those of a second busy connection, which gets half as many"
+    Expect.isTrue (isAnswered (connect ())) "a quiet connection's check is answered at once"
 
 let tests =
     testList
