@@ -14,7 +14,7 @@ internal sealed class FloodLimiter(int callsPerSecond, TimeProvider time)
 
     // A call takes more processor time than a message of an open stream.
     private const int MessageCost = 1;
-    private const int CallCost = 4;
+    private const int CallCost = 10;
 
     // A connection that spends more than this in a window is busy.
     private const int QuietCost = 2 * CallCost;

@@ -152,7 +152,7 @@ let private flood =
         task {
             let! leader = fleet.Leader()
             do! grant leader 1L 100L
-            let perWindow = 1000 * max 2 Environment.ProcessorCount
+            let perWindow = 2500 * max 2 Environment.ProcessorCount
             use stream = Etcd.Lease.LeaseClient(leader.Etcd).LeaseKeepAlive(withTestTimeout ())
             let answered = ref 0
 
