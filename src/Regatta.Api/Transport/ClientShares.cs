@@ -41,7 +41,7 @@ internal sealed class ClientShares(int maxConnections)
         int clientCount = _connectionsByClient.Count + (ownCount == 0 ? 1 : 0);
         int share = Math.Max(1, maxConnections / clientCount);
         (int largestCount, string largest) = _clientsByCount.Max;
-        bool isFarAbove = largestCount > (share * 3 / 2) + ToleratedExcess;
+        bool isFarAbove = largestCount > Math.Max(share * 3 / 2, share + ToleratedExcess);
         return isFarAbove && ownCount < share ? _connectionsByClient[largest].Last!.Value : null;
     }
 }

@@ -115,12 +115,17 @@ let private unadmitted () =
 let private fairShare () =
     let port = Port 100
     let watchers = port.Fill "hog"
-    let others = [ for _ in 1..21 -> port.Watch "other" ]
-    Expect.equal (countClosed watchers) 21 "connections that the hog has lost"
+    let others = [ for _ in 1..25 -> port.Watch "other" ]
+    Expect.equal (countClosed watchers) 25 "connections that the hog has lost"
     Expect.isFalse (port.Admits "other") "the hog is still far above its share"
     Expect.isFalse (port.Admits "hog") "the hog takes a connection back"
     Expect.isTrue (port.Admits "third") "a third client lowers the share"
     Expect.equal (countClosed others) 0 "connections that the other client has lost"
+
+let private smallShare () =
+    let port = Port 8
+    port.Fill "app" |> ignore
+    Expect.isFalse (port.Admits "other") "a client that is four connections above its share loses one"
 
 let private work () =
     let measure limit =
@@ -192,7 +197,8 @@ let private fullNode (node: RunningNode) =
         let! _ = access.GrantAsync(AccessRule(Who = "app", Tables = "t", Read = true), root)
         let! app = identify "app" root
         let connections = node.Clients :: [ for _ in 2..8 -> new Clients(node.Node) ]
-        let watches = connections |> List.map _.Kv.Watch(app)
+        // Two names, so that none is far above its share.
+        let watches = connections |> List.mapi (fun index connection -> connection.Kv.Watch(if index < 5 then root else app))
 
         for watch in watches do
             do!
@@ -236,6 +242,7 @@ let tests =
           testCase "a connection whose call has not yet given up its thread is not idle" blockedCall
           testCase "a flood of silent connections displaces only itself, and leaves room for administrators" unadmitted
           testCase "a client far above its fair share loses connections to others, and cannot take them back" fairShare
+          testCase "a client with twice a small share keeps its connections" smallShare
           testCase "refusing a newcomer and searching for memory cost the same among 20 watchers and among 2,000" work
           testCase "ports that wait for a connection take no sockets from the others" quietPorts
           testCase "a node of 1 GiB with 20,000 files takes 5,000 connections, and no setting lets them take the tables' files" gate
