@@ -6,7 +6,7 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>Logs slow reads and writes at a bounded rate, with their keys but never their values. Thread-safe.</summary>
+/// <summary>Logs slow reads, writes and lease calls at a bounded rate, with their keys but never their values. Thread-safe.</summary>
 /// <remarks>See docs/design/decisions/0104.</remarks>
 internal sealed partial class SlowRequestLog(TimeProvider time, ILogger<SlowRequestLog> logger)
 {

@@ -22,8 +22,10 @@ internal sealed class LeaseService(LeaseOperations leases, LockAndElectionQueue 
 
     public override async Task<LeaseInfo> Renew(LeaseRequest request, ServerCallContext context)
     {
-        await CallMemoryTracker.Of(context).Connection.WaitForRenewalCallAsync(context.CancellationToken);
-        LeaseRenewals renewals = await leases.RenewAsync(IncomingGrpcCall.Of(context), request.Table, [request.Id]);
+        IncomingGrpcCall call = IncomingGrpcCall.Of(context);
+        call.BeginStage(CallStage.Lease);
+        await call.ReplyMemory.Connection.WaitForRenewalCallAsync(context.CancellationToken);
+        LeaseRenewals renewals = await leases.RenewAsync(call, request.Table, [request.Id]);
         return ToLeaseInfo(request.Id, new LeaseTtlResult(renewals.Header, renewals.Ttls[0], renewals.Ttls[0], []));
     }
 

@@ -119,7 +119,7 @@ internal abstract class Call
     /// <summary>Whether the call makes all its checks, but must change nothing.</summary>
     public bool IsDryRun { get; private set; }
 
-    /// <summary>The table of the call's latest read or write, or null if it has made none.</summary>
+    /// <summary>The table of the call's latest read, write or lease call, or null if it has made none.</summary>
     public ByteString? Table { get; private set; }
 
     /// <summary>The first keys that the call's latest read or write names, or null if there are none.</summary>
@@ -137,6 +137,13 @@ internal abstract class Call
     {
         (Table, _operation) = (table, command);
         BeginStage(CallStage.Admission);
+    }
+
+    /// <summary>Records an authorized renewal or read of leases, for the log of slow requests.</summary>
+    public void BeginLeaseCall(ByteString table)
+    {
+        Table = table;
+        BeginStage(CallStage.Lease);
     }
 
     /// <summary>Records what the call does or waits for from now on, for the log of slow requests.</summary>

@@ -21,6 +21,9 @@ internal enum CallStage
     /// <summary>Waiting for the revision of the leader site's reply to reach this node.</summary>
     Replication,
 
+    /// <summary>Renewing or reading leases, which needs the table's Raft leader at the leader site.</summary>
+    Lease,
+
     /// <summary>Waiting for memory for the reply.</summary>
     Memory,
 }

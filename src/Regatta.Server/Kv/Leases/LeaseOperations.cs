@@ -230,6 +230,7 @@ internal sealed class LeaseOperations(
         Func<ForwardedCall, CallDeadline, Task<T>> forward)
     {
         access.Authorize(call, required);
+        call.BeginLeaseCall(table);
         await sessions.WaitForSessionTableAsync(call, table);
         RequestValidation.ThrowIfTableNameEmpty(table);
         return await router.RunAsync(
