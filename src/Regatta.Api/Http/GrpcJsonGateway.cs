@@ -85,7 +85,7 @@ internal sealed class GrpcJsonGateway(
         RpcMethodMiddleware guarded = port.CreateMiddleware(method);
         AddStreamingMethod(method, (messages, replies, call) =>
             guarded.RunAsync(
-                async () => await replies.WriteAsync(await handler!(new BufferedRequestStream<TRequest>(messages), call)), call));
+                async () => await replies.WriteAsync(await handler!(new BufferedRequestStream<TRequest>(messages, call), call)), call));
     }
 
     /// <summary>
@@ -98,7 +98,8 @@ internal sealed class GrpcJsonGateway(
         RpcMethodMiddleware guarded = port.CreateMiddleware(method);
         AddStreamingMethod(method, (messages, replies, call) =>
             guarded.RunAsync(() => handler!(
-                new BufferedRequestStream<TRequest>(messages), new MemoryReservingStreamWriter<TResponse>(replies, call), call), call));
+                new BufferedRequestStream<TRequest>(messages, call), new MemoryReservingStreamWriter<TResponse>(replies, call), call),
+                call));
     }
 
     private JsonRequestParser CreateParser(HttpContext http) => new(protocol.Parser, CallMemoryTracker.Of(http).ParseBudget);
@@ -177,13 +178,20 @@ internal sealed class GrpcJsonGateway(
         }
     }
 
-    private sealed class BufferedRequestStream<T>(T[] requests) : IAsyncStreamReader<T>
+    private sealed class BufferedRequestStream<T>(T[] requests, ServerCallContext context) : IAsyncStreamReader<T>
     {
+        private readonly IncomingGrpcCall _call = IncomingGrpcCall.Of(context);
         private int _nextIndex;
 
         public T Current => requests[_nextIndex - 1];
 
-        public Task<bool> MoveNext(CancellationToken cancellationToken) => Task.FromResult(++_nextIndex <= requests.Length);
+        public Task<bool> MoveNext(CancellationToken cancellationToken)
+        {
+            bool hasMessage = ++_nextIndex <= requests.Length;
+            if (hasMessage)
+                _call.RecordRequest();
+            return Task.FromResult(hasMessage);
+        }
     }
 
     /// <summary>Used by one thread at a time.</summary>

@@ -31,6 +31,9 @@ internal sealed class ClientShares(int maxConnections)
             _connectionsByClient.Remove(slot.Client);
     }
 
+    public (string Client, int Count)[] GetLargest(int count) =>
+        [.. _clientsByCount.Reverse().Take(count).Select(static entry => (entry.Client, entry.Count))];
+
     /// <summary>
     /// Returns the newest connection of the largest client, if that has over one and a half shares and the newcomer stays within one share.
     /// A client that loses a connection still has more than a share, so it cannot displace another in turn.

@@ -61,6 +61,13 @@ internal sealed partial class ConnectionLimiter(int maxConnections, TimeProvider
     /// <summary>Returns the highest limit whose <see cref="SocketPermits"/> exceed the given number by at most 24.</summary>
     public static long GetLimitForSockets(long sockets) => sockets * 32 / 35;
 
+    /// <summary>Returns the clients with the most admitted connections.</summary>
+    public (string Client, int Count)[] GetLargestClients(int count)
+    {
+        lock (_gate)
+            return _shares.GetLargest(count);
+    }
+
     /// <summary>Adds a new connection. If too many are open, the oldest unadmitted one is closed.</summary>
     public void Add(ClientConnection connection)
     {

@@ -44,17 +44,22 @@ internal sealed class MemoryReservingStreamWriter<T>(IServerStreamWriter<T> inne
 
 /// <summary>
 /// Wraps the request stream of a call. A malformed frame ends the call with INVALID_ARGUMENT; reading after the call has ended is reported
-/// as a cancellation.
+/// as a cancellation. Each message counts as a request of its client.
 /// </summary>
 internal sealed class ErrorMappingStreamReader<T>(IAsyncStreamReader<T> inner, ServerCallContext context) : IAsyncStreamReader<T>
 {
+    private readonly IncomingGrpcCall _call = IncomingGrpcCall.Of(context);
+
     public T Current => inner.Current;
 
     public async Task<bool> MoveNext(CancellationToken cancellationToken)
     {
         try
         {
-            return await inner.MoveNext(cancellationToken);
+            bool hasMessage = await inner.MoveNext(cancellationToken);
+            if (hasMessage)
+                _call.RecordRequest();
+            return hasMessage;
         }
         catch (Exception e) when (GrpcLibraryErrors.Translate(e) is { } error)
         {

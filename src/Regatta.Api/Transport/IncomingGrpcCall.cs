@@ -25,6 +25,7 @@ internal sealed class IncomingGrpcCall : Call
     private SessionToken? _sessionToken;
     private bool _isSessionParsed;
     private CallStageTimer _stages;
+    private string? _streamClientName;
 
     /// <summary>
     /// Creates the call and attaches it to the request's context, so that services can retrieve it with <see cref="Of"/>.
@@ -43,9 +44,7 @@ internal sealed class IncomingGrpcCall : Call
 
     public override string PeerAddress => _context.Peer;
 
-    public override string ClientName => _portPolicy.AuthenticationCheck?.Identify(this) is { Name: { Length: > 0 } name }
-        ? name
-        : ReplyMemory.Connection.RemoteHost;
+    public override string ClientName => _streamClientName ?? FindClientName();
 
     /// <summary>The timestamp at which the request was handed to the API.</summary>
     public long StartedAt { get; }
@@ -123,6 +122,12 @@ internal sealed class IncomingGrpcCall : Call
 
     private IHeaderDictionary Headers => _http.Request.Headers;
 
+    /// <summary>Finds the client's name once. A stream's last message can arrive when its headers are no longer valid.</summary>
+    public void BeginStream() => _streamClientName = FindClientName();
+
+    /// <summary>Counts the call, or a message of its stream, for <c>regatta top</c>.</summary>
+    public void RecordRequest() => _portPolicy.HotKeys?.RecordRequest(this);
+
     /// <summary>Counts the call's connection toward the limit. Health checks and the calls of strangers are served without that.</summary>
     /// <exception cref="ServerException">There is no room for the connection.</exception>
     public void AdmitConnection(bool isStream)
@@ -180,4 +185,8 @@ internal sealed class IncomingGrpcCall : Call
         if (_sessionToken is not null)
             _context.ResponseTrailers.Add(_sessionToken.Entry);
     }
+
+    private string FindClientName() => _portPolicy.AuthenticationCheck?.Identify(this) is { Name: { Length: > 0 } name }
+        ? name
+        : ReplyMemory.Connection.RemoteHost;
 }

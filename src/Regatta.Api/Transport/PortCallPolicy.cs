@@ -3,6 +3,7 @@ using Regatta.Server;
 using Regatta.Server.Access;
 using Regatta.Server.Access.Oidc;
 using Regatta.Server.Calls;
+using Regatta.Server.Kv;
 
 namespace Regatta.Api.Transport;
 
@@ -29,6 +30,9 @@ internal sealed record PortCallPolicy(CallGuard ExceptionTranslator, Func<Server
 
     /// <summary>If null, slow requests are not logged.</summary>
     public SlowRequestLog? SlowRequests { get; init; }
+
+    /// <summary>If null, requests are not counted for <c>regatta top</c>.</summary>
+    public HotKeyTracker? HotKeys { get; init; }
 
     /// <summary>Null if OpenID Connect sign-in is disabled.</summary>
     public OidcIssuerRegistry? OidcIssuers { get; init; }

@@ -31,6 +31,7 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
         try
         {
             await port.RefreshSigningKeysAsync(context);
+            call.BeginStream();
             Admit(call, context, isStream: true);
             if (ReplyCompression.Negotiate(context) is { } encoding)
                 await ReplyCompression.SetEncodingAsync(encoding, context);
@@ -157,6 +158,7 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
 
     private void Admit(IncomingGrpcCall call, ServerCallContext context, bool isStream)
     {
+        call.RecordRequest();
         port.AdmissionCheck?.Invoke(call);
         call.AdmitConnection(isStream);
         if (port.IsReplicationPort)

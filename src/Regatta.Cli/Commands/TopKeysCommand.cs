@@ -8,7 +8,8 @@ namespace Regatta.Cli.Commands;
 /// <summary><c>regatta top</c>: shows the busiest tables, keys and clients of a site, estimated from a sample of recent calls.</summary>
 internal static class TopKeysCommand
 {
-    private static readonly string[] OutputColumns = ["table", "key", "reads_per_s", "writes_per_s", "client"];
+    private static readonly string[] OutputColumns =
+        ["table", "key", "reads_per_s", "writes_per_s", "client", "requests_per_s", "connections", "watches"];
 
     public static Command Create(CommonCliOptions common)
     {
@@ -17,7 +18,8 @@ internal static class TopKeysCommand
         Command command = new(
             "top",
             "Show a site's busiest tables, keys and clients, estimated from a sample of the last few seconds. Rows with only a table are "
-                + "its totals. A client is an authenticated name, or else an IP address.")
+                + "its totals. A client is an authenticated name, or else an IP address. Its requests are its calls and its messages on "
+                + "streams.")
         {
             once, count,
         };
@@ -42,5 +44,8 @@ internal static class TopKeysCommand
         (long)Math.Round(key.ReadsPerSecond),
         (long)Math.Round(key.WritesPerSecond),
         key.Client.Length == 0 ? null : key.Client,
+        key.Client.Length == 0 ? null : (long)Math.Round(key.RequestsPerSecond),
+        key.Client.Length == 0 ? null : (long)key.Connections,
+        key.Client.Length == 0 ? null : (long)key.Watches,
     ];
 }

@@ -11,6 +11,7 @@ using Regatta.Node.Startup;
 using Regatta.Protocol.Channels;
 using Regatta.Server.Access;
 using Regatta.Server.Access.Oidc;
+using Regatta.Server.Kv;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Routing;
 
@@ -48,6 +49,7 @@ internal static class ApiServiceRegistration
         .AddSingleton(static provider => new PortCallPolicy(provider.Get<CallGuard>(), V1Errors.StatusOf)
         {
             SlowRequests = provider.Get<SlowRequestLog>(),
+            HotKeys = provider.Get<HotKeyTracker>(),
             OidcIssuers = provider.GetService<OidcIssuerRegistry>(),
             AuthenticationCheck = new ClientAuthenticationCheck(provider.Get<Authorizer>()),
         })

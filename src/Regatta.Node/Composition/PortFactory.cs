@@ -52,6 +52,10 @@ internal sealed partial class PortFactory
             yield return "calls have used up their memory, limits.max-call-bytes";
     }
 
+    /// <summary>Returns the clients, and the other sites, with the most connections.</summary>
+    public IEnumerable<(string Client, int Count)> GetLargestClients(int count) =>
+        ClientConnections.Limiter.GetLargestClients(count).Concat(ReplicationConnections.Limiter.GetLargestClients(count));
+
     public TlsPort? CreateTls(string option, PortTlsSettings? security) =>
         security is null ? null : new TlsPort(option, security, _time, _loggers.CreateLogger<TlsPort>());
 

@@ -228,6 +228,8 @@ internal static class ServerServiceRegistration
             .Add<HistoryPurgeAdmin>().Add<TablePurger>().Add<PurgeRemnantFinder>()
             .Add<SiteWideHealthCheck>().Add<SiteLeadershipHealthCheck>()
             .AddSingleton(static provider => provider.Create<LimitFindings>(() => provider.Get<PortFactory>().DescribeReachedLimits()))
+            .AddSingleton(static provider => provider.Create<LoadReporter>(
+                (int count) => provider.Get<PortFactory>().GetLargestClients(count)))
             .AddSingleton(static provider => provider.Create<NodeHealthCheck>(() => provider.Get<NodeCertificates>().ExpiryByFile))
             .AddSingleton(static provider => provider.Create<LocalRaftTerms>(provider.Get<SiteLeadership>().SiteId))
             .AddSingleton(provider => provider.Create<NodeStallDetector>(options.Groups.ElectionTimeout)).Add<NodeStallMonitor>()

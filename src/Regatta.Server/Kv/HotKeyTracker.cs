@@ -14,10 +14,11 @@ internal sealed class HotKeyTracker(TimeProvider time)
 {
     public const int MaxTrackedKeys = 512;
 
+    public const int MaxReportedEntries = 100;
+
     // One in this many calls is sampled. Must be a power of two.
     private const int CallsPerSample = 32;
 
-    private const int MaxReportedEntries = 100;
     private const int MaxTrackedKeyBytes = 1024;
     private const int MaxTrackedTables = 10_000;
 
@@ -25,6 +26,10 @@ internal sealed class HotKeyTracker(TimeProvider time)
 
     [ThreadStatic]
     private static int _callCount;
+
+    // Separate, because requests and their reads alternate. One counter would always sample the same of the two.
+    [ThreadStatic]
+    private static int _requestCount;
 
     private readonly Lock _gate = new();
     private PeriodCounts _currentPeriod = new(time.GetTimestamp());
@@ -34,7 +39,7 @@ internal sealed class HotKeyTracker(TimeProvider time)
     /// <returns>Whether the call is in the sample. If so, call <see cref="RecordClient"/>.</returns>
     public bool Record(ByteString table, TableCommand command)
     {
-        if (!IsSampled())
+        if (!IsSampled(ref _callCount))
             return false;
         if (command.FirstKeys() is { } keys)
             Add(table, keys.Start, isWrite: true);
@@ -45,7 +50,7 @@ internal sealed class HotKeyTracker(TimeProvider time)
     /// <returns>Whether the call is in the sample. If so, call <see cref="RecordClient"/>.</returns>
     public bool Record(ByteString table, Query query)
     {
-        if (!IsSampled())
+        if (!IsSampled(ref _callCount))
             return false;
         if (query.FirstKeys() is { } keys)
             Add(table, keys.Start, isWrite: false);
@@ -59,6 +64,19 @@ internal sealed class HotKeyTracker(TimeProvider time)
         {
             RotateIfDue();
             _currentPeriod.AddClient(client.Abbreviate(), isWrite);
+        }
+    }
+
+    /// <summary>Call this for every call of any method, and for every message that a client sends on a stream.</summary>
+    public void RecordRequest(Call call)
+    {
+        if (!IsSampled(ref _requestCount))
+            return;
+        string client = call.ClientName.Abbreviate();
+        lock (_gate)
+        {
+            RotateIfDue();
+            _currentPeriod.AddRequest(client);
         }
     }
 
@@ -79,7 +97,7 @@ internal sealed class HotKeyTracker(TimeProvider time)
         HotKeysResponse sum = new();
         sum.Keys.AddRange(Merge(parts.SelectMany(static part => part.Keys)).Take(MaxReportedEntries));
         sum.Tables.AddRange(Merge(parts.SelectMany(static part => part.Tables)).Take(MaxReportedEntries));
-        sum.Clients.AddRange(Merge(parts.SelectMany(static part => part.Clients)).Take(MaxReportedEntries));
+        sum.Clients.AddRange(OrderByLargestShare([.. Merge(parts.SelectMany(static part => part.Clients))]).Take(MaxReportedEntries));
         return sum;
     }
 
@@ -92,10 +110,23 @@ internal sealed class HotKeyTracker(TimeProvider time)
             Client = group.Key.Client,
             ReadsPerSecond = group.Sum(static rate => rate.ReadsPerSecond),
             WritesPerSecond = group.Sum(static rate => rate.WritesPerSecond),
+            RequestsPerSecond = group.Sum(static rate => rate.RequestsPerSecond),
+            Connections = (uint)group.Sum(static rate => rate.Connections),
+            Watches = (uint)group.Sum(static rate => rate.Watches),
         })
         .OrderByDescending(static rate => rate.ReadsPerSecond + rate.WritesPerSecond);
 
-    private static bool IsSampled() => (++_callCount & (CallsPerSample - 1)) == 0;
+    /// <summary>A client that holds most connections or watches comes early, even if many others make more requests.</summary>
+    private static IEnumerable<HotKey> OrderByLargestShare(HotKey[] clients)
+    {
+        double requests = Math.Max(1, clients.Sum(static client => client.RequestsPerSecond));
+        double connections = Math.Max(1, clients.Sum(static client => client.Connections));
+        double watches = Math.Max(1, clients.Sum(static client => client.Watches));
+        return clients.OrderByDescending(client =>
+            Math.Max(client.RequestsPerSecond / requests, Math.Max(client.Connections / connections, client.Watches / watches)));
+    }
+
+    private static bool IsSampled(ref int count) => (++count & (CallsPerSample - 1)) == 0;
 
     private void Add(ByteString table, ReadOnlyMemory<byte> key, bool isWrite)
     {
@@ -124,6 +155,9 @@ internal sealed class HotKeyTracker(TimeProvider time)
         private readonly Dictionary<ByteString, (int Reads, int Writes)> _tables = [];
         private readonly Dictionary<string, (int Reads, int Writes)> _clients = new(StringComparer.Ordinal);
 
+        // Requests are not told apart by kind, so all count as reads.
+        private readonly Dictionary<string, (int Reads, int Writes)> _requestsByClient = new(StringComparer.Ordinal);
+
         public long StartedAt => startedAt;
 
         public void Add(ByteString table, ByteString key, bool isWrite)
@@ -134,6 +168,8 @@ internal sealed class HotKeyTracker(TimeProvider time)
         }
 
         public void AddClient(string client, bool isWrite) => AddIfFrequent(_clients, client, isWrite);
+
+        public void AddRequest(string client) => AddIfFrequent(_requestsByClient, client, isWrite: false);
 
         public HotKeysResponse ToRates(double factor)
         {
@@ -156,6 +192,11 @@ internal sealed class HotKeyTracker(TimeProvider time)
                 Client = entry.Key,
                 ReadsPerSecond = entry.Value.Reads * factor,
                 WritesPerSecond = entry.Value.Writes * factor,
+            }));
+            rates.Clients.AddRange(_requestsByClient.Select(entry => new HotKey
+            {
+                Client = entry.Key,
+                RequestsPerSecond = entry.Value.Reads * factor,
             }));
             return rates;
         }

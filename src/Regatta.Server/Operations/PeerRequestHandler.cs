@@ -2,7 +2,6 @@ using Google.Protobuf;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Kv;
 using Regatta.Server.Kv.Leases;
 using Regatta.Server.Operations.Health;
 using Regatta.Server.Options;
@@ -21,7 +20,7 @@ namespace Regatta.Server.Operations;
 /// <summary>Answers the requests that the other nodes of this site send through <see cref="PeerRpcClient"/>. Thread-safe.</summary>
 internal sealed class PeerRequestHandler(
     NodeAdminClient nodes, NodeAddresses addresses, ServedTables tables, TableHashing hashing, SiteFollower follower,
-    ReplicationAdmin following, WatermarkRefresher probes, Lessor lessor, HotKeyTracker hotKeys, InitialSyncTracker initialSync,
+    ReplicationAdmin following, WatermarkRefresher probes, Lessor lessor, LoadReporter load, InitialSyncTracker initialSync,
     GoWriteForwarder goWrites, WitnessNodeVoter voter, TableRevisionInventory inventory,
     NodeHealthCheck check, PeerReportSync peerReports, ReplicationCycleDetector cycles, TableDeletionFence deletionFence,
     NodeStallDetector progress, ServerOptions options)
@@ -63,7 +62,7 @@ internal sealed class PeerRequestHandler(
         { LeaseFormat: not null } => new() { UnderstandsLeaseCheckpoints = true },
         { Reports: { } query } => new() { Reports = peerReports.Handle(query) },
         { Health: not null } => new() { Health = check.Run() },
-        { HotKeys: not null } => new() { HotKeys = hotKeys.GetReport() },
+        { HotKeys: not null } => new() { HotKeys = load.GetReport() },
         { Arrivals: { } groups } => new() { Arrivals = initialSync.GetSyncTargets(groups) },
         { HoldWrites: { } hold } => SetGoForwardingPaused(hold.Holds),
         { Retire: not null } or { RetireDryRun: not null } => await deletionFence.HandleAsync(request, token),

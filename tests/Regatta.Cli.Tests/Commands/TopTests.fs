@@ -22,6 +22,7 @@ let all =
                           "the table, its key, and a client"
 
                       Expect.equal output.[2].[4] "127.0.0.1" "the client"
+                      Expect.isGreaterThan (int (output.[2].[5])) 0 "its requests a second"
 
                       Expect.isGreaterThan (int (output.[1].[3])) 0 "writes a second"
                   })) ]

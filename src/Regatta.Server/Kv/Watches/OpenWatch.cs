@@ -51,6 +51,8 @@ internal sealed partial class OpenWatch
     /// <summary>The client's address and port.</summary>
     public required string ClientAddress { get; init; }
 
+    public required string ClientName { get; init; }
+
     /// <summary>A start revision that was ahead of the table might come from another incarnation.</summary>
     public required bool StartedInFuture { get; init; }
 

@@ -109,9 +109,10 @@ internal sealed class WatchHub(
         {
             IncludesChainHash = CanSeeChainHash(call, table),
             ClientAddress = call.PeerAddress,
+            ClientName = call.ClientName,
             StartedInFuture = startRevision - 1 > newest,
         };
-        _watchLimiter.Acquire(watch.ClientAddress, request.Keys.Range);
+        _watchLimiter.Acquire(watch.ClientAddress, watch.ClientName, request.Keys.Range);
         // A client that gives a start revision is assumed to have, or to be fetching, the table's content up to that revision.
         if (request.WantsValues)
             watch.ReleaseReaderId = feedback.OnWatchOpened(call, table.Name, request.Keys.Range, hasContent: request.Start.Revision > 0);
@@ -124,7 +125,7 @@ internal sealed class WatchHub(
     public void Close(Call call, OpenWatch watch, bool byServer)
     {
         watch.Close();
-        _watchLimiter.Release(watch.ClientAddress, watch.Request.Keys.Range);
+        _watchLimiter.Release(watch.ClientAddress, watch.ClientName, watch.Request.Keys.Range);
         if (watch.ReleaseReaderId is { } reader)
             feedback.OnWatchClosed(call, watch.Table.Name, reader, byServer);
     }

@@ -18,6 +18,7 @@ internal sealed class WatchLimit(long maxWatches, long heapBytes)
 
     private readonly Lock _gate = new();
     private readonly Dictionary<string, long> _countByConnection = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, int> _watchCountByClient = new(StringComparer.Ordinal);
     private long _openCount;
     private int _watchCount;
 
@@ -34,10 +35,20 @@ internal sealed class WatchLimit(long maxWatches, long heapBytes)
         }
     }
 
+    /// <summary>Returns the clients with the most open watches.</summary>
+    public IEnumerable<(string Client, int Count)> GetLargestClients(int count)
+    {
+        KeyValuePair<string, int>[] clients;
+        lock (_gate)
+            clients = [.. _watchCountByClient];
+        return clients.OrderByDescending(static entry => entry.Value).Take(count).Select(static entry => (entry.Key, entry.Value));
+    }
+
     /// <summary>Call <c>Release</c> when the watch ends.</summary>
     /// <param name="connection">The client's address and port.</param>
+    /// <param name="client">The client's authenticated name, or else its IP address.</param>
     /// <exception cref="ServerException">The node or the connection has too many watches.</exception>
-    public void Acquire(string connection, KeyRange keys)
+    public void Acquire(string connection, string client, KeyRange keys)
     {
         lock (_gate)
         {
@@ -52,10 +63,11 @@ internal sealed class WatchLimit(long maxWatches, long heapBytes)
 
             (_countByConnection[connection], _openCount) = (heldCount + Weight(keys), _openCount + Weight(keys));
             _watchCount++;
+            _watchCountByClient[client] = _watchCountByClient.GetValueOrDefault(client) + 1;
         }
     }
 
-    public void Release(string connection, KeyRange keys)
+    public void Release(string connection, string client, KeyRange keys)
     {
         lock (_gate)
         {
@@ -63,6 +75,8 @@ internal sealed class WatchLimit(long maxWatches, long heapBytes)
             _watchCount--;
             if ((_countByConnection[connection] -= Weight(keys)) == 0)
                 _countByConnection.Remove(connection);
+            if (--_watchCountByClient[client] == 0)
+                _watchCountByClient.Remove(client);
         }
     }
 

@@ -26,7 +26,7 @@ namespace Regatta.Server.Operations.Health;
 /// <summary>Serves the operators' status calls about this node and its tables. Thread-safe.</summary>
 internal sealed class NodeStatusHandler(
     Authorizer access, NodeDirectory directory, IGroupHost groups, ServedTables served, SiteLeadership leadership,
-    ReplicationAdmin following, NodeReadiness readiness, HotKeyTracker hotKeys, EpochGossip gossip, AccessPolicyCache policies,
+    ReplicationAdmin following, NodeReadiness readiness, LoadReporter load, EpochGossip gossip, AccessPolicyCache policies,
     PeerRpcClient rpc, ServerOptions options, TimeProvider time)
 {
     /// <summary>
@@ -48,7 +48,7 @@ internal sealed class NodeStatusHandler(
         access.Authorize(call, RequiredAccess.ReadAll(AccessRule.AllTables));
         var others = await rpc.CallPeersAsync(new NodeRequest { HotKeys = new HotKeysRequest() }, PeerTimeout, call.Cancellation);
         return HotKeyTracker.Merge(
-            [hotKeys.GetReport(), .. others.Select(static other => other.Response.HotKeys).OfType<HotKeysResponse>()]);
+            [load.GetReport(), .. others.Select(static other => other.Response.HotKeys).OfType<HotKeysResponse>()]);
     }
 
     public StatusResponse Describe(Call call)

@@ -224,6 +224,9 @@ let private fullNode (node: RunningNode) =
         use administrator = new Clients(node.Node)
         let! health = administrator.Site.HealthAsync(HealthRequest(), root)
         Expect.contains [ for finding in health.Sites[0].Findings -> finding.Kind ] HealthFinding.Types.Kind.LimitReached "status"
+        let! top = administrator.Site.HotKeysAsync(HotKeysRequest(), root)
+        let held = [ for client in top.Clients -> client.Client, client.Connections, client.Watches ]
+        Expect.contains held ("app", 3u, 3u) "the connections and watches that top shows"
         Expect.exists node.Loggers.Entries _.Message.Contains("refused at the limit of 8 connections") "the log"
         let! _ = administrator.Kv.PutAsync(PutRequest(Table = Bytes.text "t", Key = Bytes.text "k"), root)
 
