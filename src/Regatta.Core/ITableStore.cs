@@ -95,6 +95,12 @@ public interface ITableReader
     /// <summary>The keys of one lease, in order; empty if there is no such lease.</summary>
     IReadOnlyList<ReadOnlyMemory<byte>> ReadLeaseKeys(long id) => [];
 
+    /// <summary>Visits the first key of a lease, and then skips ahead as the visitor asks. All keys come from one state.</summary>
+    /// <param name="visit">Returns a greater key, at or after which the scan continues. An empty key ends the scan.</param>
+    void ScanLeaseKeys(long id, Func<ReadOnlyMemory<byte>, ReadOnlyMemory<byte>> visit)
+    {
+    }
+
     /// <summary>Returns one lease without its keys, or null if there is no such lease.</summary>
     TableLease? ReadLease(long id) => null;
 

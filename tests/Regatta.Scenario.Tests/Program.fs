@@ -36,6 +36,7 @@ let private tests =
       ProgressTests.tests
       SitePinTests.tests
       LockRightsTests.tests
+      LeaseRightsTests.tests
       LockQueueTests.tests
       TtlTests.tests
       RenewalTests.tests

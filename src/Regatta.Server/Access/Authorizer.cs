@@ -174,6 +174,23 @@ internal sealed partial class Authorizer(AccessPolicyCache policies, AuditLog? a
         policies.Policy is not { AllowsAll: false } policy
         || (CheckAccess(policy, call, GetCaller(call), access) ?? AccessPolicy.CheckPlacement(policy.FindPlacement(call), access)) is null;
 
+    /// <summary>Returns the widest range of a rule that contains the key and that <see cref="Allows"/> accepts, if any.</summary>
+    public KeyRange? FindAllowedRange(Call call, AccessRights right, string table, ReadOnlyMemory<byte> key)
+    {
+        IEnumerable<ByteString> prefixes = policies.Policy.RulesFor(GetCaller(call))
+            .Where(rule => rule.Allows(new RequiredAccess(right, table, KeyRange.Single(key))))
+            .Select(static rule => rule.KeyPrefix)
+            .OrderBy(static prefix => prefix.Length);
+        foreach (ByteString prefix in prefixes)
+        {
+            KeyRange range = KeyRange.WithPrefix(prefix.Memory);
+            if (Allows(call, new RequiredAccess(right, table, range)))
+                return range;
+        }
+
+        return null;
+    }
+
     /// <summary>
     /// Returns a predicate that tells whether the calling site may replicate a table. Use it to filter replies that cover many tables. It
     /// reflects the current policy, so get a new one after <see cref="PolicyChanged"/> is raised.

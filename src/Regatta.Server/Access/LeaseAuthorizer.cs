@@ -35,14 +35,25 @@ internal sealed class LeaseAuthorizer(Authorizer access, TimeProvider time)
             isCaughtUp = (await table.Group.ReadBarrierAsync(limit.Token)).Succeeded;
         // A renewal must not wait for other clients' writes. A lagging node therefore accepts the caller's rights on the keys that it
         // knows. If it knows none, the lease might be another client's.
-        long[] allowed = [.. leases.TakeWhile(lease => MayRenew(table.Group.Reader.ReadLeaseKeys(lease)))];
+        long[] allowed = [.. leases.TakeWhile(MayRenew)];
         if (allowed.Length > 0)
             return allowed;
         await AuthorizeAsync(call, table, AccessRights.Write, [leases[0]], deadline);
         return [leases[0]];
 
-        bool MayRenew(IReadOnlyList<ReadOnlyMemory<byte>> keys) => (isCaughtUp || keys.Count > 0)
-            && keys.All(key => access.Allows(call, new RequiredAccess(AccessRights.Write, table.Name, KeyRange.Single(key))));
+        bool MayRenew(long lease)
+        {
+            bool hasKeys = false;
+            bool hasForbiddenKey = false;
+            table.Group.Reader.ScanLeaseKeys(lease, key =>
+            {
+                KeyRange? range = access.FindAllowedRange(call, AccessRights.Write, table.Name, key);
+                hasKeys = true;
+                hasForbiddenKey |= range is null;
+                return range?.End ?? default;
+            });
+            return !hasForbiddenKey && (isCaughtUp || hasKeys);
+        }
     }
 
     /// <summary>Checks that the caller has the given right on every key attached to the given leases.</summary>
@@ -55,7 +66,15 @@ internal sealed class LeaseAuthorizer(Authorizer access, TimeProvider time)
         // Catch up first: a lagging node might not see the keys of another client's lease yet, and would wrongly allow the call.
         await table.Group.BarrierBeforeWriteAsync(deadline);
         foreach (long lease in leases)
-            Authorize(call, table, right, lease, table.Group.Reader.ReadLeaseKeys(lease));
+        {
+            // One key is read for each range that the caller's rules allow, however many keys the lease has.
+            table.Group.Reader.ScanLeaseKeys(lease, key =>
+            {
+                Authorize(call, table, right, lease, [key]);
+                // There is no range only if the rules have just changed.
+                return access.FindAllowedRange(call, right, table.Name, key)?.End ?? (byte[])[.. key.Span, 0];
+            });
+        }
     }
 
     /// <summary>Checks access again, because more keys might have been attached since the call was authorized.</summary>

@@ -51,6 +51,19 @@ public sealed partial class TableStore
         return keys;
     }
 
+    public void ScanLeaseKeys(long id, Func<ReadOnlyMemory<byte>, ReadOnlyMemory<byte>> visit)
+    {
+        using DatabasePin pin = _database.Pin();
+        (byte[] start, byte[] end) = HistoryRecord.AttachmentKeyRange(id);
+        using var records = new FamilyIterator(_database, Family.Meta, 0, start, end, bounded: true);
+        while (records.MoveNext())
+        {
+            ReadOnlyMemory<byte> next = visit(HistoryRecord.DecodeLeaseKey(records.Key).UserKey);
+            if (next.IsEmpty) return;
+            records.Seek(HistoryRecord.LeaseKey(id, next.Span, isAttachment: true));
+        }
+    }
+
     public LeaseClock ReadLeaseClock()
     {
         using DatabasePin pin = _database.Pin();

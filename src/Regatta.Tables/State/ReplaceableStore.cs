@@ -41,6 +41,12 @@ internal sealed class ReplaceableStore(TableStore initial, Func<bool> isDiskLow)
 
     public IReadOnlyList<ReadOnlyMemory<byte>> ReadLeaseKeys(long id) => WithStore(store => store.ReadLeaseKeys(id));
 
+    public void ScanLeaseKeys(long id, Func<ReadOnlyMemory<byte>, ReadOnlyMemory<byte>> visit) => WithStore(store =>
+    {
+        store.ScanLeaseKeys(id, visit);
+        return true;
+    });
+
     public TableLease? ReadLease(long id) => WithStore(store => store.ReadLease(id));
 
     public int LeaseCount => _current.LeaseCount;

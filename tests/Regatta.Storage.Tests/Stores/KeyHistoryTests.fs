@@ -229,6 +229,32 @@ let private others =
           table.Restart true
           Expect.equal table.Store.LeaseCount 2 "the count")
 
+      testCase "a scan of a lease's keys skips ahead as asked, and stays within the lease" (fun () ->
+          use scratch = new Scratch()
+          use environment = Store.environment StorageOptions.Default
+          use table = new RestartingTable(scratch.Path "table", environment)
+
+          for lease, keys in [ 7L, [ 1uy .. 6uy ]; 8L, [ 9uy ] ] do
+              table.Apply(GrantLeaseCommand(lease, 50L)) |> ignore
+
+              for key in keys do
+                  let put: TxnOp = TxnOp.Put(ReadOnlyMemory [| key |], bytes "v", false, LeaseId = lease)
+
+                  table.Apply(TxnCommand(ImmutableArray.Empty, ImmutableArray.Create put, ImmutableArray.Empty, IsEtcd = true)) |> ignore
+
+          let scan (next: byte -> byte array) =
+              let visited = ResizeArray()
+
+              let visit (key: ReadOnlyMemory<byte>) =
+                  visited.Add key.Span[0]
+                  ReadOnlyMemory(next key.Span[0])
+
+              table.Store.ScanLeaseKeys(7L, visit)
+              List.ofSeq visited
+
+          Expect.equal (scan (fun key -> [| key + 2uy |])) [ 1uy; 3uy; 5uy ] "every second key"
+          Expect.equal (scan (fun _ -> [||])) [ 1uy ] "after an empty key")
+
       testCase "the expiry of a lease does not end a later lease with the same id, also after a restart" (fun () ->
           use scratch = new Scratch()
           use environment = Store.environment StorageOptions.Default

@@ -95,6 +95,7 @@ type MemoryTableStore(incarnation: Incarnation) =
     let mutable savesBefore = 0L
     let mutable leaseChanges = LeaseChangeTracker()
     let mutable leasesRead = 0L
+    let mutable leaseKeysRead = 0
     do leaseChanges.Stop()
     let mutable size: TableSizeCounter | null = null
 
@@ -273,6 +274,9 @@ type MemoryTableStore(incarnation: Incarnation) =
     /// Leases that were read so far.
     member _.LeasesRead = leasesRead
 
+    /// How many keys of single leases were read.
+    member _.LeaseKeysRead = leaseKeysRead
+
     /// The changelog from a revision on, by revision and part.
     member _.Changes from =
         state.Changes
@@ -364,7 +368,19 @@ type MemoryTableStore(incarnation: Incarnation) =
             | Some lease -> leaseOf snapshot id lease [||]
             | None -> null
 
-        member _.ReadLeaseKeys id = keysOf (current ()) id
+        member _.ReadLeaseKeys id =
+            let keys = keysOf (current ()) id
+            leaseKeysRead <- leaseKeysRead + keys.Length
+            keys
+
+        member _.ScanLeaseKeys(id, visit) =
+            let mutable next = ReadOnlyMemory [| 0uy |]
+
+            for key in keysOf (current ()) id do
+                if not next.IsEmpty && KeyRange.From(next).Contains key.Span then
+                    leaseKeysRead <- leaseKeysRead + 1
+                    next <- visit.Invoke key
+
         member _.LeaseCount = state.Leases.Count
         member _.ReadLeaseClock() = (current ()).LeaseClock
         member _.LastApplied = state.Applied
