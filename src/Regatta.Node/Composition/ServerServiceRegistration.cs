@@ -203,6 +203,7 @@ internal static class ServerServiceRegistration
         .AddLoop<RingAlias>(static alias => alias.MonitorRedirectsAsync)
         .AddLoop<TableSizeMonitor>(static sizes => sizes.RunAsync)
         .Add<LeaseHandover>()
+        .AddSingleton<ILeaseTimeSaver>(static provider => provider.GetRequiredService<Lessor>())
         .Add<LeaseFormatCheck>()
         .AddLoop<LeaseFormatCheck>(static check => check.RunAsync)
         .AddLoop<Lessor>(static lessor => lessor.RunAsync);

@@ -25,16 +25,16 @@ internal sealed partial class LeaseHandover(
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(500);
 
     /// <summary>At the successor: asks the former leader site.</summary>
-    /// <param name="before">A state of the table in the epoch that has ended.</param>
+    /// <param name="scope">The table's lease scope in the epoch that has ended.</param>
     /// <returns>For each lease, the time in milliseconds, or 0 if it needs a full TTL. Null if the site gave no answer.</returns>
     public async Task<IReadOnlyList<long>?> FetchAsync(
-        ServedTable table, AppliedState before, SiteEpoch epoch, long[] ids, CancellationToken cancellationToken)
+        ServedTable table, long scope, SiteEpoch epoch, long[] ids, CancellationToken cancellationToken)
     {
         LeaseTimesRequest request = new()
         {
             Table = ByteString.CopyFromUtf8(table.Name),
             Epoch = epoch.Number,
-            Scope = before.GetLeaseScope(),
+            Scope = scope,
             Ids = { ids },
         };
         string reason = "its address is unknown";

@@ -13,7 +13,8 @@ namespace Regatta.Server.Sites;
 /// </summary>
 internal sealed partial class TableMarkerProposer(
     SiteLeadership leadership, WriteGate gate, TableCatalogue catalogue, ServedTables served, HistoryBreakProposer breaks,
-    LeaderChangeNotifier leaders, NodeDirectory directory, ServerOptions options, TimeProvider time, ILogger<TableMarkerProposer> logger)
+    ILeaseTimeSaver leases, LeaderChangeNotifier leaders, NodeDirectory directory, ServerOptions options, TimeProvider time,
+    ILogger<TableMarkerProposer> logger)
 {
     private const int Parallelism = 8;
 
@@ -29,6 +30,8 @@ internal sealed partial class TableMarkerProposer(
     {
         SiteState site = leadership.Current;
         ServedTable[] unmarked = [.. served.Snapshot.Tables.Where(table => MarkerToPropose(site, table) != TableMarker.None)];
+        if (unmarked.Length > 0 && site.AppliedEpoch.Site != site.SiteId)
+            await leases.SaveBeforeHandoverAsync(unmarked, cancellationToken);
         ParallelOptions parallel = new() { MaxDegreeOfParallelism = Parallelism, CancellationToken = cancellationToken };
         await Parallel.ForEachAsync(unmarked, parallel, (table, token) => ProposeAsync(site, table, token));
         if (unmarked.Length > 0)

@@ -8,11 +8,16 @@ namespace Regatta.Server.Kv.Leases;
 /// </summary>
 internal sealed record LeaseInheritance(AppliedState Before, AppliedState After)
 {
-    /// <param name="before">A state that this node saw as the Raft leader, while another site led.</param>
+    /// <summary>The scope in which the former leader site has stored its times.</summary>
+    public long FormerScope => Before.Epoch.Number == After.Epoch.Number - 1
+        ? Before.GetLeaseScope()
+        : LeaseClock.ScopeOf(After.Incarnation, new SiteEpoch(After.Epoch.Number - 1, After.Epoch.PromotedBy, default), After.Break);
+
+    /// <param name="before">A state that this node saw as the Raft leader. Short epochs might have passed unseen since.</param>
     /// <returns>Null unless a planned promotion, and no election or history break, lies between the two states.</returns>
     public static LeaseInheritance? Between(AppliedState before, AppliedState after)
     {
-        bool isHandover = after.Epoch.Number == before.Epoch.Number + 1 && !after.Epoch.IsForced;
+        bool isHandover = after.Epoch.Number > before.Epoch.Number && !after.Epoch.IsForced;
         bool isUnbroken = (before.Term, before.Incarnation, before.Break) == (after.Term, after.Incarnation, after.Break);
         return isHandover && isUnbroken ? new LeaseInheritance(before, after) : null;
     }

@@ -62,20 +62,20 @@ internal sealed partial class LeaseTimers
         lock (_gate)
         {
             long now = Now;
-            long elapsed = now - _lastCheckpointAt;
-            if (elapsed < MinCheckpointIntervalMs && !_hasBacklog)
+            if (now - _lastCheckpointAt < MinCheckpointIntervalMs && !_hasBacklog)
                 return null;
-            List<LeaseDeadline> deadlines = [];
-            while (deadlines.Count < MaxLeasesPerCheckpoint && _unsaved.Min is { } lease && lease.SaveAt <= now)
-            {
-                SetSaved(lease, isSaved: true);
-                deadlines.Add(new LeaseDeadline(lease.Id, lease.GrantIndex, lease.Deadline));
-            }
+            List<LeaseDeadline> deadlines = TakeDueDeadlines(now);
+            return deadlines.Count > 0 || IsClockDue(now) ? CreateCheckpoint(deadlines) : null;
+        }
+    }
 
-            _hasBacklog = deadlines.Count == MaxLeasesPerCheckpoint;
-            bool isClockDue = _saved.Min is { } first
-                && elapsed >= Math.Min((first.Deadline - now) / CheckpointsPerRemainingTime, MaxCheckpointIntervalMs);
-            return deadlines.Count > 0 || isClockDue ? CreateCheckpoint(deadlines) : null;
+    /// <summary>Returns a checkpoint with the deadlines that are due, however recent the last one is. Null if there are none.</summary>
+    public CheckpointLeasesCommand? TakeFinalCheckpoint()
+    {
+        lock (_gate)
+        {
+            List<LeaseDeadline> deadlines = TakeDueDeadlines(Now);
+            return deadlines.Count > 0 ? CreateCheckpoint(deadlines) : null;
         }
     }
 
@@ -130,6 +130,29 @@ internal sealed partial class LeaseTimers
                     _toClear.Add(lease);
             }
         }
+    }
+
+    private List<LeaseDeadline> TakeDueDeadlines(long now)
+    {
+        List<LeaseDeadline> deadlines = [];
+        while (deadlines.Count < MaxLeasesPerCheckpoint && _unsaved.Min is { } lease && lease.SaveAt <= now)
+        {
+            SetSaved(lease, isSaved: true);
+            deadlines.Add(new LeaseDeadline(lease.Id, lease.GrantIndex, lease.Deadline));
+        }
+
+        _hasBacklog = deadlines.Count == MaxLeasesPerCheckpoint;
+        return deadlines;
+    }
+
+    private bool IsClockDue(long now)
+    {
+        if (_saved.Min is not { } first)
+            return false;
+        long interval = Math.Min((first.Deadline - now) / CheckpointsPerRemainingTime, MaxCheckpointIntervalMs);
+        // A new leader stores the clock after 1, 2, 4, ... seconds, so that about half of even a short term counts.
+        long storedInThisTerm = _lastCheckpointAt - _clockAtStart;
+        return now - _lastCheckpointAt >= Math.Min(interval, storedInThisTerm);
     }
 
     private void SetSaved(LeaseTimer lease, bool isSaved)

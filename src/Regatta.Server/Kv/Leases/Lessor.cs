@@ -16,7 +16,7 @@ namespace Regatta.Server.Kv.Leases;
 /// </summary>
 internal sealed partial class Lessor(
     ServedTables tables, WriteGate writeGate, SiteLeadership leadership, LeaseFormatCheck format, LeaseHandover handover,
-    ServerOptions options, TimeProvider time, ILogger<Lessor> logger)
+    ServerOptions options, TimeProvider time, ILogger<Lessor> logger) : ILeaseTimeSaver
 {
     /// <summary>How long a renewal waits for committed writes to be applied. Then it goes on without them, if it can.</summary>
     public static readonly TimeSpan MaxRenewalApplyWait = TimeSpan.FromMilliseconds(100);
@@ -38,12 +38,15 @@ internal sealed partial class Lessor(
     /// </summary>
     private static readonly TimeSpan MaxCheckDelay = TimeSpan.FromMilliseconds(200);
 
+    /// <summary>How long a planned promotion waits for the times of leases to be stored. The site accepts no writes meanwhile.</summary>
+    private static readonly TimeSpan MaxHandoverDelay = TimeSpan.FromSeconds(2);
+
     private readonly Lock _gate = new();
     private readonly ConcurrentDictionary<long, TimedTable> _timedByGroup = new();
 
-    // For the tables with leases that this node leads at a follower site: their last state before a promotion.
-    private readonly ConcurrentDictionary<long, AppliedState> _followedByGroup = new();
-    private readonly ConcurrentQueue<(ServedTable Table, LeaseTimers Timers, LeaseInheritance Inheritance)> _promoted = new();
+    // For the tables with leases whose Raft leader is this node: their last state before a promotion of this site.
+    private readonly ConcurrentDictionary<long, AppliedState> _seenByGroup = new();
+    private readonly ConcurrentQueue<(ServedTable Table, TimedTable Timed, LeaseInheritance Inheritance)> _promoted = new();
     private int _idleTableCursor;
 
     /// <summary>Revokes expired leases until cancelled. A table that is waiting for a quorum does not delay other tables.</summary>
@@ -77,7 +80,7 @@ internal sealed partial class Lessor(
 
             inheriting.RemoveAll(static task => task.IsCompleted);
             while (_promoted.TryDequeue(out var next))
-                inheriting.Add(LogFailureAsync(next.Table, InheritAsync(next.Table, next.Timers, next.Inheritance, cancellationToken)));
+                inheriting.Add(LogFailureAsync(next.Table, InheritAsync(next.Table, next.Timed, next.Inheritance, cancellationToken)));
         }
 
         await Task.WhenAll([.. running.Values, .. inheriting]);
@@ -96,6 +99,12 @@ internal sealed partial class Lessor(
             return null;
         timers.Sync();
         return IsCurrent(table, timers) ? timers.GetRemaining(ids, isRenewal: false) : null;
+    }
+
+    public async Task SaveBeforeHandoverAsync(IEnumerable<ServedTable> outgoing, CancellationToken cancellationToken)
+    {
+        using TimeLimit limit = new(MaxHandoverDelay, time, cancellationToken);
+        await Task.WhenAll(outgoing.Select(table => LogFailureAsync(table, SaveAsync(table, limit.Token))));
     }
 
     private async Task<TimeSpan[]?> RenewAsync(
@@ -157,10 +166,10 @@ internal sealed partial class Lessor(
                 timed.Timers.Close();
         }
 
-        foreach ((long group, AppliedState followed) in _followedByGroup)
+        foreach ((long group, AppliedState seen) in _seenByGroup)
         {
-            if (served.Find(followed.Incarnation.Number) is null)
-                _followedByGroup.TryRemove(group, out _);
+            if (served.Find(seen.Incarnation.Number) is null)
+                _seenByGroup.TryRemove(group, out _);
         }
 
         return due;
@@ -174,7 +183,7 @@ internal sealed partial class Lessor(
         }
         catch (Exception e) when (e is TableClosedException or OperationCanceledException)
         {
-            // The table was closed, or the node is shutting down.
+            // The table was closed, the node is shutting down, or a handover cannot wait any longer.
         }
         catch (Exception e)
         {
@@ -186,7 +195,7 @@ internal sealed partial class Lessor(
     {
         if (table.Group.Reader.LeaseCount == 0 && !_timedByGroup.ContainsKey(table.Group.GroupId))
             return;
-        RememberIfFollowed(table.Group);
+        RememberState(table.Group);
         while (await GetTimersAsync(table, cancellationToken) is { } timers)
         {
             timers.Sync();
@@ -252,46 +261,90 @@ internal sealed partial class Lessor(
         if (!(await group.ReadBarrierAsync(cancellationToken)).Succeeded)
             return null;
         lock (_gate)
-            return MayCountTime(table) && term == group.Term ? GetOrStartTimers(table, term) : null;
+            return MayCountTime(table) && term == group.Term ? GetOrStartTimers(table, term, group.Reader.LastApplied).Timers : null;
     }
 
     private bool MayCountTime(ServedTable table) =>
         table.Group.LeaderNodeId == options.RaftNodeId && writeGate.CanWrite(table) && !table.IsReadOnlyForImport;
 
-    private LeaseTimers GetOrStartTimers(ServedTable table, long term)
+    private TimedTable GetOrStartTimers(ServedTable table, long term, AppliedState applied)
     {
         ITableGroup group = table.Group;
-        AppliedState applied = group.Reader.LastApplied;
-        LeaseTimers? existing = _timedByGroup.GetValueOrDefault(group.GroupId)?.Timers;
-        if (existing is not null && (existing.Term, existing.Scope) == (term, applied.GetLeaseScope()))
+        TimedTable? existing = _timedByGroup.GetValueOrDefault(group.GroupId);
+        if (existing is not null && (existing.Timers.Term, existing.Timers.Scope) == (term, applied.GetLeaseScope()))
             return existing;
-        existing?.Close();
+        existing?.Timers.Close();
         LeaseTimers timers = new(group.Reader, term, applied.GetLeaseScope(), time);
         timers.Sync();
-        _timedByGroup[group.GroupId] = new TimedTable(table.Incarnation.Number, timers);
+        TimedTable timed = new(table.Incarnation.Number, timers);
         // Read the state again, so that it covers the grants of all leases that the timers have loaded.
-        if (_followedByGroup.TryRemove(group.GroupId, out AppliedState before) && before.Term == term
+        if (_seenByGroup.TryRemove(group.GroupId, out AppliedState before) && before.Term == term
             && LeaseInheritance.Between(before, group.Reader.LastApplied) is { } inheritance)
-            _promoted.Enqueue((table, timers, inheritance));
-        return timers;
+            _promoted.Enqueue((table, timed, inheritance));
+        else
+            timed.Inherited.SetResult();
+        _timedByGroup[group.GroupId] = timed;
+        return timed;
     }
 
-    private void RememberIfFollowed(ITableGroup group)
+    private void RememberState(ITableGroup group)
     {
         AppliedState applied = group.Reader.LastApplied;
         bool isRaftLeader = group.LeaderNodeId == options.RaftNodeId && applied.Term == group.Term;
-        if (isRaftLeader && applied.Epoch.Site != leadership.SiteId)
-            _followedByGroup[group.GroupId] = applied;
+        // After a promotion, keep the earlier state until the timers have started.
+        bool isTimed = _timedByGroup.GetValueOrDefault(group.GroupId)?.Timers.Scope == applied.GetLeaseScope();
+        if (isRaftLeader && (isTimed || applied.Epoch.Site != leadership.SiteId))
+            _seenByGroup[group.GroupId] = applied;
     }
 
-    private async Task InheritAsync(
-        ServedTable table, LeaseTimers timers, LeaseInheritance inheritance, CancellationToken cancellationToken)
+    private async Task InheritAsync(ServedTable table, TimedTable timed, LeaseInheritance inheritance, CancellationToken cancellationToken)
     {
-        foreach (long[] ids in timers.GetInherited(inheritance).Chunk(LeaseHandover.MaxLeasesPerRequest))
+        try
         {
-            if (await handover.FetchAsync(table, inheritance.Before, inheritance.After.Epoch, ids, cancellationToken) is not { } remaining)
+            foreach (long[] ids in timed.Timers.GetInherited(inheritance).Chunk(LeaseHandover.MaxLeasesPerRequest))
+            {
+                IReadOnlyList<long>? remaining =
+                    await handover.FetchAsync(table, inheritance.FormerScope, inheritance.After.Epoch, ids, cancellationToken);
+                if (remaining is null)
+                    return;
+                timed.Timers.Inherit(inheritance, ids, remaining);
+            }
+        }
+        finally
+        {
+            timed.Inherited.SetResult();
+        }
+    }
+
+    private async Task SaveAsync(ServedTable table, CancellationToken cancellationToken)
+    {
+        ITableGroup group = table.Group;
+        long term = group.Term;
+        bool wasPromoted = group.Reader.Epoch.Site == leadership.SiteId;
+        if (!wasPromoted || group.Reader.LeaseCount == 0 || !format.AllNodesUnderstandCheckpoints)
+            return;
+        // This site might have led so briefly that the timers have not started.
+        if (!(await group.ReadBarrierAsync(cancellationToken)).Succeeded)
+            return;
+        TimedTable timed;
+        lock (_gate)
+        {
+            if (group.LeaderNodeId != options.RaftNodeId || term != group.Term || table.IsReadOnlyForImport)
                 return;
-            timers.Inherit(inheritance, ids, remaining);
+            // Never store a deadline in the successor's scope: a snapshot could carry it there, past the renewals.
+            AppliedState applied = group.Reader.LastApplied;
+            if (applied.Epoch.Site != leadership.SiteId)
+                return;
+            timed = GetOrStartTimers(table, term, applied);
+        }
+
+        await timed.Inherited.Task.WaitAsync(cancellationToken);
+        LeaseTimers timers = timed.Timers;
+        using SemaphoreScope held = await timers.CheckpointLock.EnterAsync(cancellationToken);
+        while ((timers.TakeClearingCheckpoint() ?? timers.TakeFinalCheckpoint()) is { } checkpoint)
+        {
+            if (!await CheckpointAsync(table, timers, checkpoint, cancellationToken))
+                return;
         }
     }
 
@@ -301,5 +354,9 @@ internal sealed partial class Lessor(
     [LoggerMessage(LogLevel.Debug, "Lease {Lease:x} of table {Table} has ended")]
     private partial void LogEnded(string table, long lease);
 
-    private sealed record TimedTable(long Incarnation, LeaseTimers Timers);
+    private sealed record TimedTable(long Incarnation, LeaseTimers Timers)
+    {
+        /// <summary>Completes when the timers expect no more times from a former leader site.</summary>
+        public TaskCompletionSource Inherited { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    }
 }

@@ -96,6 +96,19 @@ let tests =
               table.Wait 1
               Expect.equal (table.Expired()) [ 1L ] "afterwards")
 
+          testCase "half of each short term counts for a long lease, and a long term soon writes only once a minute" (fun () ->
+              let table = Table()
+              table.Grant(1L, 3600L)
+
+              for _ in 1..10 do
+                  table.Wait 15
+                  table.Elect()
+
+              Expect.isTrue (List.contains (table.SecondsLeft 1L) [ 3450..3525 ]) $"{table.SecondsLeft 1L} s are left"
+              let before = table.Applied.Index
+              table.Wait 600
+              Expect.isLessThanOrEqual (table.Applied.Index - before) 16L "checkpoints in ten minutes")
+
           testCase "a renewal waits until a deadline is cleared, also one whose checkpoint has an unknown outcome" (fun () ->
               let table = Table()
               table.Grant(1L, 100L)

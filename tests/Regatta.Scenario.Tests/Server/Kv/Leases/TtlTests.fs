@@ -95,6 +95,29 @@ let private promotions =
             do! expectLeft (90, 100) us "idle"
         })
 
+let private quickPromotions =
+    onlySimulated "planned promotions in quick succession keep the remaining time, and a renewal between them" (fun fleet ->
+        task {
+            let! eu = fleet.Leader(named "eu")
+            let! us = fleet.Follower(eu, named "us")
+            let! asia = fleet.Follower(eu, named "as")
+            let! _ = putLeased eu "idle" 100L
+            let! lease = putLeased eu "renewed" 100L
+            do! sleep 30_000.
+
+            for first, renews, second in [ us, false, asia; eu, false, asia; us, true, eu ] do
+                let! before = secondsLeft eu "idle"
+                do! first.Run "site promote --yes" |> succeeds
+
+                if renews then do! renew first lease
+
+                do! second.Run "site promote --yes" |> succeeds
+                do! sleep 4000.
+                do! expectLeft (before - 10, before + 5) second "idle"
+
+            do! expectLeft (90, 100) eu "renewed"
+        })
+
 let private unknownNode =
     onlySimulated "checkpoints begin only when every node has said that it understands them" (fun fleet ->
         task {
@@ -140,4 +163,4 @@ let private overHttp =
                 Expect.equal [ for header in headers -> (int (Seq.head header.Value) + 5) / 10 ] expected $"tens of seconds for {key}"
         })
 
-let tests = testList "TTLs" [ restarts; elections; promotions; unknownNode; lastKey; overHttp ]
+let tests = testList "TTLs" [ restarts; elections; promotions; quickPromotions; unknownNode; lastKey; overHttp ]
