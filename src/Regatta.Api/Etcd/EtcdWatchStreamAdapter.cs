@@ -164,13 +164,23 @@ internal sealed class EtcdWatchStreamAdapter(
 
             _watchesByHubId.Add(++_lastHubWatchId, new WatchState(id, request, compactRevision));
             _hubIdsByWatchId.Add(id, _lastHubWatchId);
-            WatchSubscription keys = new(KeyRange.FromWire(key.Memory, request.RangeEnd.Memory), request.PrevKv);
-            WatchStart start = new(request.StartRevision, EventsToSkip: 0, Chain: null);
-            return new WatchCommand.Create(_lastHubWatchId, table.Name, keys, start, request.ProgressNotify)
+            WatchSubscription keys = new(KeyRange.FromWire(key.Memory, request.RangeEnd.Memory), request.PrevKv)
             {
-                WantsValues = !request.Filters.Contains(WatchCreateRequest.Types.FilterType.Noput),
+                IgnoredKinds = GetIgnoredKinds(request),
             };
+            WatchStart start = new(request.StartRevision, EventsToSkip: 0, Chain: null);
+            return new WatchCommand.Create(_lastHubWatchId, table.Name, keys, start, request.ProgressNotify);
         }
+    }
+
+    private static WatchEventKinds GetIgnoredKinds(WatchCreateRequest request)
+    {
+        WatchEventKinds kinds = WatchEventKinds.None;
+        if (request.Filters.Contains(WatchCreateRequest.Types.FilterType.Noput))
+            kinds |= WatchEventKinds.Put;
+        if (request.Filters.Contains(WatchCreateRequest.Types.FilterType.Nodelete))
+            kinds |= WatchEventKinds.Delete;
+        return kinds;
     }
 
     private WatchResponse RefusalResponse(string reason) =>
@@ -292,8 +302,6 @@ internal sealed class EtcdWatchStreamAdapter(
         // The objects of a buffered event.
         private const int EventOverheadBytes = 192;
 
-        private readonly bool _wantsPuts = !request.Filters.Contains(WatchCreateRequest.Types.FilterType.Noput);
-        private readonly bool _wantsDeletes = !request.Filters.Contains(WatchCreateRequest.Types.FilterType.Nodelete);
         private readonly List<Event> _bufferedEvents = [];
         private long _bufferedPayloadBytes;
 
@@ -316,17 +324,14 @@ internal sealed class EtcdWatchStreamAdapter(
         /// <summary>This watch's part of <see cref="WatchHub.BufferBudget"/>.</summary>
         public long ReservedBytes { get; set; }
 
-        /// <summary>Whether events can be sent unchanged: the watch has no filters, no fragments and no buffered events.</summary>
-        public bool CanSendEventsUnchanged =>
-            ReservedBytes == 0 && _bufferedEvents.Count == 0 && _wantsPuts && _wantsDeletes && !WantsFragments;
+        /// <summary>Whether events can be sent unchanged: the watch has no fragments and no buffered events.</summary>
+        public bool CanSendEventsUnchanged => ReservedBytes == 0 && _bufferedEvents.Count == 0 && !WantsFragments;
 
         /// <returns>False if the buffer now exceeds the size limit.</returns>
         public bool TryBufferEvents(ImmutableArray<WatchEvent> events, long maxBytes)
         {
             foreach (WatchEvent change in events)
             {
-                if (!(change.IsDelete ? _wantsDeletes : _wantsPuts))
-                    continue;
                 _bufferedEvents.Add(EventOf(change, GetPrevKv(change)));
                 _bufferedPayloadBytes += _bufferedEvents[^1].CalculateSize();
             }

@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using Regatta.Core;
 
 namespace Regatta.Server.Events;
@@ -13,6 +14,9 @@ internal readonly record struct WatchEvent(
 {
     // The approximate memory that an event uses in addition to its key and value, in bytes.
     private const int OverheadBytes = 80;
+
+    // An event that waits in memory may keep a changelog record of up to this many times its own size.
+    private const int MaxBufferRatio = 4;
 
     /// <summary>The id of the key's lease after the change, or 0 if it has none.</summary>
     public long Lease { get; init; }
@@ -32,4 +36,11 @@ internal readonly record struct WatchEvent(
 
     /// <summary>The approximate memory use of this event in bytes, excluding the previous value.</summary>
     internal int MemoryBytes => Key.Length + Value.Length + OverheadBytes;
+
+    /// <summary>Copies the key and value if they are a small part of their changelog record, which they would keep in memory.</summary>
+    internal WatchEvent WithoutLargeBuffer()
+    {
+        bool isSmallPart = MemoryMarshal.TryGetArray(Key, out ArraySegment<byte> key) && key.Array!.Length / MaxBufferRatio > MemoryBytes;
+        return isSmallPart ? this with { Key = Key.ToArray(), Value = Value.ToArray() } : this;
+    }
 }

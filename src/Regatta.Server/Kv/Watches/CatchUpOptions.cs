@@ -10,7 +10,7 @@ internal sealed record CatchUpOptions(Func<CancellationToken, ValueTask> WaitFor
     /// <summary>One scan reads about this many bytes of the changelog. Then the scanner chooses again where to read.</summary>
     public long MaxScanBytes { get; init; } = 8 << 20;
 
-    /// <summary>A scan ends for a key range once it has found this many revisions in it. Each takes 8 bytes of memory.</summary>
+    /// <summary>A scan ends for a key range once it has found this many revisions in it. Each takes 16 bytes of memory.</summary>
     public int MaxMatches { get; init; } = 256;
 
     /// <summary>The pause after a scan has reached the end of the changelog. Watches that resume meanwhile share the next scan.</summary>

@@ -22,13 +22,14 @@ internal sealed class ChangelogScan
     /// <summary>Those of them that this scan can reach, by position.</summary>
     private readonly Queue<Watch> _ahead;
 
-    private readonly IntervalTree<Group> _groups = new();
-    private readonly List<Group> _matchingGroups = [];
-    private readonly List<Group> _fullGroups = [];
+    private readonly SubscriptionIndex<ScanGroup> _groups = new();
+    private readonly List<ScanGroup> _matchingGroups = [];
+    private readonly List<ScanGroup> _groupsWithEvents = [];
     private readonly List<WatchEvent> _events = [];
     private readonly RevisionEventDecoder _decoder = new(null);
     private IChangeReader? _reader;
     private long _bytesRead;
+    private long _revisionBytes;
 
     /// <param name="watches">Oldest first.</param>
     /// <param name="start">The position of one of the watches.</param>
@@ -104,9 +105,15 @@ internal sealed class ChangelogScan
         _events.Clear();
         if (!_decoder.IsRevisionComplete)
             return;
-        foreach (Group group in _fullGroups)
-            Finish(group);
-        _fullGroups.Clear();
+        foreach (ScanGroup group in _groupsWithEvents)
+        {
+            group.EndRevision(_revisionBytes);
+            if (group.IsFull || group.Matches.Count == _options.MaxMatches)
+                Finish(group);
+        }
+
+        _groupsWithEvents.Clear();
+        _revisionBytes = 0;
     }
 
     /// <param name="first">The first record of a revision.</param>
@@ -121,22 +128,20 @@ internal sealed class ChangelogScan
                 continue;
             }
 
-            if (_groups.Find(watch.Keys) is not { } group)
-                _groups.Add(watch.Keys, group = new Group(watch.Keys));
+            if (_groups.Find(watch.Subscription) is not { } group)
+                _groups.Add(watch.Subscription, group = new ScanGroup(watch.Subscription));
             group.Members.Enqueue((watch, group.Matches.Count));
         }
     }
 
     private void RecordMatches(in WatchEvent change)
     {
-        _groups.FindContaining(change.Key.Span, _matchingGroups);
-        foreach (Group group in _matchingGroups)
+        _revisionBytes += change.MemoryBytes;
+        _groups.FindMatching(change, _matchingGroups);
+        foreach (ScanGroup group in _matchingGroups)
         {
-            if (group.Matches is [.., var latest] && latest.Number == change.Revision)
-                continue;
-            group.Matches.Add(change.RevisionInfo);
-            if (group.Matches.Count == _options.MaxMatches)
-                _fullGroups.Add(group);
+            if (group.Collect(change))
+                _groupsWithEvents.Add(group);
         }
 
         _matchingGroups.Clear();
@@ -144,11 +149,11 @@ internal sealed class ChangelogScan
 
     private void FinishAll()
     {
-        foreach (Group group in _groups.Values.ToArray())
+        foreach (ScanGroup group in _groups.Values.ToArray())
             Finish(group);
     }
 
-    private void Finish(Group group)
+    private void Finish(ScanGroup group)
     {
         while (group.Members.TryPeek(out (Watch Watch, int FirstMatch) member))
         {
@@ -160,7 +165,7 @@ internal sealed class ChangelogScan
             group.Members.Dequeue();
         }
 
-        _groups.Remove(group.Keys);
+        _groups.Remove(group.Subscription);
     }
 
     /// <summary>
@@ -196,14 +201,5 @@ internal sealed class ChangelogScan
             _unserved.Remove(_ahead.Dequeue());
             watch.EndScan(result: null);
         }
-    }
-
-    /// <summary>The watches of one key range, which share its matches.</summary>
-    private sealed record Group(KeyRange Keys)
-    {
-        public List<WatchedRevision> Matches { get; } = [];
-
-        /// <summary>Each with the index of the first match at or after its position.</summary>
-        public Queue<(Watch Watch, int FirstMatch)> Members { get; } = new();
     }
 }

@@ -24,12 +24,6 @@ internal abstract record WatchCommand(long Id)
         long Id, ByteString Table, WatchSubscription Keys, WatchStart Start, bool WantsProgress, Incarnation? ExpectedIncarnation = null)
         : WatchCommand(Id)
     {
-        /// <summary>
-        /// False if the client filters out put events. Such a watcher sees no values, so it is not counted among the clients that have
-        /// received a staged release.
-        /// </summary>
-        public bool WantsValues { get; init; } = true;
-
         /// <summary>The <see cref="ReplyHeader.ForcedEpoch"/> of the revision before the start. Null if the client sent none.</summary>
         public long? Epoch { get; init; }
     }

@@ -17,18 +17,14 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
 
     private const int PageBytes = 256 << 10;
 
-    // If a revision contains more events than this, the shared changelog reader does not deliver it. The watches catch up instead.
-    private const int MaxSharedEventsPerRevision = 4096;
-
     private readonly Lock _gate = new();
     private readonly CancellationTokenSource _stopping = new();
-    private readonly IntervalTree<WatchGroup> _groupsByKeyRange = new();
+    private readonly SubscriptionIndex<WatchGroup> _groups = new();
     private readonly HashSet<Watch> _awaitingHistoryCheck = [];
     private readonly HashSet<Watch> _awaitingProgress = [];
     private readonly List<WatchGroup> _matchingGroups = [];
     private readonly List<WatchGroup> _groupsWithEvents = [];
     private readonly List<Watch> _toDetach = [];
-    private readonly List<WatchEvent> _revisionEvents = [];
     private RevisionEventDecoder _decoder = new(null);
     private Task _changelogTailTask = Task.CompletedTask;
     private CatchUpScanner? _scanner;
@@ -108,7 +104,9 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
                 return WatchJoinResult.JoinedSharedReader;
             if (!_isRunning)
                 startSignal = StartReader(position);
-            if (_nextRevision > position.NextRevision)
+            // The events of a revision are collected as they are decoded, so a watch cannot join in the middle of it.
+            long firstUnreadRevision = _decoder.IsRevisionComplete ? _nextRevision : _decoder.Revision + 1;
+            if (firstUnreadRevision > position.NextRevision)
                 return WatchJoinResult.Behind;
             bool isComparable = _nextRevision == position.NextRevision && _decoder.Chain is not null && position.PreviousChain is not null;
             if (isComparable && _decoder.Chain != position.PreviousChain)
@@ -173,8 +171,7 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
                         Stop(new WatchEndReason.Replaced());
                         return;
                     case ChangelogRead.Records { Items: var records }:
-                        if (!TryDispatchAll(records))
-                            return;
+                        DispatchAll(records);
                         break;
                     case ChangelogRead.Compacted compacted:
                         Stop(new WatchEndReason.Compacted(compacted.OldestRevision));
@@ -232,7 +229,7 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
         _nextRevision = Math.Min(position.NextRevision, group.Reader.Revision + 1);
         _decoder =
             new RevisionEventDecoder(_nextRevision == position.NextRevision && position.IsHistoryVerified ? position.PreviousChain : null);
-        _revisionEvents.Clear();
+        _groupsWithEvents.Clear();
         _isRunning = true;
         _changelogTailTask = TailAsync(startSignal.Task);
         return startSignal;
@@ -241,7 +238,7 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
     private bool ContinueIfWatched()
     {
         lock (_gate)
-            return _isRunning = !_groupsByKeyRange.IsEmpty;
+            return _isRunning = !_groups.IsEmpty;
     }
 
     private void Stop(WatchEndReason end)
@@ -253,11 +250,9 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
         }
     }
 
-    /// <returns>
-    /// False if a revision has too many events to share. The caller must then stop, and each watch reads the changelog on its own.
-    /// </returns>
-    private bool TryDispatchAll(ImmutableArray<StoredChange> records)
+    private void DispatchAll(ImmutableArray<StoredChange> records)
     {
+        List<WatchEvent> events = [];
         lock (_gate)
         {
             foreach (StoredChange record in records)
@@ -268,27 +263,19 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
                     EndWatchesBefore(record.Revision);
                 if (_awaitingHistoryCheck.Count > 0 && _decoder.IsRevisionComplete)
                     VerifyWatches(record);
-                _decoder.Decode(record, _revisionEvents);
-                if (_revisionEvents.Count > MaxSharedEventsPerRevision)
-                {
-                    // This revision is too large to share, so each watch must read it on its own. Stop the shared reader before releasing
-                    // the lock, or a watch could join in mid-revision and miss the first events.
-                    _toDetach.AddRange(AllWatches());
-                    DetachMarkedWatches(haveEvents: false);
-                    return _isRunning = false;
-                }
-
+                _decoder.Decode(record, events);
+                foreach (WatchEvent change in events)
+                    Collect(change);
+                events.Clear();
                 if (!_decoder.IsRevisionComplete)
                     continue;
                 DispatchRevision();
-                _revisionEvents.Clear();
                 _nextRevision = _decoder.Revision + 1;
             }
 
             foreach (Watch watch in _awaitingProgress)
                 watch.Start();
             _awaitingProgress.Clear();
-            return true;
         }
     }
 
@@ -309,6 +296,22 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
         }
     }
 
+    /// <summary>Adds an event to the groups that it matches. The watches of a group that overflows read the revision themselves.</summary>
+    private void Collect(in WatchEvent change)
+    {
+        _groups.FindMatching(change, _matchingGroups);
+        foreach (WatchGroup watches in _matchingGroups)
+        {
+            if (watches.Collect(change))
+                _groupsWithEvents.Add(watches);
+            if (watches.HasOverflowed)
+                _toDetach.AddRange(watches.Watches);
+        }
+
+        _matchingGroups.Clear();
+        DetachMarkedWatches(haveEvents: true);
+    }
+
     private void DispatchRevision()
     {
         // A watch can carry a hash of the history that it has seen so far. If this reader has not matched that hash against the changelog
@@ -317,18 +320,6 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
         if (_awaitingHistoryCheck.Count > 0)
             _toDetach.AddRange(_awaitingHistoryCheck.Where(watch => watch.NextRevision <= _decoder.Revision));
         DetachMarkedWatches(haveEvents: false);
-        foreach (WatchEvent change in _revisionEvents)
-        {
-            _groupsByKeyRange.FindContaining(change.Key.Span, _matchingGroups);
-            foreach (WatchGroup watches in _matchingGroups)
-            {
-                if (watches.Collect(change))
-                    _groupsWithEvents.Add(watches);
-            }
-
-            _matchingGroups.Clear();
-        }
-
         foreach (WatchGroup watches in _groupsWithEvents)
             watches.Dispatch(_toDetach);
         _groupsWithEvents.Clear();
@@ -351,16 +342,17 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
     {
         foreach (Watch watch in AllWatches())
             watch.Fail(end);
-        _groupsByKeyRange.Clear();
+        _groups.Clear();
+        _groupsWithEvents.Clear();
         _awaitingHistoryCheck.Clear();
     }
 
-    private IEnumerable<Watch> AllWatches() => _groupsByKeyRange.Values.SelectMany(static watches => watches.Watches);
+    private IEnumerable<Watch> AllWatches() => _groups.Values.SelectMany(static watches => watches.Watches);
 
     private void Add(Watch watch)
     {
-        if (_groupsByKeyRange.Find(watch.Keys) is not { } watches)
-            _groupsByKeyRange.Add(watch.Keys, watches = new WatchGroup());
+        if (_groups.Find(watch.Subscription) is not { } watches)
+            _groups.Add(watch.Subscription, watches = new WatchGroup());
         watches.Add(watch);
     }
 
@@ -368,9 +360,9 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
     {
         _awaitingHistoryCheck.Remove(watch);
         _awaitingProgress.Remove(watch);
-        WatchGroup? watches = _groupsByKeyRange.Find(watch.Keys);
+        WatchGroup? watches = _groups.Find(watch.Subscription);
         watches?.Remove(watch);
         if (watches?.Watches.Count == 0)
-            _groupsByKeyRange.Remove(watch.Keys);
+            _groups.Remove(watch.Subscription);
     }
 }

@@ -1,4 +1,6 @@
+using System.Collections.Immutable;
 using Regatta.Core;
+using Regatta.Server.Events;
 
 namespace Regatta.Server.Kv.Watches;
 
@@ -54,17 +56,36 @@ internal sealed partial class Watch
 
     private bool IsBeforeBreak => _nextRevision < _tableWatches.HistoryBreakRevision;
 
+    private bool IsBetweenRevisions => _decoder.IsRevisionComplete && !_isMidRevision;
+
+    /// <summary>Returns the watch's next events if the scan has kept them. They come from a revision that is mostly for others.</summary>
+    private WatchItem.Events? TakeScannedEvents()
+    {
+        while (IsBetweenRevisions && _scanResult?.FindMatch(_nextRevision) is { Events.IsEmpty: false } match)
+        {
+            // A scan does not know the hash before its first revision, but a watch that starts there can.
+            WatchedRevision revision = match.Revision with { PreviousChain = match.Revision.PreviousChain ?? _previousChain };
+            if (!TrySkipTo(revision.Number + 1, revision.Chain))
+                return null;
+            ImmutableArray<WatchEvent> events =
+                [.. match.Events.Where(ShouldDeliver).Select(change => change with { RevisionInfo = revision })];
+            if (!events.IsEmpty)
+                return WatchItem.Events.FromRevisions(events);
+        }
+
+        return null;
+    }
+
     /// <returns>The bytes to read from the changelog now, or 0 if the watch has begun to wait for a scan.</returns>
     private int PlanRead()
     {
-        bool isBetweenRevisions = _decoder.IsRevisionComplete && !_isMidRevision;
-        if (!isBetweenRevisions || IsBeforeBreak)
+        if (!IsBetweenRevisions || IsBeforeBreak)
             return ChangelogPageBytes;
         if (_scanResult is { } scan)
         {
             if (scan.FindMatch(_nextRevision) is { } match)
             {
-                _ = TrySkipTo(match.Number, match.PreviousChain);
+                _ = TrySkipTo(match.Revision.Number, match.Revision.PreviousChain);
                 return scan.IsDense ? ChangelogPageBytes : OneRecord;
             }
 

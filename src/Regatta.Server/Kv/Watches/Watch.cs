@@ -87,7 +87,7 @@ internal sealed partial class Watch
     internal Watch(TableWatches table, WatchSubscription keys, WatchStart start, Action<Watch> onReady)
     {
         _tableWatches = table;
-        Keys = keys.Range;
+        Subscription = keys;
         _previousValueReader = keys.WithPrevious ? table.OpenPreviousValues() : null;
         _startRevision = start.Revision;
         _nextRevision = start.Revision;
@@ -99,7 +99,7 @@ internal sealed partial class Watch
         _onReady = onReady;
     }
 
-    public KeyRange Keys { get; }
+    public WatchSubscription Subscription { get; }
 
     /// <summary>Whether the watch gets its next item from its in-memory queue, rather than from the changelog on disk.</summary>
     public bool ReadsFromQueue
@@ -196,8 +196,7 @@ internal sealed partial class Watch
         Close();
         WatchedRevision first = unsent.Items[0].RevisionInfo;
         long sentCount = _lastBatchStart.Revision == first.Number ? _lastBatchStart.EventCount : 0;
-        Watch restarted = new(_tableWatches, new WatchSubscription(Keys, _previousValueReader is not null), new WatchStart(
-            first.Number, sentCount, first.PreviousChain), _onReady);
+        Watch restarted = new(_tableWatches, Subscription, new WatchStart(first.Number, sentCount, first.PreviousChain), _onReady);
         restarted._readsNextPageAlone = true;
         lock (_gate)
             (restarted._isProgressDue, restarted._minProgressRevision) = (_isProgressDue, _minProgressRevision);
@@ -337,6 +336,12 @@ internal sealed partial class Watch
         {
             for (int pages = 0; pages < MaxPagesPerCall; pages++)
             {
+                if (TakeScannedEvents() is { } scanned)
+                {
+                    Schedule();
+                    return scanned;
+                }
+
                 int maxBytes = PlanRead();
                 if (maxBytes == 0)
                     return null;
@@ -427,7 +432,7 @@ internal sealed partial class Watch
 
     private bool ShouldDeliver(WatchEvent change)
     {
-        if (!Keys.Contains(change.Key.Span))
+        if (!Subscription.Matches(change))
             return false;
         if (change.Revision != _startRevision || _eventsToSkip == 0)
             return true;

@@ -3,7 +3,7 @@ using Regatta.Server.Events;
 namespace Regatta.Server.Kv.Watches;
 
 /// <summary>
-/// Groups the watches that have caught up and watch the same key range. Their queues share batches of events, so each batch is stored only
+/// Groups the watches that have caught up and match the same events. Their queues share batches of events, so each batch is stored only
 /// once. The queued batches use at most <see cref="QueueBytesPerWatch"/> bytes per watch in the group. Guarded by the lock of
 /// <see cref="TableWatches"/>.
 /// </summary>
@@ -23,8 +23,14 @@ internal sealed class WatchGroup
     /// <summary>The latest batch, to which events can still be appended. Reset whenever a watch joins or leaves the group.</summary>
     private EventBatch? _openBatch;
     private long _totalDispatchedBytes;
+    private long _pendingBytes;
 
     public IReadOnlyCollection<Watch> Watches => _watches;
+
+    /// <summary>Whether the current revision has more events for the group than its queues hold.</summary>
+    public bool HasOverflowed => _pendingBytes > GetMaxQueuedBytes(_watches.Count);
+
+    public static long GetMaxQueuedBytes(int watchCount) => Math.Min((long)watchCount * QueueBytesPerWatch, MaxQueuedBytesPerGroup);
 
     public void Add(Watch watch)
     {
@@ -41,7 +47,8 @@ internal sealed class WatchGroup
     /// <returns>True for the group's first event in a revision. Call <see cref="Dispatch"/> when that revision is complete.</returns>
     public bool Collect(in WatchEvent change)
     {
-        _pendingEvents.Add(change);
+        _pendingEvents.Add(change.WithoutLargeBuffer());
+        _pendingBytes += change.MemoryBytes;
         return _pendingEvents.Count == 1;
     }
 
@@ -49,13 +56,11 @@ internal sealed class WatchGroup
     public void Dispatch(List<Watch> overflowed)
     {
         long offset = _totalDispatchedBytes;
-        _totalDispatchedBytes += _pendingEvents.Sum(static change => (long)change.MemoryBytes);
+        _totalDispatchedBytes += _pendingBytes;
         if (_openBatch is null || _totalDispatchedBytes - _openBatch.ByteOffset > MaxBatchBytes || !_openBatch.TryAppend(_pendingEvents))
         {
             _openBatch = new EventBatch(_pendingEvents, offset, isShared: _watches.Count > 1);
-            long minOffset =
-                Math.Max(_totalDispatchedBytes, offset + MaxBatchBytes)
-                - Math.Min((long)_watches.Count * QueueBytesPerWatch, MaxQueuedBytesPerGroup);
+            long minOffset = Math.Max(_totalDispatchedBytes, offset + MaxBatchBytes) - GetMaxQueuedBytes(_watches.Count);
             foreach (Watch watch in _watches)
             {
                 if (!watch.TryEnqueue(_openBatch, minOffset))
@@ -66,6 +71,7 @@ internal sealed class WatchGroup
         // Drop the reference to an oversized batch, so that the group does not keep it in memory.
         if (_totalDispatchedBytes - offset > MaxBatchBytes)
             _openBatch = null;
+        _pendingBytes = 0;
         _pendingEvents.Clear();
         _pendingEvents.Capacity = Math.Min(_pendingEvents.Capacity, 4);
     }

@@ -114,7 +114,7 @@ internal sealed class WatchHub(
         };
         _watchLimiter.Acquire(watch.ClientAddress, watch.ClientName, request.Keys.Range);
         // A client that gives a start revision is assumed to have, or to be fetching, the table's content up to that revision.
-        if (request.WantsValues)
+        if (request.Keys.WantsValues)
             watch.ReleaseReaderId = feedback.OnWatchOpened(call, table.Name, request.Keys.Range, hasContent: request.Start.Revision > 0);
         return watch;
     }

@@ -3,6 +3,7 @@ module Regatta.Server.Tests.CatchUpTests
 
 open System
 open System.Collections.Generic
+open System.Runtime.InteropServices
 open System.Text
 open Expecto
 open Regatta
@@ -16,15 +17,19 @@ let private writeOthers (table: LeaderSiteTable) (count: int) =
         table.Put $"busy/{number % 50}"
 
 /// The watches of one table, whose clients read whenever there is something to read.
-type private Crowd(table: LeaderSiteTable, maxScanBytes: int64) =
+type private Crowd(table: LeaderSiteTable, maxScanBytes: int64, ?maxSoloBytes: int64) =
     let turns = Turns table
-    let options = CatchUpOptions(turns.Options.WaitForTurn, MaxSoloBytes = 0L, MaxScanBytes = maxScanBytes)
+
+    let options =
+        CatchUpOptions(turns.Options.WaitForTurn, MaxSoloBytes = defaultArg maxSoloBytes 0L, MaxScanBytes = maxScanBytes)
+
     let watches = TableWatches(table, options, table.Time)
     let ready = Queue<Watch>()
     let received = Dictionary<Watch, ResizeArray<WatchItem>>()
 
-    member _.Watch(key: string, start: int64, ?chain: Core.ChainHash) =
-        let keys = WatchSubscription(Core.KeyRange.Single(ReadOnlyMemory(Encoding.UTF8.GetBytes key)), false)
+    member _.Watch(key: string, start: int64, ?chain: Core.ChainHash, ?ignored: WatchEventKinds) =
+        let range = Core.KeyRange.Single(ReadOnlyMemory(Encoding.UTF8.GetBytes key))
+        let keys = WatchSubscription(range, false, IgnoredKinds = defaultArg ignored WatchEventKinds.None)
         let watch = watches.Watch(keys, WatchStart(start, 0L, Option.toNullable chain), (fun watch -> ready.Enqueue watch))
         received[watch] <- ResizeArray()
         watch.Start()
@@ -43,11 +48,13 @@ type private Crowd(table: LeaderSiteTable, maxScanBytes: int64) =
         while crowd.Step() do
             ()
 
-    member _.RevisionsOf(watch: Watch) =
+    member _.EventsOf(watch: Watch) =
         [ for item in received[watch] do
               match item with
-              | :? WatchItem.Events as events -> yield! events.Items |> Seq.map _.Revision
+              | :? WatchItem.Events as events -> yield! events.Items
               | _ -> () ]
+
+    member crowd.RevisionsOf(watch: Watch) = crowd.EventsOf watch |> List.map _.Revision
 
     member _.EndOf(watch: Watch) =
         received[watch]
@@ -56,6 +63,9 @@ type private Crowd(table: LeaderSiteTable, maxScanBytes: int64) =
             | _ -> None)
 
 let private length = 400
+
+/// A key that `WriteMany` puts or deletes.
+let private oneOfMany (number: int) = $"b/{number:d5}/{String('x', 80)}"
 
 /// Returns the records that so many watches read, beyond the one that each receives.
 let private recordsReadBy (count: int) (startOf: int -> int64) =
@@ -76,7 +86,7 @@ let tests =
               Expect.equal (recordsReadBy 200 (fun _ -> 1L)) alone "from one revision"
               Expect.isLessThanOrEqual (recordsReadBy 200 (fun number -> int64 (length - 2 * number + 1))) (2 * alone) "from 200 revisions")
 
-          testCase "a revision that is too large to share is read once, not by each watch" (fun () ->
+          testCase "a large revision of other keys is read once, not by each watch" (fun () ->
               let recordsRead count =
                   let table = newTable ()
                   table.Put "quiet"
@@ -91,6 +101,76 @@ let tests =
                   table.RecordsRead
 
               Expect.equal (recordsRead 50) (recordsRead 2) "the records read")
+
+          for state, isOpenBefore in [ "are open", true; "resume", false ] do
+              testCase $"a large put and a large delete are read once for all watches of their keys that {state}" (fun () ->
+                  let recordsRead count =
+                      let table = newTable ()
+                      let crowd = Crowd(table, maxScanBytes = Int64.MaxValue)
+                      let watches = [ for number in 1..count -> crowd.Watch(oneOfMany (number * 99), 1L) ]
+                      if isOpenBefore then crowd.Run()
+                      table.WriteMany 5_000
+                      table.WriteMany 5_000
+                      crowd.Run()
+
+                      for number, watch in List.indexed watches do
+                          let key = oneOfMany ((number + 1) * 99)
+                          let seen = [ for event in crowd.EventsOf watch -> Encoding.UTF8.GetString event.Key.Span, event.IsDelete ]
+                          Expect.equal seen [ key, false; key, true ] "its events"
+
+                      table.RecordsRead
+
+                  Expect.equal (recordsRead 50) (recordsRead 2) "the records read")
+
+              testCase $"an event for a watch does not keep the large revision around it in memory, if watches {state}" (fun () ->
+                  let table = newTable ()
+                  let crowd = Crowd(table, maxScanBytes = Int64.MaxValue)
+                  let watch = crowd.Watch(oneOfMany 7, 1L)
+                  if isOpenBefore then crowd.Run()
+                  table.WriteMany 100
+                  crowd.Run()
+                  let _, key = MemoryMarshal.TryGetArray (crowd.EventsOf watch).Head.Key
+                  Expect.equal (nonNull key.Array).Length key.Count "the bytes that the key keeps")
+
+          testCase "a watch that catches up while the shared reader is inside a revision gets that revision's first events" (fun () ->
+              let table = newTable ()
+              let crowd = Crowd(table, maxScanBytes = Int64.MaxValue, maxSoloBytes = Int64.MaxValue)
+              crowd.Watch("quiet", 1L) |> ignore
+              crowd.Run()
+              table.WriteMany 5_000
+              let late = ResizeArray()
+
+              // A watch starts after each page that the shared reader reads of the range delete.
+              let rec startWatch () =
+                  table.AfterRead <- ignore
+                  late.Add(crowd.Watch(oneOfMany late.Count, 1L))
+                  crowd.Read()
+                  table.AfterRead <- startWatch
+
+              table.AfterRead <- startWatch
+              table.WriteMany 5_000
+              table.AfterRead <- ignore
+              crowd.Run()
+              Expect.isGreaterThan late.Count 1 "the pages of the revision"
+              Expect.all late (fun watch -> crowd.RevisionsOf watch = [ 1L; 2L ]) "each has the put and the delete")
+
+          testCase "watches that ignore puts do not read the puts of their key one by one" (fun () ->
+              let recordsRead count =
+                  let table = newTable ()
+                  table.WriteMany 1
+
+                  for _ in 1..length do
+                      table.Put(oneOfMany 0)
+
+                  table.WriteMany 1
+                  let crowd = Crowd(table, maxScanBytes = Int64.MaxValue)
+                  let watches = [ for _ in 1..count -> crowd.Watch(oneOfMany 0, 1L, ignored = WatchEventKinds.Put) ]
+                  crowd.Run()
+                  Expect.all watches (fun watch -> crowd.RevisionsOf watch = [ table.Revision ]) "each has only the delete"
+                  table.RecordsRead
+
+              // Each watch reads the two records of the range delete.
+              Expect.equal (recordsRead 50 - recordsRead 2) (2 * 48) "the records read for 48 more watches")
 
           testCase "a watch that is nearly current is not starved by others that keep resuming far back" (fun () ->
               let table = newTable ()

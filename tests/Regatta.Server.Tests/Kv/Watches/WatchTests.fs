@@ -22,8 +22,10 @@ type private Client
         start: int64,
         withPrevious: bool,
         chain: Nullable<Core.ChainHash>,
-        hasCapacity: unit -> bool
+        hasCapacity: unit -> bool,
+        ?ignored: WatchEventKinds
     ) =
+    let ignored = defaultArg ignored WatchEventKinds.None
     let received = ResizeArray<Seen * ReportedPrevious>()
     let mutable next = start
     let mutable skip = 0
@@ -33,8 +35,8 @@ type private Client
     let mutable ended: WatchEndReason option = None
 
     let openWatch () =
-        let opened =
-            watches.Watch(WatchSubscription(keys, withPrevious), WatchStart(next, int64 skip, chain), (fun _ -> isReady <- true))
+        let subscription = WatchSubscription(keys, withPrevious, IgnoredKinds = ignored)
+        let opened = watches.Watch(subscription, WatchStart(next, int64 skip, chain), (fun _ -> isReady <- true))
 
         watch <- Some opened
         opened.Start()
@@ -47,7 +49,10 @@ type private Client
     member _.IsReady = isReady && ended.IsNone
     member _.Received = List.ofSeq received
     member _.WithPrevious = withPrevious
-    member _.Matches event = Seen.isInRange keys event
+
+    member _.Matches(event: Seen) =
+        let kind = if event.Value.IsSome then WatchEventKinds.Put else WatchEventKinds.Delete
+        Seen.isInRange keys event && not (ignored.HasFlag kind)
 
     member _.Read() =
         isReady <- false
@@ -140,11 +145,17 @@ let private run seed =
         // Others write between a reader's look and its next step.
         let large = ref 0
 
-        // More than the reader that watches share takes of one revision; in some runs only, for they are slow.
+        // More than the queue of a watch holds; in some runs only, for they are slow.
         let writeMany () =
             if seed % 50 = 0 && large.Value < 12 then
                 large.Value <- large.Value + 1
                 table.WriteMany 5_000
+
+        // 10, 100 or 1,000 of the keys of a large revision.
+        let partOfMany () =
+            let prefix = pick [ "b/0000"; "b/0499"; "b/025"; "b/03" ]
+            let bytes (text: string) = ReadOnlyMemory(Text.Encoding.UTF8.GetBytes text)
+            Core.KeyRange.FromWire(bytes prefix, bytes (prefix + "~"))
 
         let busy () =
             match random.Next 100 with
@@ -162,10 +173,9 @@ let private run seed =
                     table.Write()
             | draw when draw < 50 && clients.Count < 12 ->
                 let start = max 1L (random.NextInt64(table.Revision + 4L))
-
-                clients.Add(
-                    Client(table, watches, Seen.randomRange random, start, random.Next 2 = 0, Nullable(), (fun () -> random.Next 5 > 0))
-                )
+                let keys = if seed % 50 = 0 && random.Next 2 = 0 then partOfMany () else Seen.randomRange random
+                let ignored = enum<WatchEventKinds>(pick [ 0; 0; 0; 0; 1; 2; 3 ])
+                clients.Add(Client(table, watches, keys, start, random.Next 2 = 0, Nullable(), (fun () -> random.Next 5 > 0), ignored))
             | draw when draw < 60 -> turns.Step() |> ignore
             | draw when draw < 90 && clients.Count > 0 ->
                 let client = clients[random.Next clients.Count]
@@ -227,6 +237,7 @@ let tests =
         [ testCaseTask "deliver every change of their keys once and in order" (fun () ->
               task {
                   let count = Scale.pick 50 5_000
+                  printfn $"{count} runs of watches from seed {Seed.current}"
                   let mutable all = { Watches = 0; Events = 0; TooLate = 0; Kept = 0; Lost = 0; Large = 0 }
 
                   for seed in Seed.current .. Seed.current + count - 1 do
