@@ -40,9 +40,6 @@ let read name =
                 Constants = constants |> List.filter _.Contains('=') |> List.map pair |> Map.ofList }
           | _ -> () ]
 
-/// For a module whose broken models are in the large set only because each start of TLC takes seconds.
-let readAsQuick name = [ for model in read name -> { model with Set = "quick" } ]
-
 /// A constant of a model, from its line or from its module's configuration.
 let text (model: Model) constant =
     match Map.tryFind constant model.Constants with
@@ -50,8 +47,6 @@ let text (model: Model) constant =
     | None -> Map.find constant (defaultConstants model.Module)
 
 let number model constant = int (text model constant)
-
-let flag model constant = text model constant = "TRUE"
 
 let numbers model constant = [ for element in (text model constant).Trim('{', '}').Split ',' -> int element ]
 

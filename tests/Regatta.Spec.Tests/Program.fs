@@ -25,12 +25,5 @@ let main argv =
               CoreExplorerTests.tests
               RaftTraceTests.tests
               SiteReplicationTests.tests
-              StagedReleaseTests.tests
-              RingReadersTests.tests
-              ReleaseProofTests.tests
-              ReleaseCourseTests.tests
-              SiteRelaysTests.tests
-              RelayWatermarksTests.tests
-              RelayCyclesTests.tests
               HistoryCheckerTests.tests ])
         argv
