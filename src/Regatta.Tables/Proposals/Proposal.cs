@@ -42,6 +42,9 @@ internal sealed class Proposal : IValueTaskSource<ProposalOutcome>
 
     public ProposalStage Stage { get; set; }
 
+    /// <summary>A timestamp.</summary>
+    public long QueuedAt { get; set; }
+
     /// <summary>The proposal's place in the <see cref="ProposalQueue"/>.</summary>
     public LinkedListNode<Proposal> QueueNode => field ??= new(this);
 

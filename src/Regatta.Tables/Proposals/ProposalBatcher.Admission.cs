@@ -1,13 +1,18 @@
 using Regatta.Core;
 using Regatta.Raft.Loop;
+using Regatta.RaftLog;
 
 namespace Regatta.Tables.Proposals;
 
-// Chooses the writes of the next entry. Only ReleaseRoom, TryAcceptGrant and DequeueBatch are called without the lock.
+// Chooses the writes of the next entry. Only ReleaseRoom, TryAcceptGrant, RefuseOverdueWrites, TakeOverdueWrite and DequeueBatch are
+// called without the lock.
 internal sealed partial class ProposalBatcher
 {
     // A table that has waited gets room for an entry that is not small, because only those adapt the window.
     private const int MinGrantBytes = 2 * LatencyWindow.SmallBytes;
+
+    // This leaves a write two seconds of the default deadline to be committed.
+    private static readonly TimeSpan MaxBacklogWait = TimeSpan.FromSeconds(3);
 
     private readonly LogAdmission _admission;
     private readonly LogShare _share;
@@ -75,6 +80,35 @@ internal sealed partial class ProposalBatcher
 
         _schedule(this);
         return true;
+    }
+
+    /// <summary>
+    /// Without this, a flood that outruns the disk would get each write into the log only just before its deadline, or after it. The disk
+    /// would be busy, and no write would be acknowledged. A forwarded write does not even learn that its caller has left.
+    /// </summary>
+    private void RefuseOverdueWrites()
+    {
+        while (TakeOverdueWrite() is { } overdue)
+        {
+            overdue.Complete(ProposalOutcome.Failed(
+                GroupFailure.Overloaded,
+                "Large writes for this table arrive faster than the disk takes them; nothing was written, send fewer at a time."));
+        }
+    }
+
+    /// <summary>Removes the next write if it is large, has waited too long, and a later one of its client can take its turn.</summary>
+    private Proposal? TakeOverdueWrite()
+    {
+        lock (_gate)
+        {
+            if (_queuedProposals.PeekNext() is not { Flow: { Key.IsSmall: false, Ready.Count: > 1 } } next)
+                return null;
+            if (_time.GetElapsedTime(next.QueuedAt) <= MaxBacklogWait)
+                return null;
+            _queuedProposals.Remove(next);
+            MarkDone(next);
+            return next;
+        }
     }
 
     /// <summary>Fills <see cref="_batchBeingBuilt"/>, which can stay empty.</summary>

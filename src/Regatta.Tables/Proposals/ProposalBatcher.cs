@@ -101,6 +101,7 @@ internal sealed partial class ProposalBatcher : IThreadPoolWorkItem
         if (_getRefusal(command) is { } refusal)
             return Refused(refusal);
         Proposal proposal = Proposal.Rent(this, command, EntryWriter.Measure(command));
+        proposal.QueuedAt = _time.GetTimestamp();
         bool shouldSchedule;
         lock (_gate)
         {
@@ -247,6 +248,7 @@ internal sealed partial class ProposalBatcher : IThreadPoolWorkItem
             return;
         }
 
+        RefuseOverdueWrites();
         (LogGrant? grant, long ungrantedBytes) = DequeueBatch();
         if (_batchBeingBuilt.Count == 0)
         {
