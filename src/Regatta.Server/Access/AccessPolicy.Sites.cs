@@ -41,6 +41,9 @@ internal sealed partial record AccessPolicy
             && (placement.IsSiteForgotten || Grants(node, AccessRights.Follow)) ? placement : null;
     }
 
+    /// <summary>Returns an error if a site's certificate was revoked, by its key or by a later invitation.</summary>
+    public ServerError? CheckSiteCertificate(Caller site) => CheckKeyRevocation(site) ?? Invitations.CheckCertificate(site);
+
     public bool CanReplicate(Caller site, string table) => FindPlacement(site)?.Covers(table) ?? true;
 
     public bool IsSiteForgotten(string site) => PlacementsBySitePattern.GetValueOrDefault(site) is { IsSiteForgotten: true };

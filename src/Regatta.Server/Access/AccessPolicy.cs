@@ -61,7 +61,7 @@ internal sealed partial record AccessPolicy(
     {
         if (this == AwaitingRules)
             return RulesNotReceivedError;
-        if (access.AppliesToCallingSite && (CheckKeyRevocation(caller) ?? Invitations.CheckCertificate(caller)) is { } revoked)
+        if (access.AppliesToCallingSite && CheckSiteCertificate(caller) is { } revoked)
             return revoked;
         if (IsUnrestricted)
             return null;

@@ -58,7 +58,17 @@ internal sealed partial class Authorizer(AccessPolicyCache policies, AuditLog? a
     public void AdmitSite(Call call)
     {
         Authorize(call);
-        audit?.AddThrottled(CreateAuditEntry(call, [], subject: null) with { Who = "", Result = "Admitted" }, call.CallingSite?.Name);
+        AuditAdmission(call);
+    }
+
+    /// <summary>Admits a node of the site that this site follows. It needs no right, because this site's data comes from there.</summary>
+    /// <exception cref="ServerException">The node's certificate was revoked.</exception>
+    public void AdmitLeaderSite(Call call)
+    {
+        if (call.CallingSite is { } site && policies.Policy.CheckSiteCertificate(site) is null)
+            AuditAdmission(call);
+        else
+            AdmitSite(call);
     }
 
     public bool CanSiteFollow(Call call) =>
@@ -213,6 +223,9 @@ internal sealed partial class Authorizer(AccessPolicyCache policies, AuditLog? a
         if (!CryptographicOperations.FixedTimeEquals(_tablesTokenHash, Hash(token)))
             throw new ServerException(ErrorKind.TablesTokenRefused, "Invalid token");
     }
+
+    private void AuditAdmission(Call call) =>
+        audit?.AddThrottled(CreateAuditEntry(call, [], subject: null) with { Who = "", Result = "Admitted" }, call.CallingSite?.Name);
 
     private static byte[] Hash(string token) => SHA256.HashData(Encoding.UTF8.GetBytes(token));
 

@@ -253,12 +253,15 @@ internal sealed partial class EpochGossip(
             await StoreAsync(node, identity, claimedBy, cancellationToken);
     }
 
-    public ImmutableArray<Uri> AddressesOf(Guid site)
+    public ImmutableArray<Uri> AddressesOf(Guid site) => [.. NodesOf(site).Select(static node => new Uri(node.Address))];
+
+    /// <summary>Returns a site's nodes that have an address.</summary>
+    public IEnumerable<SiteNodeRecord> NodesOf(Guid site)
     {
         SiteNodeRecord[] nodes = [.. catalogue.ReadNodesOfAllSites().Where(node => node.Site == site)];
         // Prefer nodes whose identity has the right to be promoted. Other entries might be forged, because any site can register a node
         // under another site's id.
-        return [.. (nodes.Any(rights.MayLead) ? nodes.Where(rights.MayLead) : nodes).Select(static node => new Uri(node.Address))];
+        return nodes.Any(rights.MayLead) ? nodes.Where(rights.MayLead) : nodes;
     }
 
     /// <summary>Whether a site has recently answered this node's gossip at one of its advertised addresses.</summary>

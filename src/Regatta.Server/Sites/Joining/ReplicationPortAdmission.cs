@@ -18,7 +18,7 @@ internal sealed class ReplicationPortAdmission(Authorizer access, bool needsCert
         if (call.MethodName == JoinTokenRedemption.RpcMethod)
             return;
         RequireCertificate(call);
-        if (call.MethodName != SiteRequestHandler.GossipMethod)
+        if (call.MethodName is not (SiteRequestHandler.GossipMethod or SiteRequestHandler.InventoryMethod))
             access.AdmitSite(call);
     }
 

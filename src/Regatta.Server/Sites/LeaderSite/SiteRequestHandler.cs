@@ -6,6 +6,7 @@ using Regatta.Replication.Freshness;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.FollowerSite;
 using Regatta.Server.Sites.Promotions;
 using Regatta.Server.Sites.Relays;
 using Regatta.Server.Sites.Reports;
@@ -21,19 +22,23 @@ namespace Regatta.Server.Sites.LeaderSite;
 /// </summary>
 /// <remarks>
 /// Before a method runs, <see cref="Authorizer.AdmitSite"/> has checked that the calling site has the <c>follow</c> right.
+/// The exceptions are <see cref="GossipMethod"/> and <see cref="InventoryMethod"/>.
 /// </remarks>
 internal sealed class SiteRequestHandler(
     Authorizer access, SessionConsistency sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership,
     WriteGate gate, EpochGossip gossip, HandoverHandler handover, TableRevisionInventory inventory, HistoryBreakProposer breaks,
     AccessWriter rules, SitePlacements placements, UpstreamOfferExchange offers, ReplicationCycleDetector cycles, WitnessNodeVoter voter,
     HealthReportCache latestReports, DownstreamReportHandler reports, WatermarkMessages messages, CallDeadlinePool deadlines,
-    TimeProvider time)
+    UpstreamRoutes routes, TimeProvider time)
 {
     /// <summary>
     /// The method name (<see cref="Call.MethodName"/>) of calls to <see cref="GossipAsync"/>. These calls skip the usual check of the
     /// caller's <c>follow</c> right, because the method checks the right itself.
     /// </summary>
     public const string GossipMethod = "Metadata.Meet";
+
+    /// <summary>The method name of calls to <see cref="GetInventoryAsync"/>, which also checks the caller's right itself.</summary>
+    public const string InventoryMethod = "Metadata.Inventory";
 
     /// <summary>
     /// Checks that the site that forwarded a call is allowed to replicate the table, and that its copy has the same history as ours.
@@ -118,9 +123,26 @@ internal sealed class SiteRequestHandler(
     public Task<InventoryResponse> GetInventoryAsync(Call call, InventoryRequest request)
     {
         served.ThrowIfClosed();
+        if (IsFromLeaderSite(call, request))
+            access.AdmitLeaderSite(call);
+        else
+            access.AdmitSite(call);
         return request.HistoryId == CommandProtoMapper.Id(catalogue.HistoryId)
             ? inventory.HandleAsync(request, access.GetReplicableTableFilter(call), call.Cancellation)
             : throw OtherDeploymentError();
+    }
+
+    // A recovered site has the former leader site's certificates, but another id.
+    private bool IsFromLeaderSite(Call call, InventoryRequest request)
+    {
+        if (request.LeaderSite.IsEmpty || access.CanSiteFollow(call)
+            || call.ForwardingPath is not [{ HasServerCertificate: true, IsAuthenticated: true } caller])
+            return false;
+        // Epoch 0 names no site. The caller would take a refusal for consent, but repeats a call that is unavailable.
+        Guid leader = (leadership.LatestEpoch is { Number: > 0 } epoch ? epoch.Site : routes.FirstLeaderSite)
+            ?? throw ServerError.Unavailable("this node does not know its leader site's id yet; try again").ToException();
+        return request.LeaderSite == CommandProtoMapper.Id(leader)
+            && gossip.NodesOf(leader).Any(node => node.ProvenIdentity.JoinNames() == caller.JoinNames());
     }
 
     public Task<VoteResponse> VoteAsync(Call call, VoteRequest request) => MapInvalidDataAsync(() =>

@@ -177,7 +177,12 @@ internal sealed class StartupSiteSurvey(
     private async Task<bool> HasNewerDataAsync(SiteNodeRecord node, CancellationToken callLimit, CancellationToken stopping)
     {
         ulong target = SharedAddressForwarder.TargetNodeIdOf(node, gossip.AddressableNodes());
-        InventoryRequest request = new() { HistoryId = CommandProtoMapper.Id(catalogue.HistoryId), NodeId = target };
+        InventoryRequest request = new()
+        {
+            HistoryId = CommandProtoMapper.Id(catalogue.HistoryId),
+            NodeId = target,
+            LeaderSite = CommandProtoMapper.Id(leadership.SiteId),
+        };
         InventoryResponse remote;
         try
         {
@@ -185,7 +190,7 @@ internal sealed class StartupSiteSurvey(
         }
         catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused && target == 0)
         {
-            // Reading another site's revisions needs the right 'follow', which a leader site does not always have.
+            // The node follows another site, has revoked this node's key, or runs 1.0.0-rc.2, which requires the right 'follow'.
             return false;
         }
 

@@ -21,6 +21,14 @@ type Authority(issued: IssuedCertificates) =
         for name in [ "home"; "standby"; "edge"; "relay"; "shop"; "thief" ] do
             issued.Issue("ca", name, [ "127.0.0.1" ])
 
+    /// Gives a stopped site a new key. Its former one gets another file name, and the result is the path of that certificate.
+    member _.Rekey(name: string, formerName: string) =
+        let current, former = issued.Files(Some name, "ca"), issued.Files(Some formerName, "ca")
+        System.IO.File.Copy(current.Certificate, former.Certificate)
+        System.IO.File.Copy(current.Key, former.Key)
+        issued.Issue("ca", name, [ "127.0.0.1" ])
+        former.Certificate
+
     member _.Tls(name: string) = tls (issued.Files(Some name, "ca"))
     member _.Store(name: string) = issued.Store(Some name, "ca")
     member _.Dial(name: string, port: int) = dial port (Some(issued.Store(Some name, "ca")))

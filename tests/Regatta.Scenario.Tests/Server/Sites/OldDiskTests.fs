@@ -366,6 +366,61 @@ let private untrusted =
             do! ca.RunAsRoot home "kv put tea 4" |> succeeds
         })
 
+/// The first rule grants nothing to the leader site itself.
+let private withoutFollowRight (restartsStandby: bool) =
+    let moment = if restartsStandby then ", and the standby site has restarted" else ""
+
+    onlySimulated $"a leader site on images holds writes although it lacks the right 'follow'{moment}" (fun fleet ->
+        task {
+            let! ca, home, standby, _ = threeSites fleet "edge" [ "access revoke home *" ]
+            do! home.Stop()
+            let restore = home.ImageDisk()
+            do! home.Start()
+            do! ca.RunAsRoot home "kv put tea newer --wait-for standby" |> succeeds
+            do! home.Stop()
+            restore ()
+
+            if restartsStandby then
+                do! standby.Stop()
+                do! standby.Start()
+
+            home.Launch()
+            do! untilPrints "3" (fun () -> ca.RunAsRoot home "kv get tea --consistency local")
+            let! refused = ca.RunAsRoot home "kv put tea 4 --timeout 15s"
+            Expect.stringContains refused.Errors "newer data" "the write"
+        })
+
+let private inventoryRights =
+    onlySimulated "only the leader site lists another site's revisions without the right 'follow'" (fun fleet ->
+        task {
+            let! ca, home, standby, _ = threeSites fleet "edge" [ "access revoke home *" ]
+            use follower = ca.Dial("standby", home.Ports.Replication)
+            let metadata = Replication.Metadata.MetadataClient follower.Current.Invoker
+            let! tables = metadata.GetAsync(Replication.MetadataRequest(), withTestTimeout ())
+            let! leader = metadata.InventoryAsync(Replication.InventoryRequest(HistoryId = tables.HistoryId), withTestTimeout ())
+
+            let listAs (name: string) (site: Google.Protobuf.ByteString) =
+                task {
+                    use caller = ca.Dial(name, standby.Ports.Replication)
+                    let request = Replication.InventoryRequest(HistoryId = tables.HistoryId, LeaderSite = site)
+                    let call = Replication.Metadata.MetadataClient(caller.Current.Invoker).InventoryAsync(request, withTestTimeout ())
+                    return! statusOf call.ResponseAsync
+                }
+
+            for name, site, expected in
+                [ "home", leader.Node.Site, StatusCode.OK
+                  "home", Google.Protobuf.ByteString.Empty, StatusCode.PermissionDenied
+                  "thief", leader.Node.Site, StatusCode.PermissionDenied ] do
+                let! status = listAs name site
+                Expect.equal status expected $"the call of {name} with an id of {site.Length} bytes"
+
+            do! home.Stop()
+            let certificate = ca.Rekey("home", "former")
+            do! home.Start()
+            do! ca.RunAsRoot home $"access revoke --certificate {certificate} *" |> succeeds
+            do! eventually "the revoked key is refused" ((=) StatusCode.PermissionDenied) (fun () -> listAs "former" leader.Node.Site)
+        })
+
 let private secondIncident (options: string) (restarts: bool) =
     let moment = if restarts then " right after a start" else ""
 
@@ -450,6 +505,9 @@ let tests =
       ownPlannedPromotion
       rebuilt
       untrusted
+      withoutFollowRight false
+      withoutFollowRight true
+      inventoryRights
       secondIncident "" false
       secondIncident "" true
       secondIncident " --bump-revision 1" false
