@@ -4,7 +4,9 @@
 
    Assumptions. For each, tla/models has a model "promises-..." that shows what fails without it.
    1. Clocks are right: the time of day is above all revisions and epoch numbers so far.
-   2. If old disks are not recognized as a copy, a site that knows their epoch answers at the start, and then still has newer data. *)
+   2. If old disks are not recognized as a copy, a site that knows their epoch answers at the start, and then still has newer data.
+      A refusal that is withdrawn is no such answer, because the site that has the data can then time out.
+   3. A site that consents has listed its revisions. *)
 EXTENDS SiteEpochs, Integers, TLC
 
 CONSTANTS
@@ -73,7 +75,7 @@ RecoveryInit ==
                 automaticEpochs |-> {},
                 announced |-> [s \in Sites |-> FirstEpoch],  \* the latest epoch that was announced to the site's present disks
                 informed |-> [s \in Sites |-> {}],           \* the sites that knew a later epoch at its start, and did not time out
-                needsResponse |-> {},                        \* the sites that must not time out until one objects
+                needsResponse |-> {},                        \* the sites that must not time out until an objection is final
                 mayDiscard |-> FALSE]                        \* a recovery has skipped newer data, or has no catch-up
 
 -----------------------------------------------------------------------------
@@ -137,6 +139,10 @@ Responses(s, other) ==
          THEN (IF Broken = "compares-before-the-handover" THEN {"Consent"} ELSE {})
     ELSE {IF IsAhead(catalogue[other], catalogue[s]) \/ HasNewerTable(other, s, table[s]) THEN "Ahead" ELSE "Consent"}
          \union (IF HasRefusals THEN {"Refusal"} ELSE {})
+         \union (IF Broken = "promises-to-need-no-inventory" THEN {"Consent"} ELSE {}) \* assumption 3
+
+(* Only an objection that cannot be withdrawn meets assumption 2. A later epoch is withdrawn if another loss erases it. *)
+IsFinal(s, other, response) == response = "Ahead" \/ (Outranks(LatestEpoch(other), LatestEpoch(s)) /\ count.losses = MaxLosses)
 
 Survey(s, other) ==
     /\ IsStarting(s) /\ ResponseOf(s, other) \in {"Silent", "Refusal"} /\ ClaimsLeadership(s)
@@ -145,8 +151,8 @@ Survey(s, other) ==
             objects == response = "Refusal" \/ (response = "Ahead" /\ ~IsRecovered(s))
         IN /\ node' = [node EXCEPT ![s].responses = [p \in Sites |-> IF p = other THEN response ELSE ResponseOf(s, p)],
                                    ![s].surveyEpoch = AppliedEpoch(s)]
-           /\ ghost' = IF objects THEN [ghost EXCEPT !.objections = @ \union {objection}, !.needsResponse = @ \ {s}]
-                       ELSE [ghost EXCEPT !.objections = @ \ {objection}]
+           /\ ghost' = [ghost EXCEPT !.objections = IF objects THEN @ \union {objection} ELSE @ \ {objection},
+                                     !.needsResponse = IF objects /\ IsFinal(s, other, response) THEN @ \ {s} ELSE @]
     /\ UNCHANGED <<vars, fleetVars, promised, clock, count>>
 
 Begin(state, cause) ==
