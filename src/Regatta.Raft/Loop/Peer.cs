@@ -161,6 +161,10 @@ internal sealed class Peer(IPeerSender sender, long maxBytesInFlight, TimeProvid
         if (_oldRemoteSessions.Count > MaxOldSessions)
             _oldRemoteSessions.Dequeue();
         _remoteSession = session;
+        // Session ids have no order, so this can be a late frame from before the peer's restart. Its replies must not be combined with an
+        // acknowledgement from after the restart (tla/ReadIndex.tla, LinkAfter).
+        _ackedFrameSentAt = 0;
+        PublishLastAckTime();
     }
 
     /// <param name="BytesInFlight">The unacknowledged bytes when the frame was sent, including its own.</param>

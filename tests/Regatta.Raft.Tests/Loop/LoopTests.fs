@@ -247,6 +247,30 @@ let tests =
               Expect.all waiting (fun barrier -> barrier.IsCompletedSuccessfully && barrier.Result) "confirmed"
               Expect.isLessThanOrEqual (site.FrameCount - frames) 6 "frames")
 
+          testCase "a late frame from before a peer's restart voids the acknowledgement of its later session" (fun () ->
+              let sent = ResizeArray<FrameHeader>()
+
+              let sender =
+                  { new IPeerSender with
+                      member _.Node = 2
+                      member _.IsConnected = true
+                      member _.Send frame = sent.Add(Frame.Read(1, 2, frame, options.ToLogRecord).Header) }
+
+              let peer = Peer(sender, options.MaxBytesInFlight, Clock())
+
+              let receive session ackedSequence =
+                  let header = FrameHeader(FrameFlags.None, session, 1L, sent[0].SenderBootId, ackedSequence)
+                  let mutable hasLostFrames = false
+                  peer.TryAccept(&header, 200L, &hasLostFrames) |> ignore
+                  peer.PublishLastAckTime()
+
+              peer.ShouldRequestAck <- true
+              peer.Flush 100L
+              receive 7UL sent[0].Sequence
+              Expect.equal peer.LastAckedFrameSentAt 100L "after the answer of the restarted peer"
+              receive 5UL 0L
+              Expect.equal peer.LastAckedFrameSentAt 0L "after the late frame")
+
           testCase "a leader that is cut off confirms nothing and steps down, and the others elect another one" (fun () ->
               let site = started 1
               let oldLeader = leaderOf site 1
