@@ -146,20 +146,23 @@ let tests =
                   Expect.isTrue (holds small (List.last node.Log)) "it is in the log at once"
                   Expect.equal (logBytes node / large) 1 "large writes before it")
 
-          testCase "a backlog of large writes is refused after three seconds, apart from each client's last one" (fun () ->
-              let node = flooded [ 1 ] slowDisk
-              let queued = [ for _ in 1..3 -> node.Propose(1, fromClient large) ]
-              let other = node.Propose(1, fromOther large)
-              node.Advance(TimeSpan.FromSeconds 3.1)
-              drain node |> ignore
-              Expect.equal (List.map isRefused queued) [ true; true; false ] "the refusals of the flood's last writes"
-              Expect.isFalse (isRefused other) "the only write of another client is refused")
+          testCaseTask "a backlog of large writes is refused after three seconds, apart from each client's last one" (fun () ->
+              task {
+                  let node = flooded [ 1 ] slowDisk
+                  let writes = [ fromClient large; fromClient large; fromClient large; fromOther large ]
+                  let outcomes = [ for write in writes -> node.Propose(1, write) ]
+                  node.Advance(TimeSpan.FromSeconds 3.1)
+                  let logged = drain node
+                  let isLogged (write: PutCommand) = logged |> List.exists (fun command -> obj.ReferenceEquals(command, write))
+                  Expect.equal (List.map isLogged writes) [ false; false; true; true ] "the writes in the log"
+                  let! refusal = outcomes.Head
+                  Expect.equal refusal.Failure GroupFailure.Overloaded "the outcome of the first"
+              })
 
           testCase "a backlog of large writes that the disk takes within three seconds is not refused" (fun () ->
               let node = Node()
-              let queued = [ for _ in 1..32 -> node.Propose(1, fromClient large) ]
-              Expect.hasLength (drain node) 32 "the writes in the log"
-              Expect.isFalse (List.exists isRefused queued) "one is refused")
+              node.Flood([ 1 ], 32)
+              Expect.hasLength (drain node) 32 "the writes in the log")
 
           for size in [ 4_000; 60_000 ] do
               testCase $"a flood of writes of {size} bytes waits before the log, and another table's write does not" (fun () ->
