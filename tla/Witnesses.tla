@@ -9,17 +9,17 @@
 EXTENDS Naturals, FiniteSets
 
 CONSTANTS
-    Sites,         \* numbered from 1 to 9; site 1 leads at first
+    Sites,         \* numbered from 1; site 1 leads at first
     OldVoters,     \* the voters at first
     NewVoters,     \* the voters that a leader site may change to
     LeaseDuration, \* in ticks
-    MaxForced, MaxHandovers, MaxCrashes,
+    MaxForced, MaxHandovers, MaxCrashes, MaxStepDowns,
     Broken         \* the injected bug; "nothing" is the correct system
 
 VARIABLES
     site,          \* site -> see Idle
     voter,         \* voter -> see InitialVoter
-    used,          \* how many promotions, handovers and crashes there were
+    used,          \* how many promotions, handovers, crashes and step-downs there were
     maxLeasedEpoch \* history: the highest epoch that has held a lease
 
 vars == <<site, voter, used, maxLeasedEpoch>>
@@ -28,9 +28,11 @@ Voters == OldVoters \union NewVoters
 Max(a, b) == IF a > b THEN a ELSE b
 Decrement(ticks) == IF ticks > 0 THEN ticks - 1 ELSE 0
 
-(* The last digit of an epoch is its site. *)
-NextEpoch(epoch, steps, s) == 10 * (epoch \div 10 + steps) + s
-SiteOf(epoch) == epoch % 10
+(* An epoch is a number and a site, and compares in that order. In this base, its last digit is the site. *)
+Base == Cardinality(Sites) + 1
+NumberOf(epoch) == epoch \div Base
+SiteOf(epoch) == epoch % Base
+NextEpoch(epoch, steps, s) == Base * (NumberOf(epoch) + steps) + s
 
 (* Version 1 is OldVoters, 2 is the joint set, and 3 is NewVoters. *)
 FirstSet == [epoch |-> 1, version |-> 1]
@@ -53,7 +55,7 @@ Count(kind, limit) == used[kind] < limit /\ used' = [used EXCEPT ![kind] = @ + 1
 Init ==
     /\ site = [s \in Sites |-> IF s = 1 THEN [Idle EXCEPT !.phase = "leading", !.epoch = 1] ELSE Idle]
     /\ voter = [v \in Voters |-> InitialVoter]
-    /\ used = [forced |-> 0, handovers |-> 0, crashes |-> 0] /\ maxLeasedEpoch = 1
+    /\ used = [forced |-> 0, handovers |-> 0, crashes |-> 0, stepDowns |-> 0] /\ maxLeasedEpoch = 1
 
 Tick ==
     /\ site' = [s \in Sites |-> [site[s] EXCEPT
@@ -74,7 +76,9 @@ IsFreeFor(v, s) == voter[v].held = 0 \/ voter[v].holder = s \/ Broken = "does-no
 Respond(v, s, next, holder) ==
     IF IsFreeFor(v, s)
     THEN /\ voter' = [voter EXCEPT ![v] = [next EXCEPT !.holder = holder, !.held = LeaseDuration]]
-         /\ site' = IF holder = s THEN [site EXCEPT ![s].grants[v] = LeaseDuration, ![s].epoch = Max(@, voter[v].promised)] ELSE site
+         /\ site' = IF holder # s THEN site
+                    ELSE [site EXCEPT ![s] = [site[s] EXCEPT !.grants[v] = LeaseDuration,
+                                                        !.epoch = Max(site[s].epoch, voter[v].promised)]]
     ELSE voter' = [voter EXCEPT ![v] = next] /\ UNCHANGED site
 
 Reserve(v, s) ==
@@ -84,7 +88,7 @@ Reserve(v, s) ==
 
 (* A site that has handed over asks for its successor's epoch, and so passes the lease on. *)
 Promise(v, s) ==
-    /\ site[s].phase \in {"promising", "leading", "handed over"} /\ Admits(v, s) /\ site[s].epoch >= voter[v].promised
+    /\ site[s].phase \in {"promising", "leading", "handedOver"} /\ Admits(v, s) /\ site[s].epoch >= voter[v].promised
     /\ LET next == [voter[v] EXCEPT !.promised = site[s].epoch, !.set = site[s].set]
            hasEpochBegun == next.set.epoch = next.promised /\ next.set # voter[v].set
        IN Respond(v, s, IF hasEpochBegun THEN [next EXCEPT !.candidate = 0, !.reserved = 0] ELSE next, SiteOf(site[s].epoch))
@@ -105,7 +109,7 @@ Restart(v) ==
 BeginPromotion(s) ==
     /\ site[s].phase = "idle" /\ Count("forced", MaxForced)
     /\ \E set \in {FirstSet} \union {site[other].set : other \in Sites} \union {voter[v].set : v \in Voters} :
-          site' = [site EXCEPT ![s].phase = "reserving", ![s].set = set]
+          site' = [site EXCEPT ![s] = [site[s] EXCEPT !.phase = "reserving", !.set = set]]
     /\ UNCHANGED <<voter, maxLeasedEpoch>>
 
 (* The epoch skips one number, which a handover that no voter has heard of may have. *)
@@ -113,13 +117,13 @@ CatchUp(s) ==
     /\ site[s].phase = "reserving"
     /\ \E ticks \in 1..LeaseDuration :
           /\ HasQuorum(s, ticks)
-          /\ site' = [site EXCEPT ![s].phase = "promising", ![s].grants = NoGrants, ![s].lease = ticks,
-                                  ![s].epoch = NextEpoch(Max(@, site[s].set.epoch), 2, s)]
+          /\ site' = [site EXCEPT ![s] = [site[s] EXCEPT !.phase = "promising", !.grants = NoGrants, !.lease = ticks,
+                                                         !.epoch = NextEpoch(Max(site[s].epoch, site[s].set.epoch), 2, s)]]
     /\ UNCHANGED <<voter, used, maxLeasedEpoch>>
 
 CommitEpoch(s) ==
     /\ site[s].phase = "promising" /\ HasQuorum(s, 1) /\ (site[s].lease > 0 \/ Broken = "outlasts-its-reservation")
-    /\ site' = [site EXCEPT ![s].phase = "leading", ![s].grants = NoGrants, ![s].lease = 0, ![s].set.epoch = site[s].epoch]
+    /\ site' = [site EXCEPT ![s] = [site[s] EXCEPT !.phase = "leading", !.grants = NoGrants, !.lease = 0, !.set.epoch = site[s].epoch]]
     /\ UNCHANGED <<voter, used, maxLeasedEpoch>>
 
 -----------------------------------------------------------------------------
@@ -138,23 +142,32 @@ Renew(s) ==
 HandOver(s, to) ==
     /\ Acknowledges(s) /\ site[to].phase = "idle" /\ Count("handovers", MaxHandovers)
     /\ LET next == [Idle EXCEPT !.epoch = NextEpoch(site[s].epoch, 1, to), !.set = site[s].set]
-       IN site' = [site EXCEPT ![s] = [next EXCEPT !.phase = "handed over"], ![to] = [next EXCEPT !.phase = "leading"]]
+       IN site' = [site EXCEPT ![s] = [next EXCEPT !.phase = "handedOver"], ![to] = [next EXCEPT !.phase = "leading"]]
     /\ UNCHANGED <<voter, maxLeasedEpoch>>
 
 (* The set stays joint until the leases from the former voters alone have ended. *)
 ChangeVoters(s) ==
     /\ site[s].phase = "leading" /\ site[s].set.version < 3 /\ site[s].age > (IF site[s].set.version = 2 THEN LeaseDuration ELSE 0)
     /\ LET version == IF Broken = "changes-in-one-step" THEN 3 ELSE site[s].set.version + 1
-       IN site' = [site EXCEPT ![s].set = [epoch |-> site[s].epoch, version |-> version], ![s].grants = NoGrants, ![s].age = 0]
+       IN site' = [site EXCEPT ![s] = [site[s] EXCEPT !.set = [epoch |-> site[s].epoch, version |-> version],
+                                                      !.grants = NoGrants, !.age = 0]]
     /\ UNCHANGED <<voter, used, maxLeasedEpoch>>
+
+(* A candidate gives up, or a former leader site follows another. Either may then be promoted again, or get a handover. *)
+StepDown(s) ==
+    /\ site[s].phase # "idle" /\ Count("stepDowns", MaxStepDowns)
+    /\ site' = [site EXCEPT ![s] = Idle]
+    /\ UNCHANGED <<voter, maxLeasedEpoch>>
 
 Next ==
     \/ Tick
     \/ \E v \in Voters : Restart(v) \/ \E s \in Sites : Reserve(v, s) \/ Promise(v, s)
     \/ \E s \in Sites :
-        BeginPromotion(s) \/ CatchUp(s) \/ CommitEpoch(s) \/ Renew(s) \/ ChangeVoters(s) \/ \E to \in Sites : HandOver(s, to)
+        BeginPromotion(s) \/ CatchUp(s) \/ CommitEpoch(s) \/ Renew(s) \/ ChangeVoters(s) \/ StepDown(s) \/ \E to \in Sites : HandOver(s, to)
 
 Spec == Init /\ [][Next]_vars
+
+NeverTwoLeaderSites == \A s, t \in Sites : Acknowledges(s) /\ Acknowledges(t) => s = t
 
 (* Once a leader site could acknowledge a write, no former one can. *)
 OneLeaderSite == \A s \in Sites : Acknowledges(s) => site[s].epoch = maxLeasedEpoch
