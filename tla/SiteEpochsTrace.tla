@@ -1,5 +1,5 @@
 -------------------------- MODULE SiteEpochsTrace --------------------------
-(* What the sites of simulated runs did is a behaviour of SiteEpochs. `tests/run sim --epochs` writes the module that defines Trace. TLC reports a
+(* What the sites of simulated runs did is a behaviour of SiteEpochs. `tests/run sim --traces` writes the module that defines Trace. TLC reports a
    deadlock at the first event that the specification does not allow.
 
    Write, Appoint, ForceEpoch and EnterEpoch are the specification's own actions. As in SiteRecovery, a leader site may force an epoch too.

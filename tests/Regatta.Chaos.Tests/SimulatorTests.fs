@@ -10,13 +10,13 @@ open Regatta.Testing.Nodes
 
 let private limit = TimeSpan.FromMinutes 9.0
 
+let private start (arguments: string list) =
+    let build = Path.GetRelativePath(Path.Combine(Build.repository, "tests/Regatta.Chaos.Tests"), AppContext.BaseDirectory)
+    Machine.run limit "dotnet" (Path.Combine(Build.repository, "tests/Regatta.Simulator", build, "Regatta.Simulator.dll") :: arguments)
+
 /// The output of a run without findings.
 let private simulate (arguments: string list) =
-    let build = Path.GetRelativePath(Path.Combine(Build.repository, "tests/Regatta.Chaos.Tests"), AppContext.BaseDirectory)
-
-    let run =
-        Machine.run limit "dotnet" (Path.Combine(Build.repository, "tests/Regatta.Simulator", build, "Regatta.Simulator.dll") :: arguments)
-
+    let run = start arguments
     let failures = run.Out.Split '\n' |> Array.filter _.Contains("FAILED") |> String.concat "\n"
     Expect.equal run.ExitCode 0 $"replay a seed with `tests/run sim --seed N`:\n{failures}{run.Error}"
     run.Out
@@ -71,18 +71,34 @@ let private resumes () =
     Expect.stringContains output "3 advice followed" "the states of both parts"
     Expect.stringContains output "3 passed" "the results of both parts"
 
-let private followsSpecification () =
+/// Each changes a trace into one that its specification forbids: the specification, a pattern, and its replacement.
+let private forgeries = [ "SiteEpochs", "\"Promote\"", "\"Appoint\"" ]
+
+let private followsSpecifications () =
     Tlc.skipIfMissing ()
     use scratch = new TempDirectory()
-    let observed = scratch.PathOf "Runs.tla"
-    seeds 1 20 [ "--epochs"; observed; "--having"; "Promote,Force,Failover" ] |> ignore
 
-    let check () =
-        Tlc.run scratch.Path [ "SiteEpochs.tla"; "SiteEpochsTrace.tla"; "SiteEpochsTrace.cfg" ] "SiteEpochsTrace.cfg" "Runs.tla"
+    let options =
+        [ "--traces"; scratch.Path; "--progress"; scratch.PathOf "progress.jsonl"; "--having"; "Promote,Force,Failover" ]
 
-    Expect.stringContains (check ()) "No error has been found" "the trace"
-    File.WriteAllText(observed, File.ReadAllText(observed).Replace("\"Promote\"", "\"Appoint\""))
-    Expect.stringContains (check ()) "Deadlock reached" "a trace in which a follower site appoints itself"
+    let accepted = seeds 1 20 options
+
+    for specification, pattern: string, replacement: string in forgeries do
+        Expect.isMatch accepted $"{specification}: TLC accepts [1-9]" "the summary"
+
+        let file =
+            Directory.GetFiles(scratch.PathOf specification)
+            |> Array.sort
+            |> Array.find (File.ReadAllText >> Regex(pattern).IsMatch)
+
+        File.WriteAllText(file, Regex.Replace(File.ReadAllText file, pattern, replacement))
+
+    // The seeds do not run again, so TLC gets the forged traces.
+    let rejected = start ([ "--seed"; "1"; "--seeds"; "20" ] @ options)
+    Expect.equal rejected.ExitCode 1 "the exit code with forged traces"
+
+    for specification, _, _ in forgeries do
+        Expect.isMatch rejected.Out $"FAILED: {specification}Trace: .*(Deadlock reached|is violated)" "a forged trace"
 
 let private shrinks () =
     use scratch = new TempDirectory()
@@ -106,4 +122,4 @@ let tests =
           Tier.medium (testCase "damaged tables are repaired from a peer and from the upstream" repairsTables)
           Tier.medium (testCase "plans that once broke a repair have no findings" (passAll "repairs"))
           Tier.medium (testCase "a run is shrunk to a few steps, and shown in a report" shrinks)
-          Tier.medium (testCase "the changes of roles are a behaviour of tla/SiteEpochs" followsSpecification) ]
+          Tier.medium (testCase "TLC accepts the traces of runs, and rejects forged ones" followsSpecifications) ]

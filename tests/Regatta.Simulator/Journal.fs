@@ -26,6 +26,7 @@ type Journal(world: World, isVerbose: bool) =
 
     let findings = List<Finding>()
     let reached = HashSet<string>()
+    let events = List<string * string>()
     let seconds () = world.Scheduler.Now.TotalSeconds
     let log (line: string) = if isVerbose then Console.WriteLine $"%9.4f{seconds ()} {line}"
 
@@ -53,8 +54,12 @@ type Journal(world: World, isVerbose: bool) =
     member val History = History(fun () -> world.Scheduler.Now.Ticks / 10L)
     member val Steps = List<StepRecord>()
 
-    /// See EpochTrace.
-    member val Epochs = List<string>()
+    /// Adds an event to the trace of a specification.
+    member _.Record(specification: string, event: string) =
+        log $"TRACE {specification} {event}"
+        events.Add((specification, event))
+
+    member _.TraceOf(specification: string) = events |> Seq.filter (fst >> (=) specification) |> Seq.map snd
 
     member _.Seconds = seconds ()
     member _.IsVerbose = isVerbose

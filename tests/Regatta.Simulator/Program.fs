@@ -5,6 +5,7 @@ open System.CommandLine
 open System.IO
 open System.Text.RegularExpressions
 open Microsoft.FSharp.Reflection
+open Regatta.Testing
 
 let private root =
     RootCommand "Runs sites of real nodes on one thread, in virtual time. See docs/contributing/simulator.md."
@@ -40,8 +41,8 @@ let private progressFile =
 
 let private failedOnly = option "--failed" "With --progress: run only the seeds that have failed." false
 
-let private epochs =
-    option "--epochs" "With --seeds: a file NAME.tla for the changes of roles, which tla/SiteEpochsTrace checks." ""
+let private traces =
+    option "--traces" "A folder for the runs' traces, which TLC then checks against the specifications of tla/." ""
 
 let private tree = option "--tree" "Instead of seeds, measure a tree of so many sites." 0
 let private limits = option "--limits" "Instead of seeds, print the words of known-limits.md that exemptions cite." false
@@ -95,7 +96,8 @@ let private saveLogs parsed ({ Plan = plan } as run: Run.Result) =
     if replay.Fingerprint <> run.Fingerprint then run.Journal.Fail("the run", "its replay has another trace")
 
 let private runMany parsed (plans: Plan list) =
-    let progress, events = Batch.Progress(Some(progressFile parsed) |> Option.filter ((<>) "")), ResizeArray<string>()
+    let progress = Batch.Progress(Some(progressFile parsed) |> Option.filter ((<>) ""))
+    let hasTraces = traces parsed <> ""
 
     let isDue (plan: Plan) =
         match progress.Find plan.Seed with
@@ -103,15 +105,17 @@ let private runMany parsed (plans: Plan list) =
         | None -> not (failedOnly parsed)
 
     let play plan =
-        let run = Run.play (verbosity parsed) plan
+        let run = Run.record (if hasTraces then TraceCheck.specifications else []) (verbosity parsed) plan
+        if hasTraces then TraceCheck.save (traces parsed) plan.Seed run.Journal
         if progressFile parsed <> "" && not run.Journal.Findings.IsEmpty then saveLogs parsed run
         progress.Add(Batch.summarize run)
-        if epochs parsed <> "" then events.AddRange run.Journal.Epochs
         run
 
     plans |> Seq.filter isDue |> Seq.map play |> Seq.tryFind (Run.shows (until parsed)) |> ignore
-    if epochs parsed <> "" then EpochTrace.Write(epochs parsed, events)
-    Batch.report plans progress
+    let hasPassed = Batch.report plans progress
+    let played = plans |> List.map _.Seed |> List.filter (progress.Find >> Option.isSome)
+    let areAccepted = not hasTraces || TraceCheck.check (traces parsed) played
+    hasPassed && areAccepted
 
 /// One process runs all plans, because its start costs more than several seeds.
 let private runFolder parsed =
@@ -120,8 +124,8 @@ let private runFolder parsed =
         not (runMany parsed (plans parsed file))
 
     // These files have the results of one plan.
-    if progressFile parsed <> "" || epochs parsed <> "" then
-        eprintfn "--progress and --epochs do not work with --plans; use --plan"
+    if progressFile parsed <> "" || traces parsed <> "" then
+        eprintfn "--progress and --traces do not work with --plans; use --plan"
         false
     else
         let files = Directory.GetFiles(planFolder parsed) |> Array.sort
@@ -138,9 +142,12 @@ let private execute parsed =
     elif tree parsed > 0 then
         Scale.run (tree parsed)
         true
+    elif traces parsed <> "" && Tlc.whyMissing().IsSome then
+        eprintfn $"{Tlc.whyMissing().Value}"
+        false
     elif planFolder parsed <> "" then
         runFolder parsed
-    elif seeds parsed > 1 then
+    elif seeds parsed > 1 || traces parsed <> "" then
         runMany parsed (plans parsed (fixedPlan parsed))
     else
         List.forall (runOne parsed) (plans parsed (fixedPlan parsed))

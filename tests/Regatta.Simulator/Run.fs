@@ -17,7 +17,7 @@ type Verbosity =
 [<NoComparison; NoEquality>]
 type Result = { Plan: Plan; Journal: Journal; Fingerprint: uint64 }
 
-let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
+let private scenario (specifications: Specification list) (world: World) (plan: Plan) (journal: Journal) : Task =
     task {
         let fleet = Fleet(world, plan, journal)
         let lineage = Lineage fleet
@@ -37,7 +37,8 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
                 agrees.Value <- hasSettled
             }
 
-        ignore (Leadership(fleet, oracle), EpochTrace(fleet, oracle))
+        specifications |> List.iter (fun one -> one.Record fleet oracle (fun event -> journal.Record(one.Name, event)))
+        ignore (Leadership(fleet, oracle))
         Replicas.monitor fleet oracle
         Fallbacks.monitor fleet oracle
         operator.Followed.Add(Convergence.checkAdvice fleet oracle)
@@ -99,7 +100,8 @@ let private failOnMissedSignals (journal: Journal) =
     ActivitySource.AddActivityListener listener
     listener
 
-let play (verbosity: Verbosity) (plan: Plan) =
+/// Runs a plan, and records its traces for these specifications.
+let record (specifications: Specification list) (verbosity: Verbosity) (plan: Plan) =
     let world = World plan.Seed
     let journal = Journal(world, verbosity <> Quiet)
     use _listener = failOnMissedSignals journal
@@ -107,12 +109,14 @@ let play (verbosity: Verbosity) (plan: Plan) =
     if verbosity = Trace then world.Scheduler.Tracer <- Action<string> Console.WriteLine
 
     try
-        world.Run((fun () -> scenario world plan journal), TimeSpan.FromMinutes 30.0)
+        world.Run((fun () -> scenario specifications world plan journal), TimeSpan.FromMinutes 30.0)
     with e ->
         journal.Log(string e)
         journal.Fail("the run", $"{e.GetType().Name}: {e.Message}")
 
     { Plan = plan; Journal = journal; Fingerprint = world.Scheduler.Fingerprint }
+
+let play = record []
 
 /// Whether a check has failed in the run, or a state was reached.
 let shows (name: string) (run: Result) = run.Journal.Reached.Contains name || run.Journal.Findings |> List.exists (_.Check >> (=) name)

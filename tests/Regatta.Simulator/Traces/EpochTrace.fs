@@ -9,7 +9,7 @@ open Regatta.Testing.Simulation.Groups
 
 /// Records the changes of roles and epochs as the events of tla/SiteEpochsTrace. It keeps the first write of each site after each new
 /// epoch. It ends at the first thing that the specification lacks: a site with other disks, or a table that is replaced or erased.
-type EpochTrace(fleet: Fleet, oracle: Oracle) =
+type EpochTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
     let ids = fleet.Sites |> List.map _.Id
     let numberOf (id: Guid) = (List.sort ids |> List.findIndex ((=) id)) - (List.sort ids |> List.findIndex ((=) ids.Head))
 
@@ -27,7 +27,7 @@ type EpochTrace(fleet: Fleet, oracle: Oracle) =
     let mutable hasEnded = false
 
     let add (action: string) (site: Site) (history: string list) =
-        fleet.Journal.Epochs.Add $"""[action |-> "{action}", site |-> {numberOf site.Id}, history |-> <<{String.concat ", " history}>>]"""
+        emit $"""[action |-> "{action}", site |-> {numberOf site.Id}, history |-> <<{String.concat ", " history}>>]"""
 
     let relyOn (site: Site) (isUsable: SiteEpoch -> bool) =
         let known =
@@ -89,7 +89,7 @@ type EpochTrace(fleet: Fleet, oracle: Oracle) =
         fleet.Applied.Add(fun (node, entry) -> applied node.Site entry)
         fleet.World.Logged.Add logged
 
-    /// Writes the module that TLC checks. The file's name is that of the module.
-    static member Write(path: string, events: string seq) =
-        let name, all = IO.Path.GetFileNameWithoutExtension path, String.concat ",\n" events
-        IO.File.WriteAllText(path, $"---- MODULE {name} ----\nEXTENDS SiteEpochsTrace\nObserved == <<\n{all}\n>>\n====\n")
+    static member Specification =
+        { Name = "SiteEpochs"
+          Actions = [ "Write"; "Begin"; "Promote"; "Appoint"; "Hear"; "PullCatalogue"; "PullTable" ]
+          Record = fun fleet oracle emit -> EpochTrace(fleet, oracle, emit) |> ignore }
