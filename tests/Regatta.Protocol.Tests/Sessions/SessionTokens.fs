@@ -122,6 +122,22 @@ let private exact =
               let room = 768 - (714 + more)
               Expect.equal (token.HasRoomFor(histories[0], ReadOnlySpan(bytes "table-1"))) (room >= 36) $"with {room} bytes left")
 
+      testCase "are empty at the start of a session" (fun () ->
+          Expect.equal (parse "" |> Result.map _.Count) (Ok 0) "the tables of an empty text"
+          Expect.equal (text SessionToken.Empty) "" "the text of the empty token")
+
+      testCase "are sent as their text under regatta-session" (fun () ->
+          let token = tokenOf [ "t", SeenTable(histories[0], 3L, 9L) ]
+          Expect.equal (token.Entry.Key, token.Entry.Value) ("regatta-session", text token) "the metadata")
+
+      testCase "prefer the later incarnation below the lowest history break, and the higher revision from it on" (fun () ->
+          let recreated = SeenTable(histories[0], 4L, 1L)
+
+          for revision, isKept in [ SeenTable.LowestBreak - 1L, false; SeenTable.LowestBreak, true ] do
+              let earlier = SeenTable(histories[0], 3L, revision)
+              let found = (tokenOf [ "t", earlier; "t", recreated ]).Find(histories[0], ReadOnlySpan(bytes "t"))
+              Expect.equal found.Value (if isKept then earlier else recreated) $"at revision {revision}")
+
       testCase "are unchanged by revisions that they have already" (fun () ->
           let seen = SeenTable(histories[0], 3L, 9L)
           let earlier = SeenTable(histories[0], 3L, 8L)
@@ -148,6 +164,8 @@ let private exact =
               Expect.equal (parse (encoded (Array.truncate length valid)) |> Result.map text) wasCut $"{length} bytes of it"
 
           Expect.equal (parse (encoded (referenceToken [ histories[0], [] ])) |> Result.map text) wasCut "a history without tables"
+          let repeated = referenceToken [ histories[0], [ "t", 1L, 1L; "t", 1L, 2L ] ]
+          Expect.equal (parse (encoded repeated) |> Result.map text) wasCut "the same table twice"
 
           let numbered (number: byte list) = Array.concat [ Array.truncate 26 valid; Array.ofList number; [| 1uy |] ]
 
@@ -271,6 +289,22 @@ let private epochs =
           let read = reparsed (text (tokenOf calls))
           Expect.equal [ for name, _ in calls -> entryOf name read ] [ for _, table in calls -> Some table ] "the entries")
 
+      testCase "have one marker for the tables of an epoch" (fun () ->
+          // The version, the history id and the count take 18 bytes.
+          let plain = Buffers.Text.Base64Url.DecodeFromChars((text (tokenOf [ "a", inEpoch 0L 5L; "b", inEpoch 0L 6L ])).AsSpan())
+          let marked = Array.concat [ plain[..16]; [| 3uy |]; marker 70_000L; plain[18..] ]
+          Expect.equal (text (tokenOf [ "a", inEpoch 70_000L 5L; "b", inEpoch 70_000L 6L ])) (encoded marked) "the text")
+
+      testCase "know the latest epoch of each history" (fun () ->
+          let elsewhere = SeenTable(histories[1], 3L, 5L, Epoch = 70_000L)
+          let token = reparsed (text (tokenOf [ "a", inEpoch 900_000L 5L; "b", inEpoch 70_000L 6L; "a", elsewhere ]))
+          Expect.equal (Array.map token.FindLatestEpoch histories) [| 900_000L; 70_000L; 0L |] "the epochs")
+
+      testCase "give no epoch to a table that the client has not seen" (fun () ->
+          let plain = referenceToken [ histories[0], [ "t", SeenTable.NoIncarnation, 5L ] ]
+          let read = reparsed (encoded (Array.concat [ plain[..16]; [| 2uy |]; marker 70_000L; plain[18..] ]))
+          Expect.equal (entryOf "t" read) (Some(SeenTable(histories[0], SeenTable.NoIncarnation, 5L))) "the entry")
+
       testCase "prefer the later epoch to the higher revision, and remember that the other history was lost" (fun () ->
           let lost, kept = inEpoch 0L 900_000_000L, inEpoch 70_000L 200_000_000L
 
@@ -286,5 +320,47 @@ let private epochs =
           let read = reparsed (encoded sorted)
           Expect.equal [ entryOf "a" read; entryOf "b" read ] [ Some(inEpoch 900_000L 5L); Some(inEpoch 900_000L 6L) ] "the entries") ]
 
+let private lowestOf (token: SessionToken) = Option.ofNullable (token.FindLowest(histories[0], ReadOnlySpan(bytes "t")))
+
+/// Joins one token for each entry of the table "t".
+let private joinAll (entries: SeenTable list) =
+    let tokens = [ for entry in entries -> tokenOf [ "t", entry ] ]
+    reparsed (text (tokens |> List.reduce (fun joined token -> joined.Join token)))
+
+let private joins =
+    let afterBreak = SeenTable.LowestBreak
+
+    [ testCase "keep the lowest revision only if a history break may lie between them" (fun () ->
+          for lower, higher, expected in
+              [ inEpoch 0L 5L, inEpoch 0L (afterBreak - 1L), None
+                inEpoch 0L 5L, inEpoch 0L afterBreak, Some 5L
+                inEpoch 0L afterBreak, inEpoch 0L afterBreak, None
+                inEpoch 0L 5L, inEpoch 70_000L afterBreak, Some 5L
+                inEpoch 0L afterBreak, SeenTable(histories[0], 4L, afterBreak), Some afterBreak ] do
+              for entries in [ [ lower; higher ]; [ higher; lower ] ] do
+                  let joined = joinAll entries
+                  Expect.equal (entryOf "t" joined, lowestOf joined) (Some higher, expected) $"%A{entries}")
+
+      testCase "keep the lowest revision of all, also if both were joined before" (fun () ->
+          let joinedFrom lowest = joinAll [ inEpoch 0L lowest; inEpoch 0L afterBreak ]
+
+          for first, second in [ 5L, 7L; 7L, 5L ] do
+              let joined = (joinedFrom first).Join(joinedFrom second)
+              Expect.equal (lowestOf joined, joined.Count) (Some 5L, 2) "the lowest revision, and the number of entries")
+
+      testCase "have no lowest revision of a table that only one of them has" (fun () ->
+          let first, second = tokenOf [ "catalogue", inEpoch 0L 5L ], tokenOf [ "t", inEpoch 0L afterBreak ]
+          Expect.equal (text (first.Join second)) (text (first.Merge second)) "the token")
+
+      testCase "forget the lowest revision when the table's entry is replaced" (fun () ->
+          let latest = inEpoch 0L afterBreak
+          let replaced = (joinAll [ inEpoch 0L 5L; latest ]).Instead(ReadOnlySpan(bytes "t"), &latest)
+          Expect.equal (text replaced) (text (tokenOf [ "t", latest ])) "the token") ]
+
 let tests =
-    testList "sessions" [ general; testList "session tokens, exactly," exact; testList "session tokens with epochs" epochs ]
+    testList
+        "sessions"
+        [ general
+          testList "session tokens, exactly," exact
+          testList "session tokens with epochs" epochs
+          testList "joined session tokens" joins ]

@@ -3,12 +3,16 @@ module Regatta.RaftLog.Tests.LogFormatTests
 
 open System
 open Expecto
+open Regatta.Raft.Core
 open Regatta.RaftLog.Log
 open Regatta.Testing.TaskFixtures
 open Regatta.RaftLog.Tests.Fixtures
 open Regatta.RaftLog.Tests.StoredEntries
 
 let private hex (bytes: byte array) = Convert.ToHexStringLower bytes
+
+let private membership = Membership(NodeSet 3UL, NodeSet 4UL)
+let private changeOfMembers () = LogRecord.Create(7L, GroupMembers(membership, ReadOnlyMemory.Empty))
 
 let private formats =
     testList
@@ -69,9 +73,10 @@ let private formats =
               for length in [ 0; 7; 8; 17; record.Length - 1 ] do
                   Expect.equal (fault record[.. length - 1]) "its checksum does not match" $"{length} bytes of a record"
 
-              let short = Array.zeroCreate<byte> 17
-              LogRecord.WriteChecksum(Span short, 10001L, 42L)
-              Expect.equal (fault short) "it is too short" "a sealed record without a whole header"
+              for length in [ 8; 17 ] do
+                  let short = Array.zeroCreate<byte> length
+                  LogRecord.WriteChecksum(Span short, 10001L, 42L)
+                  Expect.equal (fault short) "it is too short" $"a sealed record of {length} bytes"
 
               let state (bytes: byte array) =
                   let mutable decoded = HardState()
@@ -85,7 +90,10 @@ let private formats =
 
                   bytes
 
-              Expect.equal (state hardState[..10]) "its checksum does not match" "a hard state that is cut"
+              for length in [ 0; 8; 11 ] do
+                  Expect.equal (state hardState[.. length - 1]) "its checksum does not match" $"{length} bytes of a hard state"
+
+              Expect.equal (state (reseal hardState[..7])) "its checksum does not match" "a hard state that is only a checksum"
               Expect.equal (state (reseal hardState[.. hardState.Length - 2])) "its length is wrong" "a sealed hard state that is cut"
               let later = Array.copy hardState
               later[8] <- 4uy
@@ -123,6 +131,34 @@ let private formats =
                   Expect.equal sent record[8..] "what is sent is the record without its checksum"
                   Expect.equal (LogRecord.IsConfigurationContent(ReadOnlySpan sent)) isConfiguration "what is sent"
                   Expect.equal (LogRecord.ReadTermFromContent(ReadOnlySpan sent)) 7L "its term"
+
+          testCase "a change of members has the expected bytes, and no other entry has members"
+          <| fun () ->
+              let record = changeOfMembers ()
+              Expect.equal (hex record[8..]) ("0103" + "0700000000000000" + "01" + "0300000000000000" + "0400000000000000") "its bytes"
+              Expect.equal (nonNull (LogRecord.ReadMembers record)).Membership membership "its members"
+
+              for isConfiguration in [ true; false ] do
+                  let other = LogRecord.Create(7L, isConfiguration, ReadOnlySpan(record[LogRecord.HeaderBytes ..]))
+                  Expect.isTrue (isNull (LogRecord.ReadMembers other)) "another entry with the same payload"
+
+          testCase "a record that is sent to another node arrives unchanged"
+          <| fun () ->
+              for record in [ sealedRecord 1L 1L 7L [||]; sealedRecord 1L 1L 7L [| 1uy; 2uy; 3uy |]; changeOfMembers () ] do
+                  let received = nonNull (LogRecord.FromWireContent(7L, (LogRecord.GetWireContent record).Span))
+                  Expect.equal received[8..] record[8..] "the bytes after the checksum"
+
+          testCase "a received record is refused if it is truncated, or has another term or an unknown format"
+          <| fun () ->
+              let isRefused term (content: byte array) = isNull (LogRecord.FromWireContent(term, ReadOnlySpan content))
+              let entry, change = (sealedRecord 1L 1L 7L [||])[8..], (changeOfMembers ())[8..]
+              Expect.isTrue (isRefused 8L entry) "another term"
+              Expect.isTrue (isRefused 7L (Array.updateAt 0 2uy entry)) "a later format of the record"
+              Expect.isTrue (isRefused 7L (Array.updateAt entry.Length 2uy change)) "a later format of the members"
+
+              for content in [ entry; change ] do
+                  for length in 0 .. content.Length - 1 do
+                      Expect.isTrue (isRefused 7L (Array.truncate length content)) $"{length} of {content.Length} bytes"
 
           testCase "a record of a later format is refused with its number"
           <| fun () ->

@@ -117,4 +117,6 @@ let tests =
                   tail.EvictFirst()
                   Expect.equal (tail.FirstIndex, tail.LastIndex, tail.Count) (int64 index + 1L, 2_000L, 2_000 - index) $"{index} dropped"
 
+                  if index < 2_000 then Expect.equal tail[tail.FirstIndex].Record.Length ((index + 1) % 7) "the oldest entry"
+
               Expect.equal tail.Bytes 0L "nothing is left") ]

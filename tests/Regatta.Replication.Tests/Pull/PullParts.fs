@@ -24,6 +24,8 @@ type ScriptedGroup(incarnation: Incarnation) =
     member _.Revision = (store :> ITableReader).Revision
     member _.Complete(index: int, outcome: ProposalOutcome) = (let struct (_, answer) = proposals[index] in answer.SetResult outcome)
 
+    member _.Throw(index: int, error: exn) = (let struct (_, answer) = proposals[index] in answer.SetException error)
+
     member group.Fail index = group.Complete(index, ProposalOutcome.Failed(GroupFailure.NoLeader, "no leader"))
 
     /// All that have no answer yet.

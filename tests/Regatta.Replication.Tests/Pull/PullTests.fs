@@ -2,6 +2,7 @@ module Regatta.Replication.Tests.PullTests
 
 open System
 open System.Collections.Immutable
+open System.Diagnostics
 open System.IO
 open System.Threading
 open System.Threading.Tasks
@@ -19,7 +20,12 @@ let private history = Guid "0b35b0cd-d6cb-41fd-8eb0-1d1e4f7eb1d5"
 let private incarnation = Incarnation(history, 7L)
 let private put: TableCommand = PutCommand(ReadOnlyMemory "k"B, ReadOnlyMemory "v"B, false)
 let private commands revisions = ImmutableArray.CreateRange(revisions |> Seq.map (fun revision -> RevisionedCommand(revision, put)))
-let private batch before = ReplicatedBatch(incarnation, before, ImmutableArray.Create put)
+let private batchOf before (commands: TableCommand list) = ReplicatedBatch(incarnation, before, ImmutableArray.CreateRange commands)
+let private batch before = batchOf before [ put ]
+let private releaseOf before after : TableCommand = ReleaseCommand(incarnation, before, after, StagedRevisionScheme())
+let private breakTo revision : TableCommand = BreakCommand(revision, SiteEpoch(), incarnation)
+let private putOf (key: byte array) size : TableCommand = PutCommand(ReadOnlyMemory key, ReadOnlyMemory(Array.zeroCreate size), false)
+let private delete (prefix: byte array) : TableCommand = DeleteRangeCommand(KeyRange.WithPrefix(ReadOnlyMemory prefix), false, false)
 
 /// What is left of a batch: the revision before it, and for each of its commands whether it changes something.
 let private shape (batch: ReplicatedBatch | null) =
@@ -58,6 +64,29 @@ let private histories =
           (refuses [ 4L; 4L; 6L ] "the leader site sent revision 4 after revision 4")
       testCase "descending revisions are refused" (refuses [ 7L; 6L ] "the leader site sent revision 6 after revision 7") ]
 
+let private jumps =
+    /// Gives one command to a table at revision 5. Returns the table's next revision, or why the command is refused.
+    let receive revision (command: TableCommand) =
+        let history = PulledBatchBuilder(incarnation, 5L, 0)
+
+        try
+            let batch = nonNull (history.NextBatch(ImmutableArray.Create(RevisionedCommand(revision, command))))
+            Expect.equal (batch.BaseRevision, List.ofSeq batch.Commands) (5L, [ command ]) "the batch"
+            Ok history.LastBatchedRevision
+        with :? InvalidDataException as e ->
+            Error e.Message
+
+    [ testCase "a release skips revisions only if it starts at the table's revision and ends at its own" (fun () ->
+          let refusal = Error "the leader site sent a release that does not follow revision 5"
+          Expect.equal (receive 69L (releaseOf 5L 69L)) (Ok 69L) "one that follows"
+          Expect.equal (receive 69L (releaseOf 4L 69L)) refusal "another start"
+          Expect.equal (receive 69L (releaseOf 5L 70L)) refusal "another end")
+      testCase "a history break skips revisions only up to its own, and at most to 2^53" (fun () ->
+          let highest = 1L <<< 53
+          Expect.equal (receive highest (breakTo highest)) (Ok highest) "the highest"
+          Expect.isError (receive (highest + 1L) (breakTo (highest + 1L))) "a higher one"
+          Expect.equal (receive 900L (breakTo 901L)) (Error "the leader site sent a history break to 901 as revision 900") "another end") ]
+
 let private windows =
     let isCancelled (adding: Tasks.Task) = Expect.isTrue adding.IsCanceled "it is not taken"
 
@@ -75,9 +104,7 @@ let private windows =
     [ testCase "a waiting release is proposed only together with its retraction, even if the window is full" (fun () ->
           let group, _, add, window = windowOf 1L
 
-          let release before =
-              let command: TableCommand = ReleaseCommand(incarnation, before, before + 64L, StagedRevisionScheme())
-              window.AddAsync(ReplicatedBatch(incarnation, before, ImmutableArray.Create command), CancellationToken.None)
+          let release before = window.AddAsync(batchOf before [ releaseOf before (before + 64L) ], CancellationToken.None)
 
           Expect.all [ add 0L; release 1L ] _.IsCompletedSuccessfully "there is room"
           Expect.isGreaterThan (window.HoldUntilRevision 129L) 0L "held bytes"
@@ -85,6 +112,17 @@ let private windows =
           Expect.equal (proposed group) [ 0L, 1 ] "before the retraction"
           Expect.isTrue (release 65L).IsCompletedSuccessfully "the retraction does not wait"
           Expect.equal (proposed group) [ 0L, 1; 1L, 2 ] "after it")
+      testCase "a history break waits for the highest awaited revision, and counts as held until then" (fun () ->
+          let group, _, _, window = windowOf 1_000_000L
+          let first, second = batchOf 0L [ breakTo 100L ], batchOf 100L [ breakTo 200L ]
+          Expect.equal (window.HoldUntilRevision 200L) 0L "held bytes of an empty buffer"
+          window.AddAsync(first, CancellationToken.None) |> ignore
+          Expect.equal (window.HoldUntilRevision 100L) (EntryWriter.Measure first) "held bytes"
+          Expect.isEmpty (proposed group) "before the revision"
+          window.AddAsync(second, CancellationToken.None) |> ignore
+          Expect.equal (proposed group) [ 0L, 2 ] "at the revision"
+          window.AddAsync(batchOf 200L [ breakTo 300L ], CancellationToken.None) |> ignore
+          Expect.equal (window.HoldUntilRevision 300L) 0L "held bytes of a break that waits only for its turn")
       testCase "commands that arrive while a batch is proposed are in the next one" (fun () ->
           let group, _, add, window = windowOf 1_000_000L
           let adding = [ for before in 0L .. 3L -> add before ]
@@ -103,15 +141,52 @@ let private windows =
           let group, _, _, window = windowOf 1_000_000L
           group.AppliesAtOnce <- true
           // Each KiB of a value counts as a key.
-          let large key : TableCommand = PutCommand(ReadOnlyMemory(key: byte array), ReadOnlyMemory(Array.zeroCreate (11 <<< 20)), false)
-          let delete key : TableCommand = DeleteRangeCommand(KeyRange.WithPrefix(ReadOnlyMemory(key: byte array)), false, false)
+          let large key = putOf key (11 <<< 20)
 
           for commands in [ [ large "a"B; large "b"B; put ]; [ delete "k"B; delete "a"B; delete "b"B; delete "c"B; put ] ] do
-              window.AddAsync(ReplicatedBatch(incarnation, group.Revision, ImmutableArray.CreateRange commands), CancellationToken.None)
-              |> ignore
+              window.AddAsync(batchOf group.Revision commands, CancellationToken.None) |> ignore
 
           Expect.equal (proposed group) [ 0L, 3; 3L, 2; 5L, 1; 6L, 2 ] "proposed"
           Expect.equal (group.Revision, window.FailureReason) (8L, null) "all are applied")
+      testCase "range deletes end their entry once they have more than 10,000 keys together" (fun () ->
+          let group, _, _, window = windowOf 1_000_000L
+          group.AppliesAtOnce <- true
+
+          // The value counts as 1,000 keys.
+          for commands in [ [ putOf "a"B (999 <<< 10) ]; List.replicate 12 (delete "a"B) ] do
+              window.AddAsync(batchOf group.Revision commands, CancellationToken.None) |> ignore
+
+          Expect.equal (proposed group) [ 0L, 1; 1L, 11; 12L, 1 ] "proposed")
+      testCase "the puller waits until a batch is applied only if it exceeds both the limit and 64 KiB" (fun () ->
+          let small, large = batchOf 0L [ putOf "a"B 1_000 ], batchOf 0L [ putOf "a"B 100_000 ]
+          let largeSize = EntryWriter.Measure large
+
+          for batch, limit, waits in [ small, 1L, false; large, largeSize, false; large, largeSize - 1L, true ] do
+              let group, _, _, window = windowOf limit
+              let adding = window.AddAsync(batch, CancellationToken.None)
+              Expect.equal adding.IsCompleted (not waits) $"with a limit of {limit} bytes"
+              group.Apply 0
+              Expect.isTrue adding.IsCompletedSuccessfully "once it is applied")
+      testCase "a traced write has a span from its proposal until it is applied" (fun () ->
+          let group, _, _, window = windowOf 1_000_000L
+          let trace = ActivityContext(ActivityTraceId.CreateRandom(), ActivitySpanId.CreateRandom(), ActivityTraceFlags.Recorded)
+          let ended = ResizeArray<string>()
+
+          use listener =
+              new ActivityListener(
+                  ShouldListenTo = (fun source -> source.Name = TracedWrites.SourceName),
+                  Sample = SampleActivity(fun _ -> ActivitySamplingResult.AllData),
+                  ActivityStopped = (fun span -> if span.TraceId = trace.TraceId then ended.Add span.OperationName)
+              )
+
+          ActivitySource.AddActivityListener listener
+          // The process remembers the first trace of a revision, so each run needs its own table.
+          let history = PulledBatchBuilder(Incarnation(Guid.NewGuid(), 7L), 0L, 0)
+          let traced = history.NextBatch(ImmutableArray.Create(RevisionedCommand(1L, put, Trace = Nullable trace)))
+          window.AddAsync(nonNull traced, CancellationToken.None) |> ignore
+          Expect.isEmpty ended "ended spans during the proposal"
+          group.Complete(0, ProposalOutcome.Applied(ReplicatedResult(1L, true)))
+          Expect.sequenceEqual ended [ "replicate" ] "ended spans")
       testCase "the number of waiting commands is limited" (fun () ->
           let group, _, add, _ = windowOf (2L * size)
           let adding = [ for before in 0L .. 3L -> add before ]
@@ -138,6 +213,12 @@ let private windows =
           Expect.equal (proposed group) [ 0L, 1 ] "proposed"
           Expect.equal window.FailureReason "no leader" "the reason"
           Expect.isTrue (window.DrainAsync().IsCompletedSuccessfully) "nothing is on its way")
+      testCase "a proposal that throws ends the stream with its message" (fun () ->
+          let group, failed, add, window = windowOf 1_000_000L
+          add 0L |> ignore
+          group.Throw(0, IOException "the disk failed")
+          Expect.isTrue failed.IsCancellationRequested "the stream ends"
+          Expect.equal window.FailureReason "the disk failed" "the reason")
       testCase "after a skipped batch no other one is proposed, even if the table has reached its start by other means" (fun () ->
           let group, failed, add, window = windowOf 1_000_000L
           add 0L |> ignore
@@ -300,6 +381,7 @@ let tests =
     testList
         "pulling"
         [ testList "history" histories
+          testList "jumps" jumps
           testList "rings" rings
           testList "window" windows
           testList "incarnations" incarnations
