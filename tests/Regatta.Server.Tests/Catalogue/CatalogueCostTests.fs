@@ -2,35 +2,14 @@
 module Regatta.Server.Tests.CatalogueCostTests
 
 open System
-open System.Threading.Tasks
 open Expecto
 open Regatta.Core
 open Regatta.Core.Apply
 open Regatta.Server
 open Regatta.Server.Catalogue
 open Regatta.Server.Kv
-open Regatta.Tables
+open Regatta.Server.Tests.FakeGroups
 open Regatta.Testing.Tables
-
-let private unused () : 'a = raise (NotSupportedException())
-
-let private groupOf (id: int64) (store: ITableReader) =
-    { new ITableGroup with
-        member _.GroupId = id
-        member _.Reader = store
-        member _.ReadBarrierAsync _ = unused ()
-        member _.WaitForRevisionAsync(_, _) = unused ()
-        member _.ProposeAsync(_, _) = unused ()
-        member _.OpenViewAsync(_, _) = unused ()
-        member _.WaitForCompactionAsync(_, _) = unused ()
-        member _.GetLastQuorumContactAsync _ = unused ()
-        member _.MoveLeaderAsync(_, _) = unused ()
-        member _.Term = 1L
-        member _.LeaderNodeId = 1L
-        member _.Fault = null
-        member _.UnavailableReason = null
-        member _.Status = unused ()
-        member _.DisposeAsync() = ValueTask.CompletedTask }
 
 let private tableRecord (name: string) number =
     CatalogueKeys.TableKey name, CatalogueTable(name, number, 0L, DateTimeOffset.UnixEpoch).Encode()
