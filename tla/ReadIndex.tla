@@ -46,7 +46,7 @@ NoItems == [g \in Groups |-> Item("none", 0)]
 NoFrame == [session |-> 0, number |-> 0]
 
 (* The code compares the time at which a frame was sent with the time at which the check began. Here a frame is "fresh" if it is later. *)
-NewLink == [sent |-> 0, unacked |-> {}, fresh |-> {}, hasFreshAck |-> FALSE, received |-> NoFrame, oldSessions |-> {}]
+NewLink == [sent |-> 0, unacked |-> {}, fresh |-> {}, hasFreshAck |-> FALSE, received |-> NoFrame]
 
 (* required: what was committed when the read began. index: what the node waits for, and at last what it shows. *)
 NoRead == [phase |-> "none", required |-> 0, index |-> 0]
@@ -162,7 +162,6 @@ LinkAfter(old, frame) ==
         acked == IF frame.ack.session = session THEN {number \in old.unacked : number <= frame.ack.number} ELSE {}
         keepsAck == ~isNewSession \/ Broken = "keeps-the-ack-of-another-session"
     IN [old EXCEPT !.received = [session |-> frame.session, number |-> frame.number],
-                   !.oldSessions = IF isNewSession THEN @ \union {old.received.session} ELSE @,
                    !.unacked = @ \ acked,
                    !.fresh = @ \ acked,
                    !.hasFreshAck = (@ /\ keepsAck) \/ acked \intersect old.fresh # {}]
@@ -172,8 +171,8 @@ ReplicaAfter(old, p, item, isGap) ==
       [] item = Item("reply", old.term) /\ old.isLeader -> [old EXCEPT !.followers = @ \union {p}]
       [] OTHER -> IF isGap \/ item.kind = "started" THEN [old EXCEPT !.followers = @ \ {p}] ELSE old
 
+(* The code also ignores most frames of earlier sessions. Reads do not depend on that. *)
 ReceiveFrame(p, frame) ==
-    /\ frame.session \notin link[p].oldSessions
     /\ ~IsRepeatedOrOvertaken(frame, link[p].received) \/ Broken = "accepts-an-overtaken-frame"
     /\ link' = [link EXCEPT ![p] = LinkAfter(@, frame)]
     /\ replica' = [g \in Groups |-> ReplicaAfter(replica[g], p, frame.items[g], IsGap(frame, link[p].received))]

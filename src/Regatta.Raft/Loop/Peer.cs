@@ -21,7 +21,7 @@ internal sealed class Peer(IPeerSender sender, long maxBytesInFlight, TimeProvid
     private readonly LatencyWindow _window = new(time, slack: TimeSpan.FromMilliseconds(100), maxBytesInFlight);
 
     private readonly Queue<SentFrame> _unackedFrames = new();
-    private readonly Queue<ulong> _oldRemoteSessions = new();
+    private readonly List<OldSession> _oldRemoteSessions = [];
     private readonly HashSet<LoopGroup> _throttledGroups = [];
     private readonly Queue<LoopGroup> _resumeOrder = new();
     private readonly FrameBuffer _outgoingFrame = new();
@@ -73,7 +73,7 @@ internal sealed class Peer(IPeerSender sender, long maxBytesInFlight, TimeProvid
     public bool TryAccept(in FrameHeader header, long now, out bool hasLostFrames)
     {
         hasLostFrames = false;
-        if (header.SenderBootId == _remoteSession ? header.Sequence <= _receivedSequence : _oldRemoteSessions.Contains(header.SenderBootId))
+        if (IsOutdated(header))
             return false;
         bool isGap = header.SenderBootId != _remoteSession || header.Sequence != _receivedSequence + 1;
         if (header.SenderBootId != _remoteSession)
@@ -155,17 +155,35 @@ internal sealed class Peer(IPeerSender sender, long maxBytesInFlight, TimeProvid
         return _outgoingFrame;
     }
 
+    private bool IsOutdated(in FrameHeader header)
+    {
+        if (header.SenderBootId == _remoteSession)
+            return header.Sequence <= _receivedSequence;
+        long ackedSequence = header.AckedSession == _localSession ? header.AckedSequence : 0;
+        foreach (OldSession old in _oldRemoteSessions)
+        {
+            // A session that acknowledges a frame from after its replacement is still running. What replaced it was a late frame.
+            if (old.Id == header.SenderBootId && ackedSequence <= old.LastSentSequence)
+                return true;
+        }
+
+        return false;
+    }
+
     private void BeginSession(ulong session)
     {
-        _oldRemoteSessions.Enqueue(_remoteSession);
+        _oldRemoteSessions.Add(new OldSession(_remoteSession, _sentSequence));
         if (_oldRemoteSessions.Count > MaxOldSessions)
-            _oldRemoteSessions.Dequeue();
+            _oldRemoteSessions.RemoveAt(0);
         _remoteSession = session;
         // Session ids have no order, so this can be a late frame from before the peer's restart. Its replies must not be combined with an
         // acknowledgement from after the restart (tla/ReadIndex.tla, LinkAfter).
         _ackedFrameSentAt = 0;
         PublishLastAckTime();
     }
+
+    /// <param name="LastSentSequence">The last frame that this node had sent when another session replaced this one.</param>
+    private readonly record struct OldSession(ulong Id, long LastSentSequence);
 
     /// <param name="BytesInFlight">The unacknowledged bytes when the frame was sent, including its own.</param>
     private readonly record struct SentFrame(long Sequence, long SentAt, int Bytes, long BytesInFlight);

@@ -142,6 +142,34 @@ let private frameWith number message (contents: ReadOnlyMemory<byte> array) =
 
 let private frame number message = frameWith number message [||]
 
+/// One node's end of a link, whose frames from the peer are written by the test.
+type private ScriptedLink() =
+    let sent = ResizeArray<FrameHeader>()
+
+    let sender =
+        { new IPeerSender with
+            member _.Node = 2
+            member _.IsConnected = true
+            member _.Send frame = sent.Add(Frame.Read(1, 2, frame, options.ToLogRecord).Header) }
+
+    let peer = Peer(sender, options.MaxBytesInFlight, Clock())
+
+    member _.LastAckedFrameSentAt = peer.LastAckedFrameSentAt
+
+    /// Returns the frame's number.
+    member _.SendProbe(now: int64) =
+        peer.ShouldRequestAck <- true
+        peer.Flush now
+        (Seq.last sent).Sequence
+
+    /// Returns whether the frame was accepted.
+    member _.Receive(session: uint64, sequence: int64, acked: int64) =
+        let header = FrameHeader(FrameFlags.None, session, sequence, sent[0].SenderBootId, acked)
+        let mutable hasLostFrames = false
+        let isAccepted = peer.TryAccept(&header, 200L, &hasLostFrames)
+        peer.PublishLastAckTime()
+        isAccepted
+
 let tests =
     testList
         "loop"
@@ -248,28 +276,23 @@ let tests =
               Expect.isLessThanOrEqual (site.FrameCount - frames) 6 "frames")
 
           testCase "a late frame from before a peer's restart voids the acknowledgement of its later session" (fun () ->
-              let sent = ResizeArray<FrameHeader>()
+              let link = ScriptedLink()
+              let probe = link.SendProbe 100L
+              link.Receive(session = 7UL, sequence = 1L, acked = probe) |> ignore
+              Expect.equal link.LastAckedFrameSentAt 100L "after the answer of the restarted peer"
+              link.Receive(session = 5UL, sequence = 1L, acked = 0L) |> ignore
+              Expect.equal link.LastAckedFrameSentAt 0L "after the late frame")
 
-              let sender =
-                  { new IPeerSender with
-                      member _.Node = 2
-                      member _.IsConnected = true
-                      member _.Send frame = sent.Add(Frame.Read(1, 2, frame, options.ToLogRecord).Header) }
-
-              let peer = Peer(sender, options.MaxBytesInFlight, Clock())
-
-              let receive session ackedSequence =
-                  let header = FrameHeader(FrameFlags.None, session, 1L, sent[0].SenderBootId, ackedSequence)
-                  let mutable hasLostFrames = false
-                  peer.TryAccept(&header, 200L, &hasLostFrames) |> ignore
-                  peer.PublishLastAckTime()
-
-              peer.ShouldRequestAck <- true
-              peer.Flush 100L
-              receive 7UL sent[0].Sequence
-              Expect.equal peer.LastAckedFrameSentAt 100L "after the answer of the restarted peer"
-              receive 5UL 0L
-              Expect.equal peer.LastAckedFrameSentAt 0L "after the late frame")
+          testCase "a peer that a late frame has displaced is heard again, and its earlier session is not" (fun () ->
+              let link = ScriptedLink()
+              let earlierProbe = link.SendProbe 100L
+              link.Receive(session = 7UL, sequence = 1L, acked = earlierProbe) |> ignore
+              link.Receive(session = 5UL, sequence = 1L, acked = 0L) |> ignore
+              Expect.isFalse (link.Receive(session = 7UL, sequence = 2L, acked = earlierProbe)) "a frame that could be late"
+              let laterProbe = link.SendProbe 150L
+              Expect.isTrue (link.Receive(session = 7UL, sequence = 3L, acked = laterProbe)) "the answer to a later frame"
+              Expect.equal link.LastAckedFrameSentAt 150L "its acknowledgement"
+              Expect.isFalse (link.Receive(session = 5UL, sequence = 2L, acked = earlierProbe)) "another late frame")
 
           testCase "a leader that is cut off confirms nothing and steps down, and the others elect another one" (fun () ->
               let site = started 1
