@@ -6,7 +6,7 @@
    1. Clocks are right: the time of day is above all revisions and epoch numbers so far.
    2. If old disks are not recognized as a copy, a site that knows their epoch answers at the start, and then still has newer data.
       A refusal that is withdrawn is no such answer, because the site that has the data can then time out.
-   3. A site that consents has listed its revisions. *)
+   3. A site that consents has listed its revisions. Only 1.0.0-rc.2 can consent without that. *)
 EXTENDS SiteEpochs, Integers, TLC
 
 CONSTANTS

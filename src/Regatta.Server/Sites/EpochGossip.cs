@@ -234,6 +234,7 @@ internal sealed partial class EpochGossip(
                 Epoch = local.Epoch,
                 Witnesses = local.Witnesses,
                 NeedsWitnesses = local.NeedsWitnesses,
+                ListsRevisionsForLeaderSite = true,
             };
     }
 

@@ -33,7 +33,7 @@ internal abstract record WriteBlockReason
     {
         AskingSites([]) => "asking other sites whether one of them was promoted",
         AskingSites(var sites) => $"asking {string.Join(", ", sites)} whether another site was promoted",
-        RefusedBySite(var site, var detail) => $"holding writes, because site {site} may have been promoted: {detail}. "
+        RefusedBySite(var site, var detail) => $"holding writes, because site {site} may have been promoted, or have newer data: {detail}. "
             + $"To accept writes anyway, run {ForcePromoteCommand([site])}",
         NewerDataElsewhere(var sites) => $"holding writes, because it has started from old disks, and site {sites[0]} has newer data. "
             + $"To keep those writes, run `regatta site promote --force` at site {sites[0]}, "

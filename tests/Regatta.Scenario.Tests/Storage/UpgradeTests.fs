@@ -164,8 +164,31 @@ let private rollingUpgrade (order: int list) (fleet: Fleet) =
         do! nodes[0].Run "kv get saved -t restored" |> succeeds
     }
 
+/// The first access rule grants nothing to the leader site, so the older standby site refuses to list its revisions.
+let private upgradeWithoutFollowRight (fleet: Fleet) =
+    task {
+        let older = olderBuild ()
+        let ca = EdgeTrustTests.Authority(fleet.Certificates "certificates")
+        let home = fleet.LeaderSite(1, named "home" @ ca.Tls "home").Head
+        home.Program <- older
+        do! home.Start()
+        do! runAll (ca.RunAsRoot home) [ "access grant root * admin"; "access grant standby * follow,forward,promote" ]
+        let standby = fleet.FollowerSite([ home ], 1, named "standby" @ ca.Tls "standby").Head
+        standby.Program <- older
+        do! standby.Start()
+        do! untilPrints "follower" (fun () -> ca.RunAsRoot home "status")
+        do! ca.RunAsRoot standby "kv put tea 3" |> succeeds
+
+        for node in [ home; standby ] do
+            let! _ = node.Process.Terminate testTimeout
+            node.Program <- Build.regatta
+            do! node.Start()
+            do! ca.RunAsRoot home "kv put tea 4 --wait-for standby --timeout 60s" |> succeeds
+    }
+
 let private fromOlder =
     [ onProcesses "is upgraded node by node, the leader site first" (rollingUpgrade [ 1; 2; 3; 4 ])
-      onProcesses "is upgraded node by node, the follower site first" (rollingUpgrade [ 4; 3; 2; 1 ]) ]
+      onProcesses "is upgraded node by node, the follower site first" (rollingUpgrade [ 4; 3; 2; 1 ])
+      onProcesses "is upgraded with access rules, a leader site of one node first" upgradeWithoutFollowRight ]
 
 let tests = testList "upgrade" [ directories; backups; sites; Tier.long (testList "an older build" fromOlder) ]

@@ -138,7 +138,7 @@ internal sealed class SiteRequestHandler(
         if (request.LeaderSite.IsEmpty || access.CanSiteFollow(call)
             || call.ForwardingPath is not [{ HasServerCertificate: true, IsAuthenticated: true } caller])
             return false;
-        // Epoch 0 names no site. The caller would take a refusal for consent, but repeats a call that is unavailable.
+        // Epoch 0 names no site. A refusal would hold the caller's writes even if this node then fell silent.
         Guid leader = (leadership.LatestEpoch is { Number: > 0 } epoch ? epoch.Site : routes.FirstLeaderSite)
             ?? throw ServerError.Unavailable("this node does not know its leader site's id yet; try again").ToException();
         return request.LeaderSite == CommandProtoMapper.Id(leader)

@@ -107,7 +107,7 @@ internal sealed class StartupSiteSurvey(
             if (_storedObjections.Contains(FormatNodeAheadLine(node)))
                 _responses[node] = new Response(Refusal: null, IsAhead: true);
             else if (_storedObjections.Contains(node.Address))
-                _responses[node] = new Response("it objected before this node restarted, and has not answered since", IsAhead: false);
+                _responses[node] = Response.Refused("it objected before this node restarted, and has not answered since");
         }
 
         SiteNodeRecord[][] sample =
@@ -142,10 +142,7 @@ internal sealed class StartupSiteSurvey(
             using TimeLimit limit = new(RoundTripTracker.MaxTimeout, time, stopping);
             try
             {
-                Task<string?> refusal = FindRefusalAsync(new Uri(node.Address), limit.Token);
-                Task<bool> isAhead = HasNewerDataAsync(node, limit.Token, stopping);
-                await ((Task)Task.WhenAll(refusal, isAhead)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-                _responses[node] = new Response(await refusal, await refusal is null && await isAhead);
+                _responses[node] = await AskAsync(node, limit.Token, stopping);
                 Changed.Raise();
             }
             catch (Exception e)
@@ -158,42 +155,68 @@ internal sealed class StartupSiteSurvey(
         }
     }
 
-    private async Task<string?> FindRefusalAsync(Uri node, CancellationToken cancellationToken)
+    /// <exception cref="LeaderSiteException">The node itself has not answered.</exception>
+    private async Task<Response> AskAsync(SiteNodeRecord node, CancellationToken callLimit, CancellationToken stopping)
     {
+        ulong target = SharedAddressForwarder.TargetNodeIdOf(node, gossip.AddressableNodes());
+        Task<Meeting?> exchange = gossip.ExchangeWithAsync(new Uri(node.Address), callLimit);
+        Task<bool> comparison = HasNewerDataAsync(node, target, callLimit, stopping);
+        await ((Task)Task.WhenAll(exchange, comparison)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+
+        Meeting? meeting;
         try
         {
-            return CommandProtoMapper.FromProto((await gossip.ExchangeWithAsync(node, cancellationToken))?.Epoch) is var epoch
-                && epoch > leadership.LatestEpoch
-                ? $"it follows epoch {epoch.Number}, a newer promotion that this site cannot verify"
-                : null;
+            meeting = await exchange;
         }
         catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
         {
-            return $"it refuses this site ({e.Message})";
+            return Response.Refused($"it refuses this site ({e.Message})");
+        }
+
+        SiteEpoch epoch = CommandProtoMapper.FromProto(meeting?.Epoch);
+        if (epoch > leadership.LatestEpoch)
+            return Response.Refused($"it follows epoch {epoch.Number}, a newer promotion that this site cannot verify");
+
+        try
+        {
+            return new Response(Refusal: null, IsAhead: await comparison);
+        }
+        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
+        {
+            if (MustListRevisions(meeting))
+                return Response.Refused($"it refuses to list its revisions ({e.Message})");
+            // At a shared address, another node might have answered the gossip.
+            if (target != 0)
+                throw;
+            return new Response(Refusal: null, IsAhead: false);
         }
     }
 
-    /// <exception cref="LeaderSiteException">The node itself has not answered.</exception>
-    private async Task<bool> HasNewerDataAsync(SiteNodeRecord node, CancellationToken callLimit, CancellationToken stopping)
+    /// <summary>Whether it is an objection if the node that sent this answer refuses to list its revisions.</summary>
+    private bool MustListRevisions(Meeting? answer)
     {
-        ulong target = SharedAddressForwarder.TargetNodeIdOf(node, gossip.AddressableNodes());
+        // A rebuilt site expects to lack writes, and asks again when it catches up.
+        if (!leadership.IsLeaderSite)
+            return false;
+        // A node of an earlier epoch has no writes of this one.
+        if (answer is null || CommandProtoMapper.FromProto(answer.Epoch) < leadership.LatestEpoch)
+            return false;
+        // Version 1.0.0-rc.2 refuses each site that lacks the right 'follow', so an objection would stop writes during the upgrade.
+        bool hasFollowRight = answer.Node is not null;
+        return hasFollowRight || answer.ListsRevisionsForLeaderSite;
+    }
+
+    /// <param name="target">The node's id if it shares its address with others, else 0.</param>
+    /// <exception cref="LeaderSiteException">The node has refused, or has not answered itself.</exception>
+    private async Task<bool> HasNewerDataAsync(SiteNodeRecord node, ulong target, CancellationToken callLimit, CancellationToken stopping)
+    {
         InventoryRequest request = new()
         {
             HistoryId = CommandProtoMapper.Id(catalogue.HistoryId),
             NodeId = target,
             LeaderSite = CommandProtoMapper.Id(leadership.SiteId),
         };
-        InventoryResponse remote;
-        try
-        {
-            remote = await sites.GetInventoryAsync(new Uri(node.Address), request, callLimit);
-        }
-        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused && target == 0)
-        {
-            // The node follows another site, has revoked this node's key, or runs 1.0.0-rc.2, which requires the right 'follow'.
-            return false;
-        }
-
+        InventoryResponse remote = await sites.GetInventoryAsync(new Uri(node.Address), request, callLimit);
         // At a shared address, any node answers the gossip. Only this response shows that the node itself knows of no promotion.
         if (target != 0
             && (remote.Node?.NodeId != target || CommandProtoMapper.FromProto(remote.Catalogue?.Epoch) > leadership.LatestEpoch))
@@ -237,7 +260,10 @@ internal sealed class StartupSiteSurvey(
         }
     }
 
-    private sealed record Response(string? Refusal, bool IsAhead);
+    private sealed record Response(string? Refusal, bool IsAhead)
+    {
+        public static Response Refused(string reason) => new(reason, IsAhead: false);
+    }
 
     private sealed record Polling(SiteNodeRecord[][] NodesBySite, Task Timeout, CancellationTokenSource Stopping, Task Loops);
 }

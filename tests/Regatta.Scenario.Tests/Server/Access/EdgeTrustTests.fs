@@ -29,6 +29,12 @@ type Authority(issued: IssuedCertificates) =
         issued.Issue("ca", name, [ "127.0.0.1" ])
         former.Certificate
 
+    /// Undoes `Rekey`.
+    member _.RestoreKey(name: string, formerName: string) =
+        let current, former = issued.Files(Some name, "ca"), issued.Files(Some formerName, "ca")
+        System.IO.File.Copy(former.Certificate, current.Certificate, overwrite = true)
+        System.IO.File.Copy(former.Key, current.Key, overwrite = true)
+
     member _.Tls(name: string) = tls (issued.Files(Some name, "ca"))
     member _.Store(name: string) = issued.Store(Some name, "ca")
     member _.Dial(name: string, port: int) = dial port (Some(issued.Store(Some name, "ca")))

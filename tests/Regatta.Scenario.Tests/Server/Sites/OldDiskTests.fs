@@ -390,6 +390,27 @@ let private withoutFollowRight (restartsStandby: bool) =
             Expect.stringContains refused.Errors "newer data" "the write"
         })
 
+let private refusedInventory =
+    onlySimulated "a leader site on images holds writes if a standby site refuses to list its revisions" (fun fleet ->
+        task {
+            let! ca, home, _, _ = threeSites fleet "edge" []
+            do! home.Stop()
+            let restoreDisk = home.ImageDisk()
+            let certificate = ca.Rekey("home", "former")
+            do! home.Start()
+            do! ca.RunAsRoot home $"access revoke --certificate {certificate} *" |> succeeds
+            // A site that has the new table has also received the revocation.
+            do! runAll (ca.RunAsRoot home) [ "table create later"; "kv put tea newer -t later --wait-for standby" ]
+            do! home.Stop()
+            restoreDisk ()
+            ca.RestoreKey("home", "former")
+
+            home.Launch()
+            do! untilPrints "3" (fun () -> ca.RunAsRoot home "kv get tea --consistency local")
+            let! refused = ca.RunAsRoot home "kv put tea 4 --timeout 15s"
+            Expect.stringContains refused.Errors "site standby may have been promoted, or have newer data: it refuses to list" "the write"
+        })
+
 let private inventoryRights =
     onlySimulated "only the leader site lists another site's revisions without the right 'follow'" (fun fleet ->
         task {
@@ -507,6 +528,7 @@ let tests =
       untrusted
       withoutFollowRight false
       withoutFollowRight true
+      refusedInventory
       inventoryRights
       secondIncident "" false
       secondIncident "" true
