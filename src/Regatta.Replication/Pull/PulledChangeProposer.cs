@@ -172,7 +172,8 @@ internal sealed class PulledChangeProposer(
         long remainingKeys = MaxDeletedKeysPerEntry;
         for (int index = 0; index < commands.Length - 1; index++)
         {
-            if (RangeCostEstimator.GetDeletedRanges(commands[index]) is not [_, ..] ranges)
+            IReadOnlyList<KeyRange> ranges = RangeCostEstimator.GetDeletedRanges(commands[index]);
+            if (ranges.Count == 0)
                 continue;
             using ITableView view = group.Reader.OpenView();
             using RangeCostEstimator load = new(view, ranges, remainingKeys);
