@@ -287,7 +287,8 @@ let private epochs =
     [ testCase "keep the epoch of each table" (fun () ->
           let calls = [ "a", inEpoch 0L 5L; "b", inEpoch 70_000L 6L; "c", inEpoch 900_000L 7L; "d", inEpoch 70_000L 8L ]
           let read = reparsed (text (tokenOf calls))
-          Expect.equal [ for name, _ in calls -> entryOf name read ] [ for _, table in calls -> Some table ] "the entries")
+          Expect.equal [ for name, _ in calls -> entryOf name read ] [ for _, table in calls -> Some table ] "the entries"
+          Expect.equal read.Count calls.Length "the markers are no tables")
 
       testCase "have one marker for the tables of an epoch" (fun () ->
           // The version, the history id and the count take 18 bytes.

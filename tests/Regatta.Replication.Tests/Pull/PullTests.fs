@@ -148,15 +148,16 @@ let private windows =
 
           Expect.equal (proposed group) [ 0L, 3; 3L, 2; 5L, 1; 6L, 2 ] "proposed"
           Expect.equal (group.Revision, window.FailureReason) (8L, null) "all are applied")
-      testCase "range deletes end their entry once they have more than 10,000 keys together" (fun () ->
-          let group, _, _, window = windowOf 1_000_000L
-          group.AppliesAtOnce <- true
-
+      testCase "range deletes above 10,000 keys split a batch, and its rest precedes the commands that arrive meanwhile" (fun () ->
+          let group, _, add, window = windowOf 2_000_000L
           // The value counts as 1,000 keys.
-          for commands in [ [ putOf "a"B (999 <<< 10) ]; List.replicate 12 (delete "a"B) ] do
-              window.AddAsync(batchOf group.Revision commands, CancellationToken.None) |> ignore
-
-          Expect.equal (proposed group) [ 0L, 1; 1L, 11; 12L, 1 ] "proposed")
+          window.AddAsync(batchOf 0L [ putOf "a"B (999 <<< 10) ], CancellationToken.None) |> ignore
+          group.Apply 0
+          window.AddAsync(batchOf 1L (List.replicate 12 (delete "a"B)), CancellationToken.None) |> ignore
+          add 13L |> ignore
+          List.iter group.Apply [ 1; 2; 3 ]
+          Expect.equal (proposed group) [ 0L, 1; 1L, 11; 12L, 1; 13L, 1 ] "proposed"
+          Expect.equal (group.Revision, window.FailureReason) (14L, null) "all are applied")
       testCase "the puller waits until a batch is applied only if it exceeds both the limit and 64 KiB" (fun () ->
           let small, large = batchOf 0L [ putOf "a"B 1_000 ], batchOf 0L [ putOf "a"B 100_000 ]
           let largeSize = EntryWriter.Measure large

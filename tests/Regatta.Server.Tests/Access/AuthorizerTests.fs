@@ -152,8 +152,9 @@ let private administration =
 let private sites =
     [ testCase "a site needs the right follow, unless the replication port has no TLS" (fun () ->
           let access = authorizerOf (rules ())
+          let withoutTls = forwarded "" []
 
-          for call, expected in [ siteCall "edge", "allowed"; siteCall "stranger", "lacks the right 'follow'"; forwarded "" [], "allowed" ] do
+          for call, expected in [ siteCall "edge", "allowed"; siteCall "stranger", "lacks the right 'follow'"; withoutTls, "allowed" ] do
               expectAnswer expected (fun () -> access.AdmitSite call)
               Expect.equal (access.CanSiteFollow call) (expected = "allowed") "it can follow")
 
@@ -190,6 +191,11 @@ let private sites =
                 "", [ "edge"; "relay" ], [ RequiredAccess.Replicate "t" ], "allowed"
                 "", [ "stranger"; "relay" ], [ RequiredAccess.Replicate "t" ], "'stranger' lacks the right 'follow'" ] do
               expectAnswer expected (fun () -> access.Authorize(forwarded client path, required)))
+
+      testCase "a site that may not forward calls learns nothing about a client's rights" (fun () ->
+          let access = authorizerOf (rules ())
+          expectAnswer "lacks the right 'follow'" (fun () -> access.Authorize(forwarded "bob" [ "stranger" ], [ write "u" ]))
+          expectAnswer "lacks the right 'forward'" (fun () -> access.Authorize(forwarded "bob" [ "edge" ], [ write "u" ])))
 
       testCase "only sites that may be promoted can forward an administrator's call" (fun () ->
           let access = authorizerOf (rules ())
