@@ -114,6 +114,8 @@ internal sealed class TableHistory(
             TableCommand revert = origins.Stamp(CreateRevertTxn(remaining), call);
             using IDisposable? reservation = await quotas.AdmitAsync(call, table, revert, deadline);
             await dryRuns.EndIfDryRunAsync(call, table.Group, revert, deadline);
+            // Another site might have been promoted during the comparison.
+            gate.ThrowUnlessWritable(table);
             ProposalOutcome outcome =
                 await gate.AwaitAndConfirmWitnessLeaseAsync(table.Group.ProposeAsync(revert, deadline.Token), deadline);
             TxnResult result = outcome.ResultOrThrow<TxnResult>(deadline);

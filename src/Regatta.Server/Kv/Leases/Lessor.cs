@@ -206,6 +206,9 @@ internal sealed partial class Lessor(
                 await CheckpointAsync(table, timers, timers.TakeDueCheckpoint(), cancellationToken);
             }
 
+            // A checkpoint can take seconds, in which another site might have been promoted.
+            if (!IsCurrent(table, timers))
+                return;
             List<LeaseTimer> expired = timers.TakeExpired(MaxConcurrentRevocations);
             bool[] revoked = await Task.WhenAll(expired.Select(lease => RevokeAsync(table, timers, lease, cancellationToken)));
             if (expired.Count < MaxConcurrentRevocations || !revoked.Contains(true))

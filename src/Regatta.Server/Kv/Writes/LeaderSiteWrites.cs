@@ -56,6 +56,8 @@ internal sealed class LeaderSiteWrites(
             await cost.ThrowIfDeletesTooMuchAsync(reader, command, deadline);
         using IDisposable? reservation = await quotas.AdmitAsync(call, table, command, deadline);
         await dryRuns.EndIfDryRunAsync(call, table.Group, command, deadline);
+        // The checks above can wait for seconds. If this node has heard of a new leader site since, the write would be discarded.
+        gate.ThrowUnlessWritable(table);
         call.BeginStage(CallStage.Commit);
         ProposalOutcome outcome =
             await gate.AwaitAndConfirmWitnessLeaseAsync(table.Group.ProposeAsync(origins.Stamp(command, call), deadline.Token), deadline);

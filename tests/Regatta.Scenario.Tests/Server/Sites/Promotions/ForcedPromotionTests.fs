@@ -350,8 +350,41 @@ let private slowed =
             do! waitForValue next "default" "key" "newer"
         })
 
+/// Longer than a promotion takes, and shorter than a call waits for its Raft group.
+let private stall = System.TimeSpan.FromSeconds 4.
+
+let private waitingWrite =
+    onlySimulated "a write that waits at the leader site during a forced promotion goes to the new leader site" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! next = fleet.Follower leader
+            // A grant waits until an empty table has its first revision.
+            leader.DelayCommits("default", stall)
+            let granting = leader.Run "lease grant 1h"
+            let! _ = forceWithoutPlan next
+            Expect.isFalse granting.IsCompleted "the grant has ended before the promotion"
+            let! granted = granting
+            let lease = System.Text.RegularExpressions.Regex.Match(granted.Output, "[0-9a-f]{8,16}").Value
+            do! next.Run $"kv put key value --lease {lease}" |> succeeds
+        })
+
+let private waitingRevert =
+    onlySimulated "a revert that waits at the leader site during a forced promotion is refused" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! next = fleet.Follower leader
+            do! runAll leader.Run [ "kv put key first"; "kv put key second" ]
+            do! waitForValue next "default" "key" "second"
+            leader.BlockBarriers("default", stall)
+            let past = V1Ext.PastState(Table = Google.Protobuf.ByteString.CopyFromUtf8 "default", Revision = 1UL)
+            let reverting = V1Ext.History.HistoryClient(leader.V1).RevertAsync(past, withTestTimeout ()).ResponseAsync
+            let! _ = forceWithoutPlan next
+            Expect.isFalse reverting.IsCompleted "the revert has ended before the promotion"
+            do! reverting |> expectStatus Grpc.Core.StatusCode.Unavailable "the revert"
+        })
+
 let tests =
     testList
         "forced promotion"
-        ([ missed; living; unconfirmed; unfinished; lateTable; limited; sameName; slowed ]
+        ([ missed; living; unconfirmed; unfinished; lateTable; limited; sameName; slowed; waitingWrite; waitingRevert ]
          @ List.map Tier.medium [ ahead; missing; replaced; deposed; moved ])
