@@ -1,5 +1,5 @@
 ------------------------------ MODULE Witnesses ------------------------------
-(* The leader site holds a lease from a majority of the witnesses, so that there are never two (decision 0063).
+(* The leader site holds a lease from a quorum of the witnesses, so that there are never two (decision 0063).
 
    A voter lends its one lease to one site at a time, and never to an epoch below the one that it has promised. A candidate first reserves
    the lease, which is not durable, and catches up. Only then does it ask for promises. The set of voters changes through a joint set.
@@ -9,12 +9,14 @@
 EXTENDS Naturals, FiniteSets
 
 CONSTANTS
-    Sites,         \* numbered from 1; site 1 leads at first
-    OldVoters,     \* the voters at first
-    NewVoters,     \* the voters that a leader site may change to
-    LeaseDuration, \* in ticks
+    Sites,            \* numbered from 1; site 1 leads at first
+    OldVoters,        \* the voters at first
+    NewVoters,        \* the voters that a leader site may change to
+    IsQuorumOf(_, _), \* whether some voters are a quorum of OldVoters, or of NewVoters: any rule under which two quorums share a voter
+    LeaseDuration,    \* in ticks
+    MaxJump,          \* how many more numbers a forced epoch may skip; in the code it jumps to the clock
     MaxForced, MaxHandovers, MaxCrashes, MaxStepDowns,
-    Broken         \* the injected bug; "nothing" is the correct system
+    Broken            \* the injected bug; "nothing" is the correct system
 
 VARIABLES
     site,          \* site -> see Idle
@@ -37,8 +39,11 @@ NextEpoch(epoch, steps, s) == Base * (NumberOf(epoch) + steps) + s
 (* Version 1 is OldVoters, 2 is the joint set, and 3 is NewVoters. *)
 FirstSet == [epoch |-> 1, version |-> 1]
 IsOlder(a, b) == a.epoch < b.epoch \/ (a.epoch = b.epoch /\ a.version < b.version)
+IsQuorum(voters, set) == (set.version < 3 => IsQuorumOf(voters, OldVoters)) /\ (set.version > 1 => IsQuorumOf(voters, NewVoters))
+
+(* Two rules for quorums. The models use the first, and the code uses the second, in which a witness is the set of its voters. *)
 IsMajority(voters, all) == 2 * Cardinality(voters \intersect all) > Cardinality(all)
-IsQuorum(voters, set) == (set.version < 3 => IsMajority(voters, OldVoters)) /\ (set.version > 1 => IsMajority(voters, NewVoters))
+IsMajorityOfWitnesses(voters, witnesses) == IsMajority({w \in witnesses : IsMajority(voters, w)}, witnesses)
 
 (* grants: what is left of each voter's answer to the present request. lease: what is left of its lease, or of its reservation.
    age: ticks since it first held the lease with its set, plus 1. missed (history): another site had the lease after its catch-up. *)
@@ -70,8 +75,15 @@ Tick ==
 -----------------------------------------------------------------------------
 (* The voter. *)
 
-Admits(v, s) == voter[v].candidate \in {0, s} /\ (~IsOlder(site[s].set, voter[v].set) \/ Broken = "answers-an-old-set")
+Admits(v, s, set) == voter[v].candidate \in {0, s} /\ (~IsOlder(set, voter[v].set) \/ Broken = "answers-an-old-set")
 IsFreeFor(v, s) == voter[v].held = 0 \/ voter[v].holder = s \/ Broken = "does-not-wait"
+
+(* What a voter notes even if its lease is not free. *)
+AfterReserve(v, s) == [voter[v] EXCEPT !.candidate = s, !.reserved = LeaseDuration]
+AfterPromise(v, epoch, set) ==
+    LET next == [voter[v] EXCEPT !.promised = epoch, !.set = set]
+        hasEpochBegun == next.set.epoch = next.promised /\ next.set # voter[v].set
+    IN IF hasEpochBegun THEN [next EXCEPT !.candidate = 0, !.reserved = 0] ELSE next
 
 Respond(v, s, next, holder) ==
     IF IsFreeFor(v, s)
@@ -82,16 +94,14 @@ Respond(v, s, next, holder) ==
     ELSE voter' = [voter EXCEPT ![v] = next] /\ UNCHANGED site
 
 Reserve(v, s) ==
-    /\ site[s].phase = "reserving" /\ Admits(v, s)
-    /\ Respond(v, s, [voter[v] EXCEPT !.candidate = s, !.reserved = LeaseDuration], s)
+    /\ site[s].phase = "reserving" /\ Admits(v, s, site[s].set)
+    /\ Respond(v, s, AfterReserve(v, s), s)
     /\ UNCHANGED <<used, maxLeasedEpoch>>
 
 (* A site that has handed over asks for its successor's epoch, and so passes the lease on. *)
 Promise(v, s) ==
-    /\ site[s].phase \in {"promising", "leading", "handedOver"} /\ Admits(v, s) /\ site[s].epoch >= voter[v].promised
-    /\ LET next == [voter[v] EXCEPT !.promised = site[s].epoch, !.set = site[s].set]
-           hasEpochBegun == next.set.epoch = next.promised /\ next.set # voter[v].set
-       IN Respond(v, s, IF hasEpochBegun THEN [next EXCEPT !.candidate = 0, !.reserved = 0] ELSE next, SiteOf(site[s].epoch))
+    /\ site[s].phase \in {"promising", "leading", "handedOver"} /\ Admits(v, s, site[s].set) /\ site[s].epoch >= voter[v].promised
+    /\ Respond(v, s, AfterPromise(v, site[s].epoch, site[s].set), SiteOf(site[s].epoch))
     /\ UNCHANGED <<used, maxLeasedEpoch>>
 
 (* It does not know who holds its lease, so it waits for one. *)
@@ -112,14 +122,15 @@ BeginPromotion(s) ==
           site' = [site EXCEPT ![s] = [site[s] EXCEPT !.phase = "reserving", !.set = set]]
     /\ UNCHANGED <<voter, maxLeasedEpoch>>
 
-(* The epoch skips one number, which a handover that no voter has heard of may have. *)
-CatchUp(s) ==
-    /\ site[s].phase = "reserving"
-    /\ \E ticks \in 1..LeaseDuration :
-          /\ HasQuorum(s, ticks)
-          /\ site' = [site EXCEPT ![s] = [site[s] EXCEPT !.phase = "promising", !.grants = NoGrants, !.lease = ticks,
-                                                         !.epoch = NextEpoch(Max(site[s].epoch, site[s].set.epoch), 2, s)]]
+CatchUpWith(s, ticks, steps) ==
+    /\ HasQuorum(s, ticks)
+    /\ site' = [site EXCEPT ![s] = [site[s] EXCEPT !.phase = "promising", !.grants = NoGrants, !.lease = ticks,
+                                                   !.epoch = NextEpoch(Max(site[s].epoch, site[s].set.epoch), steps, s)]]
     /\ UNCHANGED <<voter, used, maxLeasedEpoch>>
+
+(* The epoch skips at least one number, which a handover that no voter has heard of may have. *)
+EpochSteps == 2..(2 + MaxJump)
+CatchUp(s) == site[s].phase = "reserving" /\ \E ticks \in 1..LeaseDuration, steps \in EpochSteps : CatchUpWith(s, ticks, steps)
 
 CommitEpoch(s) ==
     /\ site[s].phase = "promising" /\ HasQuorum(s, 1) /\ (site[s].lease > 0 \/ Broken = "outlasts-its-reservation")
@@ -129,15 +140,15 @@ CommitEpoch(s) ==
 -----------------------------------------------------------------------------
 (* The leader site. *)
 
-Renew(s) ==
-    /\ site[s].phase = "leading"
-    /\ \E ticks \in 1..LeaseDuration :
-          /\ HasQuorum(s, ticks)
-          /\ site' = [other \in Sites |->
-                IF other = s THEN [site[s] EXCEPT !.lease = Max(@, ticks), !.age = IF OldVoters = NewVoters THEN 0 ELSE Max(@, 1)]
-                ELSE [site[other] EXCEPT !.missed = @ \/ site[other].phase \in {"promising", "leading"}]]
+RenewFor(s, ticks) ==
+    /\ HasQuorum(s, ticks)
+    /\ site' = [other \in Sites |->
+          IF other = s THEN [site[s] EXCEPT !.lease = Max(@, ticks), !.age = IF OldVoters = NewVoters THEN 0 ELSE Max(@, 1)]
+          ELSE [site[other] EXCEPT !.missed = @ \/ site[other].phase \in {"promising", "leading"}]]
     /\ maxLeasedEpoch' = Max(maxLeasedEpoch, site[s].epoch)
     /\ UNCHANGED <<voter, used>>
+
+Renew(s) == site[s].phase = "leading" /\ \E ticks \in 1..LeaseDuration : RenewFor(s, ticks)
 
 HandOver(s, to) ==
     /\ Acknowledges(s) /\ site[to].phase = "idle" /\ Count("handovers", MaxHandovers)

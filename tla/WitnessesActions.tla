@@ -11,7 +11,7 @@ LEMMA QuorumEffect == ASSUME NEW s, NEW ticks, HasQuorum(s, ticks) PROVE Quorate
 <1>1. voters \in SUBSET Voters /\ \A v \in voters : Grant(s, v) >= ticks BY Zenon DEF Grant
 <1>2. IsQuorum(voters, site[s].set) BY Zenon DEF HasQuorum
 <1> HIDE DEF voters
-<1> QED BY <1>1, <1>2, Zenon DEF Quorate, Granted, Majorities, IsQuorum, Version
+<1> QED BY <1>1, <1>2, Zenon DEF Quorate, Granted, Quorums, IsQuorum, Version
 
 LEMMA IdleType == IsSite(Idle) /\ IsVoter(InitialVoter) /\ AreGrants(NoGrants)
 BY Constants DEF Idle, InitialVoter, NoGrants, FirstSet, IsSite, IsVoter, IsSet, AreGrants, Ticks
@@ -150,7 +150,7 @@ LEMMA RespondEffect ==
 <1> QED BY <1>4, <1>5, Zenon
 
 LEMMA AdmitsEffect ==
-    ASSUME TypeOK, NEW v \in Voters, NEW s \in Sites, Admits(v, s)
+    ASSUME TypeOK, NEW v \in Voters, NEW s \in Sites, Admits(v, s, site[s].set)
     PROVE SetEpoch(s) > VoterSetEpoch(v) \/ (SetEpoch(s) = VoterSetEpoch(v) /\ Version(s) >= VoterVersion(v))
 <1>1. ~(SetEpoch(s) < VoterSetEpoch(v) \/ (SetEpoch(s) = VoterSetEpoch(v) /\ Version(s) < VoterVersion(v)))
   BY Constants, Zenon DEF Admits, IsOlder, SetEpoch, Version, VoterSetEpoch, VoterVersion
@@ -160,7 +160,8 @@ LEMMA ReserveEffect == ASSUME TypeOK, NEW v \in Voters, NEW s \in Sites, Reserve
 <1>1. PICK old : old = voter[v] BY Zenon
 <1> IsVoter(old) BY <1>1, Zenon DEF TypeOK, VotersOK
 <1> DEFINE new == [old EXCEPT !.candidate = s, !.reserved = LeaseDuration]
-<1>2. Respond(v, s, new, s) /\ Phase(s) = "reserving" /\ Admits(v, s) /\ maxLeasedEpoch' = maxLeasedEpoch BY <1>1 DEF Reserve, Phase
+<1>2. Respond(v, s, new, s) /\ Phase(s) = "reserving" /\ Admits(v, s, site[s].set) /\ maxLeasedEpoch' = maxLeasedEpoch
+  BY <1>1 DEF Reserve, AfterReserve, Phase
 <1>3. IsVoter(new) /\ new.promised = old.promised /\ new.set = old.set /\ new.holder = old.holder /\ new.held = old.held
   BY Constants DEF IsVoter, Ticks
 <1>4. VoterIs(v, old) /\ s \in Nat BY <1>1, Fields, Constants, Zenon
@@ -175,14 +176,14 @@ LEMMA PromiseEffect == ASSUME TypeOK, NEW v \in Voters, NEW s \in Sites, Promise
            freed == [next EXCEPT !.candidate = 0, !.reserved = 0]
            Fits(r) == IsVoter(r) /\ r.promised = asker.epoch /\ r.set = asker.set /\ r.holder = old.holder /\ r.held = old.held
 <1>3. Respond(v, s, IF next.set.epoch = next.promised /\ next.set # old.set THEN freed ELSE next, holder)
-  BY <1>1, <1>2, Zenon DEF Promise, Epoch
+  BY <1>1, <1>2, Zenon DEF Promise, AfterPromise, Epoch
 <1>4. Fits(next) BY DEF IsVoter, IsSite
 <1> HIDE DEF next
 <1>5. Fits(freed) BY <1>4, Constants DEF IsVoter, Ticks
 <1> HIDE DEF freed
 <1>6. PICK r : Fits(r) /\ Respond(v, s, r, holder) BY <1>3, <1>4, <1>5
 <1>7. /\ Phase(s) = "promising" \/ Phase(s) = "leading" \/ Phase(s) = "handedOver"
-      /\ Admits(v, s) /\ Epoch(s) >= Promised(v) /\ maxLeasedEpoch' = maxLeasedEpoch
+      /\ Admits(v, s, site[s].set) /\ Epoch(s) >= Promised(v) /\ maxLeasedEpoch' = maxLeasedEpoch
   BY Zenon DEF Promise, Phase, Epoch, Promised
 <1>8. VoterIs(v, old) /\ SiteIs(s, asker) BY <1>1, Fields, Zenon
 <1>9. TypeOK' /\ Voted(v, s, holder) BY <1>2, <1>6, <1>7, <1>8, RespondEffect, AdmitsEffect DEF Voted, VoterIs, SiteIs
@@ -214,24 +215,27 @@ LEMMA CatchUpEffect ==
 <1>1. PICK old : old = site[s] BY Zenon
 <1> IsSite(old) BY <1>1, Zenon DEF TypeOK, SitesOK
 <1>2. PICK known \in Nat : known = Max(Epoch(s), SetEpoch(s)) /\ Epoch(s) \in Nat /\ Epoch(s) <= known BY FieldTypes DEF Types, Max
-<1>3. PICK epoch \in Nat : epoch = NextEpoch(known, 2, s) /\ SiteOf(epoch) = s /\ NumberOf(epoch) >= NumberOf(Epoch(s)) + 2
-  <2>1. NextEpoch(known, 2, s) \in Nat /\ NumberOf(NextEpoch(known, 2, s)) = NumberOf(known) + 2 /\ SiteOf(NextEpoch(known, 2, s)) = s
-    BY NextEpochs
-  <2>2. NumberOf(known) + 2 >= NumberOf(Epoch(s)) + 2 BY <1>2, NumbersGrow
-  <2> QED BY <2>1, <2>2, Zenon
-<1>4. PICK ticks \in 1..LeaseDuration :
-          /\ HasQuorum(s, ticks)
-          /\ site' = [site EXCEPT ![s] = [old EXCEPT !.phase = "promising", !.grants = NoGrants, !.lease = ticks, !.epoch = epoch]]
-  BY <1>1, <1>2, <1>3, Zenon DEF CatchUp, Epoch, SetEpoch
+<1>3. PICK ticks \in 1..LeaseDuration, steps \in EpochSteps : CatchUpWith(s, ticks, steps) BY Zenon DEF CatchUp
+<1>4. PICK epoch \in Nat : epoch = NextEpoch(known, steps, s) /\ SiteOf(epoch) = s /\ NumberOf(epoch) >= NumberOf(Epoch(s)) + 2
+  <2>1. MaxJump \in Nat BY Assumed, Zenon DEF Assumptions
+  <2>2. steps \in Nat /\ steps >= 2 BY <2>1 DEF EpochSteps
+  <2>3. /\ NextEpoch(known, steps, s) \in Nat /\ SiteOf(NextEpoch(known, steps, s)) = s
+        /\ NumberOf(NextEpoch(known, steps, s)) = NumberOf(known) + steps
+    BY <2>2, NextEpochs
+  <2>4. NumberOf(known) + steps >= NumberOf(Epoch(s)) + 2 BY <1>2, <2>2, NumbersGrow
+  <2> QED BY <2>3, <2>4, Zenon
+<1>5. /\ HasQuorum(s, ticks)
+      /\ site' = [site EXCEPT ![s] = [old EXCEPT !.phase = "promising", !.grants = NoGrants, !.lease = ticks, !.epoch = epoch]]
+  BY <1>1, <1>2, <1>4, <1>3, Zenon DEF CatchUpWith, Epoch, SetEpoch
 <1> DEFINE new == [old EXCEPT !.phase = "promising", !.grants = NoGrants, !.lease = ticks, !.epoch = epoch]
-<1>5. /\ IsSite(new) /\ new.phase = "promising" /\ new.grants = NoGrants /\ new.lease = ticks /\ new.epoch = epoch
+<1>6. /\ IsSite(new) /\ new.phase = "promising" /\ new.grants = NoGrants /\ new.lease = ticks /\ new.epoch = epoch
       /\ new.set = old.set /\ new.age = old.age /\ new.missed = old.missed
   BY IdleType, Constants DEF IsSite, Ticks
-<1>6. SiteBecomes(s, new) /\ Phase(s) = "reserving" /\ voter' = voter /\ maxLeasedEpoch' = maxLeasedEpoch
-  BY <1>4, Zenon DEF CatchUp, Phase, SiteBecomes
+<1>7. SiteBecomes(s, new) /\ Phase(s) = "reserving" /\ voter' = voter /\ maxLeasedEpoch' = maxLeasedEpoch
+  BY <1>5, <1>3, Zenon DEF CatchUp, CatchUpWith, Phase, SiteBecomes
 <1> HIDE DEF new
-<1>7. TypeOK' /\ CaughtUp(s, ticks, epoch) BY <1>1, <1>3, <1>5, <1>6, OnlySiteUpdate, Fields DEF CaughtUp, NoGrantsLeft, SiteIs, NoGrants
-<1> QED BY <1>4, <1>7, QuorumEffect, Zenon
+<1>8. TypeOK' /\ CaughtUp(s, ticks, epoch) BY <1>1, <1>4, <1>6, <1>7, OnlySiteUpdate, Fields DEF CaughtUp, NoGrantsLeft, SiteIs, NoGrants
+<1> QED BY <1>5, <1>8, QuorumEffect, Zenon
 
 LEMMA CommitEffect == ASSUME TypeOK, NEW s \in Sites, CommitEpoch(s) PROVE TypeOK' /\ Quorate(s, 1) /\ Committed(s)
 <1>1. PICK old : old = site[s] BY Zenon
@@ -244,7 +248,10 @@ LEMMA CommitEffect == ASSUME TypeOK, NEW s \in Sites, CommitEpoch(s) PROVE TypeO
       /\ Phase(s) = "promising" /\ Lease(s) > 0 /\ HasQuorum(s, 1)
   BY <1>1, Constants, Zenon DEF CommitEpoch, Phase, Lease, SiteBecomes
 <1> HIDE DEF new
-<1> QED BY <1>1, <1>2, <1>3, OnlySiteUpdate, Fields, QuorumEffect DEF Committed, NoGrantsLeft, SiteIs, NoGrants
+<1>4. PICK r : r = new BY Zenon
+<1>5. TypeOK' /\ SiteIs(s, r)' /\ OnlySite(s) BY <1>2, <1>3, <1>4, OnlySiteUpdate
+<1>6. SiteIs(s, old) /\ Quorate(s, 1) BY <1>1, <1>3, Fields, QuorumEffect, Zenon
+<1> QED BY <1>2, <1>3, <1>4, <1>5, <1>6 DEF Committed, NoGrantsLeft, SiteIs, NoGrants
 
 LEMMA RenewEffect ==
     ASSUME TypeOK, NEW s \in Sites, Renew(s) PROVE TypeOK' /\ \E ticks \in 1..LeaseDuration : Quorate(s, ticks) /\ Renewed(s, ticks)
@@ -253,7 +260,7 @@ LEMMA RenewEffect ==
            Keeps(new, r) == IsSite(new) /\ new.phase = r.phase /\ new.epoch = r.epoch /\ new.set = r.set /\ new.grants = r.grants
 <1>1. PICK ticks \in 1..LeaseDuration :
           HasQuorum(s, ticks) /\ site' = [t \in Sites |-> IF t = s THEN Own(site[s], ticks) ELSE Other(site[t])]
-  BY Zenon DEF Renew
+  BY Zenon DEF Renew, RenewFor
 <1>2. \A r : IsSite(r) => Keeps(Own(r, ticks), r) /\ Own(r, ticks).lease = Max(r.lease, ticks) /\ Own(r, ticks).missed = r.missed
   BY Constants DEF IsSite, Ticks, Max
 <1>3. \A r : IsSite(r) => /\ Keeps(Other(r), r) /\ Other(r).lease = r.lease /\ Other(r).age = r.age
@@ -265,7 +272,8 @@ LEMMA RenewEffect ==
   <2> HIDE DEF Other
   <2>4. IsSite(r) => Keeps(Other(r), r) /\ Other(r).lease = r.lease /\ Other(r).age = r.age /\ Other(r).missed = missed BY <2>2 DEF IsSite
   <2> QED BY <2>3, <2>4, Zenon
-<1>4. Phase(s) = "leading" /\ voter' = voter /\ maxLeasedEpoch' = Max(maxLeasedEpoch, Epoch(s)) BY Zenon DEF Renew, Phase, Epoch
+<1>4. Phase(s) = "leading" /\ voter' = voter /\ maxLeasedEpoch' = Max(maxLeasedEpoch, Epoch(s))
+  BY Zenon DEF Renew, RenewFor, Phase, Epoch
 <1> HIDE DEF Own, Other
 <1>5. maxLeasedEpoch' \in Nat BY <1>4, FieldTypes DEF Types, Max
 <1>6. TypeOK' BY <1>1, <1>2, <1>3, <1>4, <1>5 DEF TypeOK, SitesOK, VotersOK

@@ -65,7 +65,7 @@ OtherSitesSame(s) == \A t \in Sites : t # s => SameSite(t)
 OtherVotersSame(v) == \A w \in Voters : w # v => SameVoter(w)
 OnlySite(s) == OtherSitesSame(s) /\ SameVoters /\ maxLeasedEpoch' = maxLeasedEpoch
 
-Granted(all, s, ticks) == \E voters \in Majorities(all) : \A v \in voters : Grant(s, v) >= ticks
+Granted(all, s, ticks) == \E voters \in Quorums(all) : \A v \in voters : Grant(s, v) >= ticks
 Quorate(s, ticks) == (Version(s) < 3 => Granted(OldVoters, s, ticks)) /\ (Version(s) > 1 => Granted(NewVoters, s, ticks))
 
 Stuttered == (\A s \in Sites : SameSite(s)) /\ SameVoters /\ maxLeasedEpoch' = maxLeasedEpoch

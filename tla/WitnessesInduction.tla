@@ -5,7 +5,7 @@ EXTENDS WitnessesActions, WitnessesSteps
 LEMMA Unfolding == Invariant <=> TypeOK /\ \E top, last \in Nat : Holds(top, last)
 BY DEF Invariant, Holds, Epochs
 
-LEMMA Consecution == ASSUME MajoritiesMeet, Invariant, [Next]_vars PROVE Invariant'
+LEMMA Consecution == ASSUME QuorumsMeet, Invariant, [Next]_vars PROVE Invariant'
 <1>1. PICK top, last \in Nat : TypeOK /\ Types /\ Holds(top, last) BY Unfolding, FieldTypes, Zenon
 <1>2. SUFFICES TypeOK' /\ \E newTop, newLast \in Nat : Holds(newTop, newLast)' BY DEF Invariant, Holds, Epochs
 <1> USE <1>1
@@ -26,7 +26,7 @@ LEMMA Consecution == ASSUME MajoritiesMeet, Invariant, [Next]_vars PROVE Invaria
   BY <1>14, HandOverEffect, HandOverStep, Zenon
 <1> QED BY <1>4, <1>5, <1>6, <1>7, <1>8, <1>9, <1>10, <1>11, <1>12, <1>13, <1>14 DEF Next
 
-LEMMA Initiation == ASSUME OldVoters \in Majorities(OldVoters), Init PROVE Invariant
+LEMMA Initiation == ASSUME OldVoters \in Quorums(OldVoters), Init PROVE Invariant
 <1> DEFINE first == [Idle EXCEPT !.phase = "leading", !.epoch = 1]
 <1>1. IsSite(first) BY IdleType DEF IsSite
 <1>2. TypeOK BY <1>1, IdleType DEF Init, TypeOK, SitesOK, VotersOK
@@ -37,7 +37,7 @@ LEMMA Initiation == ASSUME OldVoters \in Majorities(OldVoters), Init PROVE Invar
   BY DEF Init, InitialVoter, FirstSet, Promised, VoterSetEpoch, VoterVersion
 <1>5. 1 = Base * 0 + 1 /\ 0 \in Nat /\ NumberOf(1) \in Nat BY Constants, NumbersGrow
 <1>6. 1 \in Sites => SiteOf(1) = 1 BY <1>5, Encoding, Zenon
-<1>7. Fenced(OldVoters, 1) BY <1>3, <1>4, MajoritiesAreVoters DEF Fenced, Fences
+<1>7. Fenced(OldVoters, 1) BY <1>3, <1>4, QuorumsAreVoters DEF Fenced, Fences
 <1>8. Holds(1, 1)
   BY <1>3, <1>4, <1>5, <1>6, <1>7 DEF Holds, PhasesOK, GrantsBind, Ordered, OldSetsEnd, OldVotersDecide, NoJointLease, LeasesBacked
 <1> QED BY <1>2, <1>8, Unfolding

@@ -1,22 +1,24 @@
 ------------------------- MODULE WitnessesInvariant -------------------------
 (* The assumptions, the statement and the inductive invariant of WitnessesProof. TLC checks them here.
 
-   All sites that can get a quorum need a majority of the same voters. Those are the old voters until a leader site has renewed its lease
-   with the joint set, and the new voters from then on. Two majorities share a voter, which lends its lease to one site at a time. *)
+   All sites that can get a quorum need a quorum of the same voters. Those are the old voters until a leader site has renewed its lease
+   with the joint set, and the new voters from then on. Two quorums share a voter, which lends its lease to one site at a time. *)
 EXTENDS Witnesses
+
+Quorums(all) == {voters \in SUBSET Voters : IsQuorumOf(voters, all)}
+QuorumsMeet == \A all \in {OldVoters, NewVoters} : \A some, others \in Quorums(all) : \E v \in Voters : v \in some /\ v \in others
 
 Assumptions ==
     /\ Cardinality(Sites) \in Nat /\ Sites = 1..Cardinality(Sites)
-    /\ IsFiniteSet(OldVoters) /\ OldVoters # {}
-    /\ IsFiniteSet(NewVoters)
-    /\ LeaseDuration \in Nat
+    /\ QuorumsMeet /\ OldVoters \in Quorums(OldVoters)
+    /\ LeaseDuration \in Nat /\ MaxJump \in Nat
     /\ Broken = "nothing"
 
 Safety == NeverTwoLeaderSites /\ OneLeaderSite /\ NothingAfterCatchUp
 
 (* TLC cannot search Nat, so it searches ReachableEpochs. *)
 Epochs == Nat
-ReachableEpochs == 1..(Base * (2 * MaxForced + MaxHandovers + 1))
+ReachableEpochs == 1..(Base * ((2 + MaxJump) * MaxForced + MaxHandovers + 1))
 
 Ticks == 0..LeaseDuration
 
@@ -52,8 +54,6 @@ VoterVersion(v) == voter[v].set.version
 Holder(v) == voter[v].holder
 Held(v) == voter[v].held
 
-Majorities(all) == {voters \in SUBSET Voters : IsMajority(voters, all)}
-
 PhasesOK == \A s \in Sites :
     /\ Phase(s) = "promising" \/ Phase(s) = "leading" => SiteOf(Epoch(s)) = s
     /\ Phase(s) = "handedOver" => SiteOf(Epoch(s)) # s
@@ -74,13 +74,13 @@ GrantsBind == \A s \in Sites, v \in Voters : Grant(s, v) > 0 =>
           /\ VoterSetEpoch(v) > SetEpoch(s) \/ (VoterSetEpoch(v) = SetEpoch(s) /\ VoterVersion(v) >= Version(s))
 
 Backs(v, s) == Binds(v, s, Lease(s))
-LeasesBacked(all) == \A s \in Sites : Lease(s) > 0 => \E voters \in Majorities(all) : \A v \in voters : Backs(v, s)
+LeasesBacked(all) == \A s \in Sites : Lease(s) > 0 => \E voters \in Quorums(all) : \A v \in voters : Backs(v, s)
 
 -----------------------------------------------------------------------------
 (* Epochs. `top` is the highest epoch that a candidate has committed, or that has held a lease. *)
 
 Fences(v, top) == Promised(v) >= top /\ \A s \in Sites : Grant(s, v) > 0 => Epoch(s) >= top
-Fenced(all, top) == \E voters \in Majorities(all) : \A v \in voters : Fences(v, top)
+Fenced(all, top) == \E voters \in Quorums(all) : \A v \in voters : Fences(v, top)
 
 (* A handover is at most one number above top, and a candidate that can still commit is at least two above. *)
 Ordered(top) ==
@@ -108,11 +108,11 @@ NoJointLease(top, last) ==
           /\ Version(s) = 2 /\ Phase(s) = "leading" => \A v \in Voters : Grant(s, v) > 0 => Grant(s, v) >= Lease(s)
           /\ Phase(s) = "leading" /\ Epoch(s) >= top => SetEpoch(s) >= last
 
-(* A majority of the old voters refuses all sets of version 1 for ever. *)
+(* A quorum of the old voters refuses all sets of version 1 for ever. *)
 Seals(v, last) ==
     /\ VoterSetEpoch(v) > last \/ (VoterSetEpoch(v) = last /\ VoterVersion(v) > 1)
     /\ \A s \in Sites : Version(s) = 1 => Grant(s, v) = 0
-Sealed(last) == \E voters \in Majorities(OldVoters) : \A v \in voters : Seals(v, last)
+Sealed(last) == \E voters \in Quorums(OldVoters) : \A v \in voters : Seals(v, last)
 
 OldVotersDecide(top, last) == NoJointLease(top, last) /\ Fenced(OldVoters, top) /\ LeasesBacked(OldVoters)
 NewVotersDecide(top, last) == Sealed(last) /\ Fenced(NewVoters, top) /\ LeasesBacked(NewVoters)

@@ -2,11 +2,11 @@
 (* Part of WitnessesProof: the effect of each action keeps the invariant. *)
 EXTENDS WitnessesEffects
 
-LEMMA MajoritiesAreVoters == \A all : \A voters \in Majorities(all) : \A v \in voters : v \in Voters
-BY Zenon DEF Majorities
+LEMMA QuorumsAreVoters == \A all : \A voters \in Quorums(all) : \A v \in voters : v \in Voters
+BY Zenon DEF Quorums
 
 -----------------------------------------------------------------------------
-(* The steps that need no quorum keep the invariant with the same top, last and majorities. *)
+(* The steps that need no quorum keep the invariant with the same top, last and quorums. *)
 
 Holds(top, last) ==
     /\ PhasesOK /\ GrantsBind /\ 1 <= last /\ last <= top /\ Ordered(top) /\ OldSetsEnd(last)
@@ -17,13 +17,13 @@ KeepsFences(top) == \A v \in Voters : Fences(v, top) => Fences(v, top)'
 KeepsSeals(last) == \A v \in Voters : Seals(v, last) => Seals(v, last)'
 
 LEMMA LeasesStay == ASSUME NEW all, KeepsLeases, LeasesBacked(all) PROVE LeasesBacked(all)'
-BY MajoritiesAreVoters DEF KeepsLeases, LeasesBacked
+BY QuorumsAreVoters DEF KeepsLeases, LeasesBacked
 
 LEMMA FenceStays == ASSUME NEW all, NEW top, KeepsFences(top), Fenced(all, top) PROVE Fenced(all, top)'
-BY MajoritiesAreVoters DEF KeepsFences, Fenced
+BY QuorumsAreVoters DEF KeepsFences, Fenced
 
 LEMMA SealStays == ASSUME NEW last, KeepsSeals(last), Sealed(last) PROVE Sealed(last)'
-BY MajoritiesAreVoters DEF KeepsSeals, Sealed
+BY QuorumsAreVoters DEF KeepsSeals, Sealed
 
 LEMMA StillHolds ==
     ASSUME NEW top, NEW last, Holds(top, last), PhasesOK', GrantsBind', Ordered(top)', OldSetsEnd(last)',
@@ -127,52 +127,49 @@ LEMMA StepDownStep ==
 -----------------------------------------------------------------------------
 (* The steps that need a quorum. *)
 
-(* WitnessesProof shows this. Its library would slow down each step here. *)
-MajoritiesMeet == \A all \in {OldVoters, NewVoters} : \A some, others \in Majorities(all) : \E v \in Voters : v \in some /\ v \in others
-
 NoOtherLease(s) == \A t \in Sites : t # s => Lease(t) = 0
 
-LEMMA MajorityWins ==
-    ASSUME MajoritiesMeet,
+LEMMA OneQuorumWins ==
+    ASSUME QuorumsMeet,
            Types, GrantsBind, NEW all \in {OldVoters, NewVoters}, NEW top \in Nat, Fenced(all, top), LeasesBacked(all),
            NEW s \in Sites, NEW ticks \in Nat, ticks > 0, Granted(all, s, ticks)
     PROVE NoOtherLease(s) /\ Epoch(s) >= top
-<1>1. PICK voters \in Majorities(all) : \A v \in voters : Grant(s, v) >= ticks BY Zenon DEF Granted
-<1>2. \A others \in Majorities(all) : \E v \in Voters : v \in others /\ Grant(s, v) >= ticks BY <1>1, Zenon DEF MajoritiesMeet
+<1>1. PICK voters \in Quorums(all) : \A v \in voters : Grant(s, v) >= ticks BY Zenon DEF Granted
+<1>2. \A others \in Quorums(all) : \E v \in Voters : v \in others /\ Grant(s, v) >= ticks BY <1>1, Zenon DEF QuorumsMeet
 <1>3. NoOtherLease(s) BY <1>2 DEF NoOtherLease, LeasesBacked, Backs, Binds, Types
 <1>4. Epoch(s) >= top BY <1>2 DEF Fenced, Fences, Types
 <1> QED BY <1>3, <1>4, Zenon
 
 LEMMA QuorumWins ==
-    ASSUME MajoritiesMeet,
+    ASSUME QuorumsMeet,
            Types, NEW top \in Nat, NEW last \in Nat, Holds(top, last), NEW s \in Sites, NEW ticks \in Nat, ticks > 0, Quorate(s, ticks)
     PROVE /\ NoOtherLease(s) /\ Epoch(s) >= top
           /\ OldVotersDecide(top, last) => Granted(OldVoters, s, ticks)
           /\ NewVotersDecide(top, last) => Granted(NewVoters, s, ticks) /\ Version(s) > 1
 <1>1. OldVotersDecide(top, last) => Granted(OldVoters, s, ticks) BY DEF OldVotersDecide, NoJointLease, Quorate
 <1>2. ASSUME Sealed(last), Granted(OldVoters, s, ticks) PROVE Version(s) # 1
-  <2>1. PICK v \in Voters : Seals(v, last) /\ Grant(s, v) >= ticks BY <1>2, Zenon DEF MajoritiesMeet, Sealed, Granted
+  <2>1. PICK v \in Voters : Seals(v, last) /\ Grant(s, v) >= ticks BY <1>2, Zenon DEF QuorumsMeet, Sealed, Granted
   <2> QED BY <2>1 DEF Seals
 <1>3. NewVotersDecide(top, last) => Granted(NewVoters, s, ticks) /\ Version(s) > 1 BY <1>2 DEF NewVotersDecide, Quorate, Types
 <1>4. PICK all \in {OldVoters, NewVoters} : Fenced(all, top) /\ LeasesBacked(all) /\ Granted(all, s, ticks)
   BY <1>1, <1>3, Zenon DEF Holds, OldVotersDecide, NewVotersDecide
-<1> QED BY <1>1, <1>3, <1>4, MajorityWins, Zenon DEF Holds
+<1> QED BY <1>1, <1>3, <1>4, OneQuorumWins, Zenon DEF Holds
 
 LEMMA NewFence ==
     ASSUME Types, GrantsBind, NEW all, NEW s \in Sites, NEW ticks \in Nat, ticks > 0, Granted(all, s, ticks), Phase(s) # "reserving",
            NEW epoch, epoch = Epoch(s)
     PROVE Fenced(all, epoch)
 <1>1. \A v \in Voters : Grant(s, v) >= ticks => Fences(v, epoch) BY DEF Types, GrantsBind, Binds, Fences
-<1> QED BY <1>1, MajoritiesAreVoters, Zenon DEF Granted, Fenced
+<1> QED BY <1>1, QuorumsAreVoters, Zenon DEF Granted, Fenced
 
 LEMMA NewLease ==
     ASSUME NEW all, NEW s \in Sites, NEW ticks, Granted(all, s, ticks), NoOtherLease(s)',
            \A v \in Voters : Grant(s, v) >= ticks => Backs(v, s)'
     PROVE LeasesBacked(all)'
-BY MajoritiesAreVoters DEF Granted, NoOtherLease, LeasesBacked
+BY QuorumsAreVoters DEF Granted, NoOtherLease, LeasesBacked
 
 LEMMA CatchUpStep ==
-    ASSUME MajoritiesMeet,
+    ASSUME QuorumsMeet,
            Types, NEW top \in Nat, NEW last \in Nat, Holds(top, last), NEW s \in Sites, NEW ticks \in 1..LeaseDuration, NEW epoch \in Nat,
            Quorate(s, ticks), CaughtUp(s, ticks, epoch)
     PROVE Holds(top, last)'
@@ -197,7 +194,7 @@ LEMMA CatchUpStep ==
 
 (* The candidate's epoch is above that of every leader site, and becomes top. *)
 LEMMA CommitStep ==
-    ASSUME MajoritiesMeet,
+    ASSUME QuorumsMeet,
            Types, NEW top \in Nat, NEW last \in Nat, Holds(top, last), NEW s \in Sites, Quorate(s, 1), Committed(s),
            NEW epoch \in Nat, epoch = Epoch(s)
     PROVE Holds(epoch, epoch)' \/ Holds(epoch, last)'
@@ -223,7 +220,7 @@ LEMMA CommitStep ==
 
 (* The first renewal with the joint set seals the old voters, and the new voters back all of that lease. *)
 LEMMA RenewStep ==
-    ASSUME MajoritiesMeet,
+    ASSUME QuorumsMeet,
            Types, NEW top \in Nat, NEW last \in Nat, Holds(top, last), NEW s \in Sites, NEW ticks \in 1..LeaseDuration,
            Quorate(s, ticks), Renewed(s, ticks), NEW epoch \in Nat, epoch = Epoch(s)
     PROVE Holds(epoch, last)'
@@ -252,7 +249,7 @@ LEMMA RenewStep ==
 <1> HIDE DEF Types, Renewed, Max, SameRole, SameGrants, SameVoters, SameVoter, SameDisk
 <1>18. \A all : Granted(all, s, ticks) /\ LeasesBacked(all) => LeasesBacked(all)' BY <1>11, <1>12, <1>14, NewLease, LeasesStay, Zenon
 <1>19. ASSUME OldVotersDecide(top, last), Version(s) > 1 PROVE Sealed(last) /\ Granted(NewVoters, s, ticks) /\ LeasesBacked(NewVoters)'
-  <2>1. Sealed(last) BY <1>1, <1>17, <1>19, MajoritiesAreVoters, Zenon DEF OldVotersDecide, Granted, Sealed
+  <2>1. Sealed(last) BY <1>1, <1>17, <1>19, QuorumsAreVoters, Zenon DEF OldVotersDecide, Granted, Sealed
   <2> QED BY <1>11, <1>16, <1>19, <2>1, NewLease, Zenon DEF OldVotersDecide, Quorate
 <1> QED BY <1>1, <1>2, <1>3, <1>4, <1>5, <1>7, <1>8, <1>9, <1>10, <1>15, <1>18, <1>19, FenceStays, SealStays
   DEF OldVotersDecide, NewVotersDecide
