@@ -72,7 +72,10 @@ let private resumes () =
     Expect.stringContains output "3 passed" "the results of both parts"
 
 /// Each changes a trace into one that its specification forbids: the specification, a pattern, and its replacement.
-let private forgeries = [ "SiteEpochs", "\"Promote\"", "\"Appoint\"" ]
+let private forgeries =
+    [ "SiteEpochs", "\"Promote\"", "\"Appoint\""
+      // A witness grants a reservation while the leader site has its lease.
+      "Witnesses", "(\"Reserve\", kind ... )\"refused\"", "$1\"granted\"" ]
 
 let private followsSpecifications () =
     Tlc.skipIfMissing ()

@@ -59,6 +59,9 @@ public sealed class Node
     /// <summary>The latest epoch that it knows; null: it does not serve.</summary>
     public SiteEpoch? Epoch => IsServing ? _process!.State.LatestEpoch : null;
 
+    /// <summary>One for each process, from its start until it has ended; else null.</summary>
+    public WitnessProbe? WitnessProbe => _process?.WitnessProbe;
+
     /// <summary>As by SIGSTOP.</summary>
     public bool IsPaused
     {

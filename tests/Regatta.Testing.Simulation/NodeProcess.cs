@@ -51,6 +51,10 @@ internal sealed class NodeProcess
 
     public SiteState State => _running!.Services.Get<SiteLeadership>().Current;
 
+    public WitnessProbe? WitnessProbe => _running is null || Ended.IsCompleted
+        ? null
+        : field ??= new WitnessProbe(_running.Services, _node.Machine, _node.Site.World.Scheduler);
+
     public int? RestPort => IsServing ? _running!.RestAddress.Port : null;
 
     private NodeEnvironment Environment => new()

@@ -6,10 +6,10 @@ open System.Text.RegularExpressions
 open Regatta.Testing
 
 /// One run records the traces of all of these.
-let specifications = [ EpochTrace.Specification ]
+let specifications = [ EpochTrace.Specification; WitnessTrace.Specification ]
 
-/// TLC takes seconds to start, but prints all states before an event that it rejects.
-let private runsPerBatch = 50
+/// TLC takes seconds to start. But its memory grows with the events, and it prints all states before one that it rejects.
+let private eventsPerBatch = 10_000
 
 type private Trace = { Seed: int; Path: string; Events: string array }
 
@@ -63,6 +63,14 @@ let rec private checkBatch (specification: Specification) (traces: Trace list) =
 
         List.take index traces @ checkBatch specification (List.skip (index + 1) traces)
 
+let private batchesOf (traces: Trace list) =
+    let starts = traces |> List.scan (fun start trace -> start + trace.Events.Length) 0
+
+    Seq.zip starts traces
+    |> List.ofSeq
+    |> List.groupBy (fun (start, _) -> start / eventsPerBatch)
+    |> List.map (snd >> List.map snd)
+
 let private printCoverage (specification: Specification) (traces: Trace list) =
     let namesOf (event: string) =
         let field name = Regex.Match(event, $@"\b{name} \|-> ""([^""]*)""").Groups[1].Value
@@ -86,7 +94,7 @@ let check (folder: string) (seeds: int list) =
             let path = pathOf folder specification seed
             { Seed = seed; Path = path; Events = File.ReadAllLines path }
 
-        let accepted = seeds |> List.map read |> List.chunkBySize runsPerBatch |> List.collect (checkBatch specification)
+        let accepted = seeds |> List.map read |> batchesOf |> List.collect (checkBatch specification)
         printfn $"{specification.Name}: TLC accepts {accepted.Length} of {seeds.Length} traces"
         printCoverage specification accepted
         accepted.Length = seeds.Length

@@ -23,6 +23,9 @@ public sealed class Scheduler
         CapturedRuntime.Seed(Random);
     }
 
+    /// <summary>Raised after each piece of work.</summary>
+    public event EventHandler? Stepped;
+
     /// <summary>Virtual time since the start.</summary>
     public TimeSpan Now { get; private set; }
 
@@ -84,6 +87,7 @@ public sealed class Scheduler
                 paused.Defer(next.Action);
             else
                 next.Action();
+            Stepped?.Invoke(this, EventArgs.Empty);
             if (turn.Order % 64 == 0 && Timer.ActiveCount > 0)
                 throw new InvalidOperationException($"at {Now.TotalSeconds:F3} s a timer uses the real clock: pass it a TimeProvider");
         }
@@ -106,6 +110,7 @@ public sealed class Scheduler
                 throw new InvalidOperationException($"a loop never waits: {item.GetType()}");
             Now += ItemTime;
             CapturedRuntime.Execute(item);
+            Stepped?.Invoke(this, EventArgs.Empty);
         }
     }
 
