@@ -26,7 +26,7 @@ VARIABLES
     promised,      \* the witnesses refuse epochs below this one
     clock,         \* advances whenever it is read
     count,         \* how many losses, failures and handovers there were
-    ghost          \* what has happened, for the assumptions and invariants; see RecoveryInit
+    ghost          \* what has happened, for the assumptions and invariants; see NoHistory
 
 fleetVars == <<running, recoveredFrom>>
 recoveryVars == <<node, fleetVars, promised, clock, count, ghost>>
@@ -42,6 +42,7 @@ Prefixes(changes) == {SubSeq(changes, 1, n) : n \in 0..Len(changes)}
 EpochsIn(changes) == {changes[i] : i \in {j \in 1..Len(changes) : IsEpoch(changes[j])}}
 Outranks(a, b) == Rank(a) > Rank(b)
 Now == clock + 10
+EpochClock == Now \* the code counts epochs in seconds, and revisions in smaller units
 
 (* A change with the field "break" jumps to that revision. Every other change takes the next one. *)
 BreakIndex(changes) == Max({0} \union {i \in 1..Len(changes) : "break" \in DOMAIN changes[i]})
@@ -64,19 +65,22 @@ ReadyNode ==
      isCopy |-> FALSE, responses |-> [s \in Sites |-> "Silent"], surveyEpoch |-> FirstEpoch]
 StartingNode == [ReadyNode EXCEPT !.startupBlock = "AskingSites"]
 
+NoCounts == [losses |-> 0, failures |-> 0, handovers |-> 0]
+NoHistory ==
+    [revisions |-> {},                            \* of the acknowledged writes
+     recoveries |-> {},                           \* the epoch and time of each loss and each committed record
+     objections |-> {},                           \* those that were not withdrawn
+     automaticEpochs |-> {},
+     announced |-> [s \in Sites |-> FirstEpoch],  \* the latest epoch that was announced to the site's present disks
+     informed |-> [s \in Sites |-> {}],           \* the sites that knew a later epoch at its start, and did not time out
+     needsResponse |-> {},                        \* the sites that must not time out until an objection is final
+     mayDiscard |-> FALSE]                        \* a recovery has skipped newer data, or has no catch-up
+
 RecoveryInit ==
     /\ Init
     /\ node = [s \in Sites |-> ReadyNode]
     /\ running = Sites \ {RebuiltId} /\ recoveredFrom = FirstEpoch /\ promised = FirstEpoch /\ clock = 0
-    /\ count = [losses |-> 0, failures |-> 0, handovers |-> 0]
-    /\ ghost = [revisions |-> {},                            \* of the acknowledged writes
-                recoveries |-> {},                           \* the epoch and time of each loss and each committed record
-                objections |-> {},                           \* those that were not withdrawn
-                automaticEpochs |-> {},
-                announced |-> [s \in Sites |-> FirstEpoch],  \* the latest epoch that was announced to the site's present disks
-                informed |-> [s \in Sites |-> {}],           \* the sites that knew a later epoch at its start, and did not time out
-                needsResponse |-> {},                        \* the sites that must not time out until an objection is final
-                mayDiscard |-> FALSE]                        \* a recovery has skipped newer data, or has no catch-up
+    /\ count = NoCounts /\ ghost = NoHistory
 
 -----------------------------------------------------------------------------
 (* WriteGate and TableMarkerProposer *)
@@ -94,10 +98,12 @@ TableBlock(s) ==
 
 CanWrite(s) == SiteBlock(s) = "None" /\ TableBlock(s) \in {"None", IF Broken = "writes-before-the-break" THEN "AwaitingBreak" ELSE "None"}
 
-ClientWrite(s) ==
-    /\ CanWrite(s) /\ Write(s)
+ApplyWrite(s) ==
+    /\ Write(s)
     /\ ghost' = [ghost EXCEPT !.revisions = @ \union {Revision(table[s]) + 1}]
     /\ UNCHANGED <<node, fleetVars, promised, clock, count>>
+
+ClientWrite(s) == CanWrite(s) /\ ApplyWrite(s)
 
 MustEnterEpoch(s) == AppliedEpoch(s).by = s /\ Outranks(AppliedEpoch(s), EpochOf(table[s]))
 IsEnteringOwnEpoch(s) == LatestEpoch(s).by = s /\ (AppliedEpoch(s) # LatestEpoch(s) \/ MustEnterEpoch(s))
@@ -129,31 +135,36 @@ IsStarting(s) == node[s].startupBlock # "None" /\ node[s].phase = "Idle"
 (* The survey starts again when the epoch changes. Only a refusal still counts. *)
 ResponseOf(s, other) == LET r == node[s].responses[other] IN IF r = "Refusal" \/ node[s].surveyEpoch = AppliedEpoch(s) THEN r ELSE "Silent"
 SitesWith(s, response) == {other \in Peers(s) : ResponseOf(s, other) = response}
-HasNewerTable(other, s, local) == EpochOf(table[other]) = AppliedEpoch(s) /\ Revision(table[other]) > Revision(local)
+IsNewerTable(remote, s, local) == EpochOf(remote) = AppliedEpoch(s) /\ Revision(remote) > Revision(local)
 AwaitsHandover(s) == ~HasEnteredEpoch(s) /\ ~IsForced(AppliedEpoch(s))
 
+InventoryOf(other) == [latest |-> LatestEpoch(other), catalogue |-> catalogue[other], table |-> table[other]]
+
 (* A later epoch that cannot be verified is a refusal. One that can is the step EpochAnnounced. *)
-Responses(s, other) ==
-    IF Outranks(LatestEpoch(other), LatestEpoch(s)) THEN {"Refusal"}
-    ELSE IF ~IsAhead(catalogue[other], catalogue[s]) /\ HasNewerTable(other, s, table[s]) /\ AwaitsHandover(s)
+Responses(s, remote) ==
+    IF Outranks(remote.latest, LatestEpoch(s)) THEN {"Refusal"}
+    ELSE IF ~IsAhead(remote.catalogue, catalogue[s]) /\ IsNewerTable(remote.table, s, table[s]) /\ AwaitsHandover(s)
          THEN (IF Broken = "compares-before-the-handover" THEN {"Consent"} ELSE {})
-    ELSE {IF IsAhead(catalogue[other], catalogue[s]) \/ HasNewerTable(other, s, table[s]) THEN "Ahead" ELSE "Consent"}
+    ELSE {IF IsAhead(remote.catalogue, catalogue[s]) \/ IsNewerTable(remote.table, s, table[s]) THEN "Ahead" ELSE "Consent"}
          \union (IF HasRefusals THEN {"Refusal"} ELSE {})
          \union (IF Broken = "promises-to-need-no-inventory" THEN {"Consent"} ELSE {}) \* assumption 3
 
 (* Only an objection that cannot be withdrawn meets assumption 2. A later epoch is withdrawn if another loss erases it. *)
 IsFinal(s, other, response) == response = "Ahead" \/ (Outranks(LatestEpoch(other), LatestEpoch(s)) /\ count.losses = MaxLosses)
 
+Respond(s, other, response) ==
+    LET objection == [to |-> s, from |-> other, epoch |-> AppliedEpoch(s)]
+        objects == response = "Refusal" \/ (response = "Ahead" /\ ~IsRecovered(s))
+    IN /\ IsStarting(s) /\ ClaimsLeadership(s)
+       /\ node' = [node EXCEPT ![s].responses = [p \in Sites |-> IF p = other THEN response ELSE ResponseOf(s, p)],
+                               ![s].surveyEpoch = AppliedEpoch(s)]
+       /\ ghost' = [ghost EXCEPT !.objections = IF objects THEN @ \union {objection} ELSE @ \ {objection},
+                                 !.needsResponse = IF objects /\ IsFinal(s, other, response) THEN @ \ {s} ELSE @]
+       /\ UNCHANGED <<vars, fleetVars, promised, clock, count>>
+
 Survey(s, other) ==
-    /\ IsStarting(s) /\ ResponseOf(s, other) \in {"Silent", "Refusal"} /\ ClaimsLeadership(s)
-    /\ \E response \in Responses(s, other) :
-        LET objection == [to |-> s, from |-> other, epoch |-> AppliedEpoch(s)]
-            objects == response = "Refusal" \/ (response = "Ahead" /\ ~IsRecovered(s))
-        IN /\ node' = [node EXCEPT ![s].responses = [p \in Sites |-> IF p = other THEN response ELSE ResponseOf(s, p)],
-                                   ![s].surveyEpoch = AppliedEpoch(s)]
-           /\ ghost' = [ghost EXCEPT !.objections = IF objects THEN @ \union {objection} ELSE @ \ {objection},
-                                     !.needsResponse = IF objects /\ IsFinal(s, other, response) THEN @ \ {s} ELSE @]
-    /\ UNCHANGED <<vars, fleetVars, promised, clock, count>>
+    /\ IsStarting(s) /\ ResponseOf(s, other) \in {"Silent", "Refusal"}
+    /\ \E response \in Responses(s, InventoryOf(other)) : Respond(s, other, response)
 
 Begin(state, cause) ==
     [state EXCEPT !.cause = cause,
@@ -169,10 +180,12 @@ ReasonToWait(s, hasTimedOut) ==
     ELSE IF SitesWith(s, "Ahead") # {} /\ IsLeaderSite(s) /\ Broken # "overrules-newer-data" THEN "NewerDataElsewhere"
     ELSE "None"
 
+HasLiveLeaderSite(s) == \E other \in running \ {s} : IsLeaderSite(other)
+
 MightWrite(s) ==
     \/ LatestEpoch(s).site = s
     \/ IsEnteringOwnEpoch(s) /\ node[s].isCopy /\ Broken # "hands-over-from-a-copy"
-    \/ ~IsEnteringOwnEpoch(s) /\ Broken # "trusts-the-disks-of-a-follower" /\ ~\E other \in running \ {s} : IsLeaderSite(other)
+    \/ ~IsEnteringOwnEpoch(s) /\ Broken # "trusts-the-disks-of-a-follower" /\ ~HasLiveLeaderSite(s)
 
 DecideStartup(s, hasTimedOut) ==
     IF ~ClaimsLeadership(s) THEN (IF MightWrite(s) THEN node[s] ELSE ReadyNode)
@@ -213,8 +226,10 @@ Requested(s) ==
 -----------------------------------------------------------------------------
 (* The phases: RecoveryDriver and CatalogueEpochWriter *)
 
+NeedsVotes == HasWitnesses \* in the code, an operator can also dismiss them
+
 NextPhase(phase, cause) ==
-    LET afterCatchUp == IF HasWitnesses THEN "ReserveLease" ELSE "CommitEpoch" IN
+    LET afterCatchUp == IF NeedsVotes THEN "ReserveLease" ELSE "CommitEpoch" IN
     CASE phase = "Validate" -> IF cause = "GoTakeover" THEN "DrainGoRegatta" ELSE IF cause = "Repromotion" THEN afterCatchUp ELSE "CatchUp"
       [] phase = "CatchUp" -> afterCatchUp
       [] phase = "ReserveLease" -> IF cause = "Repromotion" \/ Broken = "skips-the-final-catch-up" THEN "RequestVotes" ELSE "FinalCatchUp"
@@ -238,10 +253,10 @@ MustYield(s, rival) ==
 
 HighestEpoch(s) == LaterEpoch(EpochOf(table[s]), promised)
 ChooseEpoch(s) ==
-    LET next == Max({LatestEpoch(s).number, EpochOf(table[s]).number, IF HasWitnesses THEN promised.number + 1 ELSE 0}) + 1
+    LET next == Max({LatestEpoch(s).number, EpochOf(table[s]).number, IF NeedsVotes THEN promised.number + 1 ELSE 0}) + 1
         number == CASE node[s].cause = "GoTakeover" -> 1
                     [] node[s].cause = "RebuiltSite" /\ Broken # "a-rebuilt-site-uses-the-clock" -> next
-                    [] OTHER -> Max({next, Now})
+                    [] OTHER -> Max({next, EpochClock})
     IN [number |-> number, site |-> s, by |-> s]
 
 HasVotes(s) == node[s].votedEpoch # FirstEpoch
@@ -287,23 +302,26 @@ RequestVotes(s) ==
 
 CountFailure == count.failures < MaxFailures /\ count' = [count EXCEPT !.failures = @ + 1]
 
+RecordOf(s) == IF node[s].phase = "CommitEpoch" THEN EpochToCommit(s) @@ [floor |-> 0] ELSE [floor |-> Now]
+
+ApplyRecord(s, record, cause) ==
+    LET epoch == EpochOf(Append(catalogue[s], record)) IN
+    /\ catalogue' = [catalogue EXCEPT ![s] = Append(@, record)]
+    /\ promotions' = IF IsAutomatic(cause) THEN promotions ELSE promotions + 1
+    /\ ghost' = [ghost EXCEPT !.recoveries = @ \union {[epoch |-> epoch, time |-> Now]},
+                              !.automaticEpochs = IF IsEpoch(record) /\ IsAutomatic(cause) THEN @ \union {epoch} ELSE @,
+                              !.informed[s] = IF IsAutomatic(cause) THEN @ ELSE {},
+                              !.needsResponse = @ \ {s},
+                              !.mayDiscard = @ \/ (HasWitnesses /\ cause = "Repromotion")]
+    /\ clock' = Now
+    /\ UNCHANGED <<table, announced, surplus, acknowledged, fleetVars, promised>>
+
 (* The phase can fail although its entry is committed. *)
 Commit(s) ==
     /\ node[s].phase \in {"CommitEpoch", "CommitFloors"}
-    /\ LET hasEpoch == node[s].phase = "CommitEpoch"
-           epoch == IF hasEpoch THEN EpochToCommit(s) ELSE AppliedEpoch(s)
-           cause == node[s].cause
-       IN /\ catalogue' = [catalogue EXCEPT ![s] = Append(@, IF hasEpoch THEN epoch @@ [floor |-> 0] ELSE [floor |-> Now])]
-          /\ promotions' = IF IsAutomatic(cause) THEN promotions ELSE promotions + 1
-          /\ ghost' = [ghost EXCEPT !.recoveries = @ \union {[epoch |-> epoch, time |-> Now]},
-                                    !.automaticEpochs = IF hasEpoch /\ IsAutomatic(cause) THEN @ \union {epoch} ELSE @,
-                                    !.informed[s] = IF IsAutomatic(cause) THEN @ ELSE {},
-                                    !.needsResponse = @ \ {s},
-                                    !.mayDiscard = @ \/ (HasWitnesses /\ cause = "Repromotion")]
-    /\ clock' = Now
+    /\ ApplyRecord(s, RecordOf(s), node[s].cause)
     /\ \/ node' = [node EXCEPT ![s] = PhaseCompleted(@)] /\ UNCHANGED count
        \/ node' = [node EXCEPT ![s] = PhaseFailed(@)] /\ CountFailure
-    /\ UNCHANGED <<table, announced, surplus, acknowledged, fleetVars, promised>>
 
 Abort(s) == node' = [node EXCEPT ![s] = PhaseFailed(@)] /\ UNCHANGED <<vars, fleetVars, promised, clock, ghost>>
 
@@ -332,29 +350,32 @@ IsAssumed(loss, s, oldCatalogue, oldTable) ==
     CASE loss = "rebuild" -> EpochOf(oldCatalogue).site = s /\ RebuiltId \notin running
       [] loss = "copy" -> s \in {AppliedEpoch(s).site, AppliedEpoch(s).by}
       [] loss = "old-disks" -> \* assumption 2
-            /\ IsLeaderSite(s) /\ \E other \in Peers(s) : HasNewerTable(other, s, oldTable) /\ HasOwnWrite(other, s)
+            /\ IsLeaderSite(s) /\ \E other \in Peers(s) : IsNewerTable(table[other], s, oldTable) /\ HasOwnWrite(other, s)
                                                         /\ AppliedEpoch(other) = AppliedEpoch(s)
+
+StartWithData(s, id, loss, oldCatalogue, oldTable) ==
+    LET epoch == EpochOf(oldCatalogue) IN
+    /\ count' = [count EXCEPT !.losses = @ + 1]
+    /\ running' = (running \ {s}) \union {id}
+    /\ recoveredFrom' = IF loss = "rebuild" THEN epoch ELSE recoveredFrom
+    /\ catalogue' = [catalogue EXCEPT ![s] = <<>>, ![id] = oldCatalogue]
+    /\ table' = [table EXCEPT ![s] = <<>>, ![id] = oldTable]
+    /\ announced' = [announced EXCEPT ![s] = FirstEpoch]
+    /\ node' = [node EXCEPT ![s] = ReadyNode, ![id] = [StartingNode EXCEPT !.isCopy = (loss = "copy")]]
+    /\ ghost' = [ghost EXCEPT
+        !.recoveries = IF AppliedEpoch(s).site = s THEN @ \union {[epoch |-> AppliedEpoch(s), time |-> clock]} ELSE @,
+        !.objections = {objection \in @ : objection.to # s},
+        !.announced[s] = FirstEpoch,
+        !.informed = [other \in Sites |-> IF other = id THEN InformedSites(s, epoch) ELSE @[other] \ {s}],
+        !.needsResponse = IF loss = "old-disks" THEN @ \union {s} ELSE @ \ {s}]
+    /\ UNCHANGED <<surplus, acknowledged, promotions, promised, clock>>
 
 (* The site starts with an earlier state of its catalogue and of its table. *)
 LoseData(s) ==
-    /\ count.losses < MaxLosses /\ count' = [count EXCEPT !.losses = @ + 1]
+    /\ count.losses < MaxLosses
     /\ \E loss \in Losses, oldCatalogue \in Prefixes(catalogue[s]), oldTable \in Prefixes(table[s]) :
-        LET id == IF loss = "rebuild" THEN RebuiltId ELSE s
-            epoch == EpochOf(oldCatalogue)
-        IN /\ IsAssumed(loss, s, oldCatalogue, oldTable)
-           /\ running' = (running \ {s}) \union {id}
-           /\ recoveredFrom' = IF loss = "rebuild" THEN epoch ELSE recoveredFrom
-           /\ catalogue' = [catalogue EXCEPT ![s] = <<>>, ![id] = oldCatalogue]
-           /\ table' = [table EXCEPT ![s] = <<>>, ![id] = oldTable]
-           /\ announced' = [announced EXCEPT ![s] = FirstEpoch]
-           /\ node' = [node EXCEPT ![s] = ReadyNode, ![id] = [StartingNode EXCEPT !.isCopy = (loss = "copy")]]
-           /\ ghost' = [ghost EXCEPT
-                !.recoveries = IF AppliedEpoch(s).site = s THEN @ \union {[epoch |-> AppliedEpoch(s), time |-> clock]} ELSE @,
-                !.objections = {objection \in @ : objection.to # s},
-                !.announced[s] = FirstEpoch,
-                !.informed = [other \in Sites |-> IF other = id THEN InformedSites(s, epoch) ELSE @[other] \ {s}],
-                !.needsResponse = IF loss = "old-disks" THEN @ \union {s} ELSE @ \ {s}]
-    /\ UNCHANGED <<surplus, acknowledged, promotions, promised, clock>>
+        /\ IsAssumed(loss, s, oldCatalogue, oldTable)
+        /\ StartWithData(s, IF loss = "rebuild" THEN RebuiltId ELSE s, loss, oldCatalogue, oldTable)
 
 -----------------------------------------------------------------------------
 (* The steps of SiteEpochs between two sites *)

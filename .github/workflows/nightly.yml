@@ -24,6 +24,8 @@ jobs:
             options: --seeds 2000
           - mode: liveness
             options: --liveness --seeds 500
+          - mode: traces
+            options: --seeds 500 --traces chaos-report/sim/traces
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
@@ -32,6 +34,14 @@ jobs:
       - uses: actions/setup-dotnet@v5
         with:
           dotnet-version: 10.0.x
+      - uses: actions/setup-java@v5
+        if: matrix.mode == 'traces'
+        with:
+          distribution: temurin
+          java-version: 17
+      - name: Download TLC, by checking one small model
+        if: matrix.mode == 'traces'
+        run: CHECKER=tlc tla/check old-disks-and-refusals
       - name: Run new seeds
         timeout-minutes: 300
         # Each run has its own 10,000 seeds, above those of docs/reference/test-results.md.

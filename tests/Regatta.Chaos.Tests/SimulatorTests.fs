@@ -74,6 +74,8 @@ let private resumes () =
 /// Each changes a trace into one that its specification forbids: the specification, a pattern, and its replacement.
 let private forgeries =
     [ "SiteEpochs", "\"Promote\"", "\"Appoint\""
+      // A table enters a forced epoch without a history break.
+      "SiteRecovery", @", break \|-> \d+", ""
       // A witness grants a reservation while the leader site has its lease.
       "Witnesses", "(\"Reserve\", kind ... )\"refused\"", "$1\"granted\"" ]
 
@@ -81,10 +83,9 @@ let private followsSpecifications () =
     Tlc.skipIfMissing ()
     use scratch = new TempDirectory()
 
-    let options =
-        [ "--traces"; scratch.Path; "--progress"; scratch.PathOf "progress.jsonl"; "--having"; "Promote,Force,Failover" ]
+    let options = [ "--traces"; scratch.Path; "--progress"; scratch.PathOf "progress.jsonl" ] @ plan "witnesses"
 
-    let accepted = seeds 1 20 options
+    let accepted = seeds 1 2 options
 
     for specification, pattern: string, replacement: string in forgeries do
         Expect.isMatch accepted $"{specification}: TLC accepts [1-9]" "the summary"
@@ -97,7 +98,7 @@ let private followsSpecifications () =
         File.WriteAllText(file, Regex.Replace(File.ReadAllText file, pattern, replacement))
 
     // The seeds do not run again, so TLC gets the forged traces.
-    let rejected = start ([ "--seed"; "1"; "--seeds"; "20" ] @ options)
+    let rejected = start ([ "--seed"; "1"; "--seeds"; "2" ] @ options)
     Expect.equal rejected.ExitCode 1 "the exit code with forged traces"
 
     for specification, _, _ in forgeries do

@@ -90,6 +90,9 @@ type Lineage(fleet: Fleet) =
     /// Only the catalogue uses a revision twice. The result is then the later commit.
     member _.Find(table: string, revision: int64) = byRevision.TryFind(struct (table, revision))
 
+    /// None for an empty table.
+    member _.Find(table: string, state: AppliedState) = find table state
+
     /// In any table of that name, such as one that the node serves while it fetches the replacement.
     member _.HighestApplied(node: Node, table: string) = highest.GetValueOrDefault(struct (node, table), 0L)
 

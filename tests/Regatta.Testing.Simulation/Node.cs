@@ -153,6 +153,11 @@ public sealed class Node
         }
     }
 
+    /// <summary>What it has applied of a group, or has in its log if the group does not run; null: it lacks the group.</summary>
+    public AppliedState? StateOf(long groupId) =>
+        Site.Cluster.Hosts.GetValueOrDefault(Id)?.FindRunning(groupId)?.Applied
+        ?? Site.Cluster.Disks.GetValueOrDefault(Id)?.Tables.GetValueOrDefault(groupId)?.Logged.Position;
+
     /// <summary>The staleness that a read of a table would report now; null: unknown.</summary>
     public TimeSpan? StalenessOf(string table) =>
         IsServing && _process!.WatermarkOf(table) is { } time and not TableFreshness.UnknownTimestamp ? Machine.GetElapsedTime(time) : null;
@@ -214,7 +219,10 @@ public sealed class Node
     /// <summary>Opens the groups on its disk, for a process or for a test of the groups alone.</summary>
     public IGroupHost OpenGroups(GroupHostOptions options)
     {
-        SimulatedHost host = new(Site.Cluster, Id, Site.Id, Machine, options, entry => Site.World.OnApplied(this, entry));
+        SimulatedHost host = new(Site.Cluster, Id, Site.Id, Machine, options, entry => Site.World.OnApplied(this, entry))
+        {
+            Proposed = (groupId, command) => Site.World.OnProposed(this, groupId, command),
+        };
         Site.Cluster.Hosts.Add(Id, host);
         return host;
     }

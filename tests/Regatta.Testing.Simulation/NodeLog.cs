@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using Regatta.Server.Sites.Promotions;
 
 namespace Regatta.Testing.Simulation;
 
@@ -23,13 +24,20 @@ internal sealed class NodeLog(Node node, CancellationToken died) : ILoggerFactor
         public IDisposable? BeginScope<TState>(TState state)
             where TState : notnull => null;
 
-        public bool IsEnabled(LogLevel logLevel) => logLevel >= LogLevel.Information && !died.IsCancellationRequested;
+        public bool IsEnabled(LogLevel logLevel) =>
+            (logLevel >= LogLevel.Information || source == nameof(RecoveryDriver)) && !died.IsCancellationRequested;
 
         public void Log<TState>(
             LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
         {
             if (!IsEnabled(logLevel))
                 return;
+            if (logLevel < LogLevel.Information)
+            {
+                node.Site.World.OnPhaseEntered();
+                return;
+            }
+
             string name = $"{source}.{eventId.Name}";
             node.Site.World.Scheduler.Trace(node.Name, name, (long)logLevel);
             node.Site.World.OnLogged(new LoggedMessage(

@@ -41,6 +41,8 @@ internal sealed class NodeProcess
 
     public Task Ended { get; }
 
+    public CancellationToken Died => _sockets.Died;
+
     public IReadOnlyList<string> NotReadyReasons => _running?.NotReadyReasons ?? ["the node is starting"];
 
     public bool IsServing => _running is not null && !_terminated.IsCancellationRequested && !Ended.IsCompleted;

@@ -1,3 +1,4 @@
+using Regatta.Core;
 using Regatta.Testing.Simulation.Groups;
 using Regatta.Testing.Simulation.Networking;
 using Regatta.Testing.Simulation.Scheduling;
@@ -30,6 +31,12 @@ public sealed class World
 
     public event EventHandler<(Node Node, AppliedEntry Entry)>? Applied;
 
+    /// <summary>A node has passed a command to one of its Raft groups.</summary>
+    public event EventHandler<(Node Node, long GroupId, TableCommand Command)>? Proposed;
+
+    /// <summary>A recovery has logged its next phase, which can end within the same piece of work.</summary>
+    internal event EventHandler? PhaseEntered;
+
     public Scheduler Scheduler { get; }
 
     public Network Network { get; }
@@ -47,6 +54,9 @@ public sealed class World
         static (_, _) => throw new HttpRequestException(HttpRequestError.ConnectionError, "Connection refused");
 
     internal Snapshots Snapshots { get; } = new();
+
+    /// <summary>Disposed after the run.</summary>
+    internal List<IDisposable> Resources { get; } = [];
 
     /// <summary>Adds a site whose nodes have empty disks and do not run yet.</summary>
     /// <param name="isLeader">It is started by <c>regatta leader</c>.</param>
@@ -92,6 +102,7 @@ public sealed class World
             }
             finally
             {
+                Resources.ForEach(static resource => resource.Dispose());
                 Directory.Delete(Files, recursive: true);
             }
         }
@@ -100,4 +111,8 @@ public sealed class World
     internal void OnLogged(LoggedMessage message) => Logged?.Invoke(this, message);
 
     internal void OnApplied(Node node, AppliedEntry entry) => Applied?.Invoke(this, (node, entry));
+
+    internal void OnProposed(Node node, long groupId, TableCommand command) => Proposed?.Invoke(this, (node, groupId, command));
+
+    internal void OnPhaseEntered() => PhaseEntered?.Invoke(this, EventArgs.Empty);
 }

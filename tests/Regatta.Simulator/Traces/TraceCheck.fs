@@ -6,7 +6,7 @@ open System.Text.RegularExpressions
 open Regatta.Testing
 
 /// One run records the traces of all of these.
-let specifications = [ EpochTrace.Specification; WitnessTrace.Specification ]
+let specifications = [ EpochTrace.Specification; RecoveryTrace.Specification; WitnessTrace.Specification ]
 
 /// TLC takes seconds to start. But its memory grows with the events, and it prints all states before one that it rejects.
 let private eventsPerBatch = 10_000

@@ -58,7 +58,7 @@ internal sealed class Replica : ICommandResultSink
         StoredTable stored = _host.Disk.Tables[Spec.GroupId];
         _host.Disk.Tables[Spec.GroupId] = stored with { Logged = stored.LoggedAfter(Store.State) };
         _host.Scheduler.Trace(_host.Machine.Name, Spec.Name, Applied.Revision);
-        _host.Applied(new AppliedEntry(Spec, before, Store, installs, entry.Proposed));
+        _host.Applied(new AppliedEntry(Spec, before, Store, installs, entry.Proposed) { Command = entry.Command });
         ScheduleMaintenance();
         return install is null ? _result : new ReplicatedResult(Applied.Revision, installs);
     }
@@ -116,4 +116,7 @@ public readonly record struct AppliedEntry(GroupSpec Table, AppliedState Before,
 {
     /// <summary>It is no entry, but a snapshot that has replaced a damaged copy.</summary>
     public bool IsRepair { get; init; }
+
+    /// <summary>The object that was proposed; null: there was no proposal.</summary>
+    public TableCommand? Command { get; init; }
 }

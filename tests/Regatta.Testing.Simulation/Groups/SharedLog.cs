@@ -1,3 +1,4 @@
+using Regatta.Core;
 using Regatta.Testing.Simulation.Scheduling;
 
 namespace Regatta.Testing.Simulation.Groups;
@@ -9,6 +10,9 @@ internal sealed class LogEntry(long term, ReadOnlyMemory<byte> payload)
 
     /// <summary>In virtual time.</summary>
     public TimeSpan Proposed { get; init; }
+
+    /// <summary>Null in the first entry of a term.</summary>
+    public TableCommand? Command { get; init; }
 
     public ReadOnlyMemory<byte> Payload => payload;
 }

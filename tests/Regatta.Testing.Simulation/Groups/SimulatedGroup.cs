@@ -97,6 +97,7 @@ internal sealed class SimulatedGroup : ITableGroup
 
     public async ValueTask<ProposalOutcome> ProposeAsync(TableCommand command, CancellationToken cancellationToken)
     {
+        _host.Proposed(GroupId, command);
         if (await AwaitLeaderAsync(() => HasContact || Leads || (_host.IsHung && LeaderNodeId != 0), cancellationToken)
             is { Succeeded: false } failed)
             return ProposalOutcome.Failed(failed.Failure, failed.Reason!);
@@ -104,7 +105,7 @@ internal sealed class SimulatedGroup : ITableGroup
             return ProposalOutcome.Failed(GroupFailure.DiskFull, refusal);
         EntryWriter writer = new();
         writer.Append(command);
-        LogEntry entry = new(Term, writer.ToPayload()) { Proposed = _host.Scheduler.Now };
+        LogEntry entry = new(Term, writer.ToPayload()) { Proposed = _host.Scheduler.Now, Command = command };
         TaskCompletionSource<ProposalOutcome> outcome = _proposals[entry] = new(TaskCreationOptions.RunContinuationsAsynchronously);
         if (Term == Log.Term)
             Log.Append(entry);

@@ -33,6 +33,9 @@ internal sealed partial class SimulatedHost(
 
     public Action<AppliedEntry> Applied => applied;
 
+    /// <summary>Gets the group's id and the command.</summary>
+    public required Action<long, TableCommand> Proposed { get; init; }
+
     public Scheduler Scheduler => cluster.Scheduler;
 
     public Snapshots Snapshots => cluster.Snapshots;
@@ -108,6 +111,8 @@ internal sealed partial class SimulatedHost(
         && (!requireFlushedLog || table.Logged.Position.Revision == flushed);
 
     public bool MustFetchBeforeStart(long groupId) => false;
+
+    public Replica? FindRunning(long groupId) => _groups.GetValueOrDefault(groupId)?.Replica;
 
     public bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group) =>
         (group = _groups.GetValueOrDefault(groupId)) is not null;

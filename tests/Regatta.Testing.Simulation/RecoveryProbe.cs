@@ -1,0 +1,125 @@
+using System.Reflection;
+using System.Runtime.CompilerServices;
+using Regatta.Core;
+using Regatta.Node.Composition;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Promotions;
+using Regatta.Server.Sites.Witnesses;
+using Regatta.Storage.DataDirectory;
+using Regatta.Testing.Simulation.Groups;
+
+namespace Regatta.Testing.Simulation;
+
+/// <summary>A node's <c>RecoveryState</c>, in the words of tla/SiteRecovery.</summary>
+public sealed record RecoveryStatus(string StartupBlock, string Phase, string Cause);
+
+/// <summary>A node that a starting node asks.</summary>
+/// <param name="Response">Silent, Refusal, Ahead or Consent.</param>
+public sealed record SurveyedNode(Guid Site, string Address, string Response);
+
+/// <summary>What a startup check has relied on.</summary>
+/// <param name="HasPeerFacts">Another node of the site accepts writes, or has found old data.</param>
+public sealed record StartupInputs(
+    bool HasTimedOut, bool HasLiveLeaderSite, bool IsEnteringOwnEpoch, bool HasPeerFacts, IReadOnlyList<SurveyedNode> Nodes);
+
+/// <summary>
+/// Reads the recovery state of one process. It reads private fields, because the getter of the site's state can change that state, and
+/// because the inputs of a decision are not logged.
+/// </summary>
+public sealed class RecoveryProbe
+{
+    private readonly WriteGate _gate;
+    private readonly SiteLeadership _leadership;
+    private readonly StartupCheck _check;
+    private readonly StartupSiteSurvey _survey;
+    private readonly PromotionCampaign _campaign;
+    private readonly NodeDirectory _directory;
+    private readonly CancellationToken _died;
+    private RecoveryState? _seenRecovery;
+    private SiteState? _seenSite;
+    private StartupFacts? _seenFacts;
+
+    internal RecoveryProbe(Node node, IServiceProvider parts, CancellationToken died)
+    {
+        (Node, Disks, _died) = (node, node.Site.Cluster, died);
+        (_gate, _leadership, _check) = (parts.Get<WriteGate>(), parts.Get<SiteLeadership>(), parts.Get<StartupCheck>());
+        (_survey, _campaign, _directory) = (parts.Get<StartupSiteSurvey>(), parts.Get<PromotionCampaign>(), parts.Get<NodeDirectory>());
+    }
+
+    public Node Node { get; }
+
+    /// <summary>Another object after the site's disks were emptied, restored or recovered.</summary>
+    public object Disks { get; }
+
+    public bool HasDied => _died.IsCancellationRequested;
+
+    public RecoveryStatus Status =>
+        new(_gate.Recovery.StartupBlock?.GetType().Name ?? "None", $"{_gate.Recovery.Phase}", $"{_gate.Recovery.Cause}");
+
+    /// <summary>It can lag behind the epoch of the catalogue.</summary>
+    public SiteEpoch LatestEpoch => StateOf(_leadership).LatestEpoch;
+
+    /// <summary>Null unless the site was rebuilt from a disk of the leader site.</summary>
+    public SiteEpoch? RecoveredFrom => StateOf(_leadership).RecoveredFromEpoch;
+
+    public bool IsCopy => _directory.MayLackWrites;
+
+    public bool HasWitnesses => _campaign.HasWitnesses;
+
+    /// <summary>The other sites that the catalogue trusts.</summary>
+    public IEnumerable<Guid> TrustedSites => _survey.PromotableNodes.Select(static node => node.Site).Distinct();
+
+    public static long GroupIdOf(long incarnation) => CatalogueKeys.ToGroupId(incarnation);
+
+    /// <summary>The break that an entry of the catalogue requires of a table; null: the entry has no recovery record.</summary>
+    public static long? FindNewBreakFloor(AppliedEntry entry, Incarnation table)
+    {
+        var read = ((ITableReader)entry.Store).Get(CatalogueKeys.RecoveryKey.Span, withValue: true);
+        if (!read.Found || read.Header.ModRevision <= entry.Before.Revision)
+            return null;
+        BreakFloors? floors = CatalogueRecordCodec.Decode<RecoveryRecord>(read.Value.Span).Floors;
+        return floors?.Tables.GetValueOrDefault(table.Number, floors.Default) ?? 0;
+    }
+
+    /// <summary>Whether the state machine of the recovery or of the site has taken a step since the last call.</summary>
+    public bool TakeStep()
+    {
+        bool isSame = ReferenceEquals(_seenRecovery, _gate.Recovery) && ReferenceEquals(_seenSite, StateOf(_leadership));
+        (_seenRecovery, _seenSite) = (_gate.Recovery, StateOf(_leadership));
+        return !isSame;
+    }
+
+    /// <summary>Null if there was no startup check since the last call.</summary>
+    public StartupInputs? TakeStartupCheck()
+    {
+        StartupFacts? facts = FactsOf(_check);
+        if (ReferenceEquals(facts, _seenFacts))
+            return null;
+        _seenFacts = facts;
+        bool hasPeerFacts = facts!.PeerAcceptsWrites || facts.PeerKnowsNewerData || (facts.IsCopy && !IsCopy);
+        SurveyedNode[] nodes = facts.Site.ClaimsLeadership ? [.. _survey.PromotableNodes.Select(ResponseOf)] : [];
+        return new StartupInputs(facts.HasTimedOut, facts.HasLiveLeaderSite, facts.IsEnteringOwnEpoch, hasPeerFacts, nodes);
+    }
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_state")]
+    private static extern ref SiteState StateOf(SiteLeadership leadership);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_facts")]
+    private static extern ref StartupFacts? FactsOf(StartupCheck check);
+
+    private static object? PropertyOf(object response, string name) => response.GetType().GetProperty(name)!.GetValue(response);
+
+    private SurveyedNode ResponseOf(SiteNodeRecord node)
+    {
+        FieldInfo responses = typeof(StartupSiteSurvey).GetField("_responses", BindingFlags.Instance | BindingFlags.NonPublic)!;
+        string name = ((System.Collections.IDictionary)responses.GetValue(_survey)!)[node] switch
+        {
+            null => "Silent",
+            var response when PropertyOf(response, "Refusal") is not null => "Refusal",
+            var response when PropertyOf(response, "IsAhead") is true => "Ahead",
+            _ => "Consent",
+        };
+        return new SurveyedNode(node.Site, node.Address, name);
+    }
+}
