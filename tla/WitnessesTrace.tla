@@ -13,13 +13,13 @@
      ask for the promise of only an epoch and a set that it has had in the specification.
    * LateRenew: such a node gets a lease. It needs a quorum of the grants for that very epoch and set.
    * A candidate's reservation lasts for as long as a quorum renews it without a gap.
-   * Resume: a leader site goes on after its own forced promotion has failed, or goes back to what older disks have.
+   * Resume: a site takes up a role that it has had before, with the grants and the lease that it has for that role. Its nodes can lead
+     and be candidates at the same time, a leader site goes on if its own promotion fails, and older disks have an earlier role.
    * The voters change any number of times. Before each step of a change, Renumber shifts all versions into the specification's range.
    * A site's nodes keep their leases when it hands over or promotes itself, and use them for the tables that are still in the former
      epoch. So Acknowledge asks for any lease of a node, and two more invariants are about all of these leases.
 
-   A trace begins when witnesses are named. It ends where G11 does: at `--without-witnesses`, or at disks from before the witnesses. It
-   also ends if a site does two things at once: it is a candidate, and has a second candidacy, a handover or a change of the voters. *)
+   A trace begins when witnesses are named. It ends where G11 does: at `--without-witnesses`, or at disks from before the witnesses. *)
 EXTENDS Witnesses, Integers, Sequences, TLC
 
 CONSTANT Trace
@@ -28,11 +28,12 @@ VARIABLES
     now,
     shift,       \* what Renumber has subtracted from the versions
     roles,       \* each phase, epoch and set that a site has had
-    polls,       \* request -> when each voter's grant ends, and when it first gave a lease
+    polls,       \* request -> when each voter's grant ends, and since when it has given a lease
     leaseEnd     \* epoch -> when the last lease of any node ends
 
 observed == <<first, now, shift, roles, polls, leaseEnd>>
 
+Min(a, b) == IF a < b THEN a ELSE b
 Highest(numbers) == CHOOSE n \in numbers : \A other \in numbers : other <= n
 
 \* TLC evaluates these definitions once, but what replaces a constant at every use.
@@ -75,7 +76,7 @@ HasHandedOver(epoch) == \E r \in roles : r.site = SiteOf(epoch) /\ r.phase = "ha
 (* So many ticks at once. A single one must be the specification's. *)
 Elapse(ticks) ==
     LET Less(left) == IF left > ticks THEN left - ticks ELSE 0
-        Older(age) == IF age = 0 THEN 0 ELSE IF age + ticks > LeaseDuration THEN LeaseDuration + 1 ELSE age + ticks
+        Older(age) == IF age = 0 THEN 0 ELSE Min(age + ticks, LeaseDuration + 1)
     IN /\ site' = [s \in Sites |-> IF site[s].phase = "idle" THEN site[s] ELSE
              [site[s] EXCEPT !.grants = [v \in Voters |-> Less(@[v])], !.lease = Less(@), !.age = Older(@)]]
        /\ voter' = [v \in Voters |-> IF voter[v].held + voter[v].reserved = 0 THEN voter[v] ELSE [voter[v] EXCEPT
@@ -89,11 +90,14 @@ Elapse(ticks) ==
 
 HasStored(e) == voter'[e.voter].promised = EpochOf(e.promised) /\ voter'[e.voter].set = SetOf(e.stored)
 
+(* A reservation that has had a gap counts from its end. *)
 NoteVote(e, epoch) ==
-    /\ e.kind = "granted" => IsFreeFor(e.voter, e.site)
-    /\ polls' = IF e.kind # "granted" THEN polls ELSE
-          (<<e.site, epoch, e.set>> :> [PollOf(e.site, epoch, e.set) EXCEPT !.ends[e.voter] = now + LeaseDuration]) @@ polls
-    /\ UNCHANGED <<first, now, shift, roles, leaseEnd>>
+    LET poll == PollOf(e.site, epoch, e.set)
+        hasGap == epoch = 0 /\ QuorumTicks(GrantsOf(poll), SetOf(e.set)) = 0
+        next == [poll EXCEPT !.ends[e.voter] = now + LeaseDuration, !.leasedAt = IF hasGap THEN now ELSE @]
+    IN /\ e.kind = "granted" => IsFreeFor(e.voter, e.site)
+       /\ polls' = IF e.kind = "granted" THEN (<<e.site, epoch, e.set>> :> next) @@ polls ELSE polls
+       /\ UNCHANGED <<first, now, shift, roles, leaseEnd>>
 
 (* The voter's part of Reserve and Promise. *)
 Answer(e, next, holder) ==
@@ -136,7 +140,7 @@ NoteRoles(sites, name) ==
     /\ roles' = roles \union {Role(s, site'[s].phase, site'[s].epoch, name) : s \in sites}
     /\ UNCHANGED <<first, now, shift, polls, leaseEnd>>
 
-(* The epoch is the one that the candidate asks for later. If it never does, any will do. *)
+(* The epoch is the one that the candidate asks for later. If it never does, the lowest will do. *)
 ReplayCatchUp(e, s) ==
     LET ticks == QuorumTicks(site[s].grants, site[s].set)
         steps == IF e.epoch = <<>> THEN 2 ELSE e.epoch[1] - NumberOf(Max(site[s].epoch, site[s].set.epoch))
@@ -159,12 +163,17 @@ LateRenew(e, epoch) ==
             [] OTHER -> site[s]]
     /\ maxLeasedEpoch' = Max(maxLeasedEpoch, epoch) /\ UNCHANGED <<voter, used>> /\ NoteLease(e, epoch)
 
+(* A candidate has the reservation that it has had without a gap since it caught up, at the time `since`. *)
 Resume(e, epoch) ==
     LET poll == PollOf(e.site, epoch, e.set)
-        age == IF poll.leasedAt < 0 THEN 0 ELSE now - poll.leasedAt + 1
-    IN /\ Role(e.site, "leading", epoch, e.set) \in roles
-       /\ site' = [site EXCEPT ![e.site] = [Idle EXCEPT !.phase = "leading", !.epoch = epoch, !.set = SetOf(e.set),
-             !.grants = GrantsOf(poll), !.lease = LeaseOf(epoch), !.age = IF age > LeaseDuration THEN LeaseDuration + 1 ELSE age]]
+        reservation == PollOf(e.site, 0, e.set)
+        lease == CASE e.kind = "leading" -> LeaseOf(epoch)
+                   [] e.kind = "promising" /\ reservation.leasedAt <= e.since -> QuorumTicks(GrantsOf(reservation), SetOf(e.set))
+                   [] OTHER -> 0
+        age == IF e.kind = "leading" /\ poll.leasedAt >= 0 THEN Min(now - poll.leasedAt, LeaseDuration) + 1 ELSE 0
+    IN /\ Role(e.site, e.kind, epoch, e.set) \in roles
+       /\ site' = [site EXCEPT ![e.site] =
+             [Idle EXCEPT !.phase = e.kind, !.epoch = epoch, !.set = SetOf(e.set), !.grants = GrantsOf(poll), !.lease = lease, !.age = age]]
        /\ UNCHANGED <<voter, used, maxLeasedEpoch, observed>>
 
 (* The site's set gets the version 1, or 2 if it is joint. *)
@@ -203,7 +212,7 @@ Replay(e) ==
       [] e.action = "Acknowledge" -> Check(Acknowledge(e))
       [] e.action = "Reserve" -> ReplayReserve(e)
       [] e.action = "Restart" -> Restart(e.voter) /\ HasStored(e) /\ UNCHANGED observed
-      [] e.action = "BeginPromotion" -> BeginPromotion(e.site) /\ site'[e.site].set = SetOf(e.set) /\ UNCHANGED observed
+      [] e.action = "BeginPromotion" -> BeginPromotion(e.site) /\ NoteRoles({e.site}, e.set)
       [] e.action = "CatchUp" -> ReplayCatchUp(e, e.site)
       [] e.action = "CommitEpoch" -> CommitEpoch(e.site) /\ NoteRoles({e.site}, e.set)
       [] e.action = "StoreEpoch" -> Check(Role(e.site, "leading", EpochOf(e.epoch), e.set) \in roles)
@@ -214,7 +223,7 @@ Replay(e) ==
       [] e.action = "LateReserve" -> LateReserve(e)
       [] e.action = "LatePromise" -> LatePromise(e, EpochOf(e.epoch))
       [] e.action = "LateRenew" -> LateRenew(e, EpochOf(e.epoch))
-      [] e.action = "Resume" -> Resume(e, EpochOf(e.epoch))
+      [] e.action = "Resume" -> Resume(e, IF e.kind = "reserving" THEN 0 ELSE EpochOf(e.epoch))
       [] e.action = "Renumber" -> Renumber(e.site)
       [] e.action = "Init" -> Start(e)
       [] e.action = "End" -> Check(TRUE)

@@ -9,7 +9,7 @@ using Regatta.Testing.Simulation.Scheduling;
 
 namespace Regatta.Testing.Simulation;
 
-/// <summary>What a voter has in memory: the lease that it has granted, and the reservation that it has noted.</summary>
+/// <summary>What a voter has in memory: the lease that it has granted since its start, and the reservation that it has noted.</summary>
 public sealed record VoterMemory((Guid? Site, TimeSpan Until) Lease, (Guid? Site, TimeSpan Until) Reservation);
 
 /// <param name="Set">That of the request whose grants it rests on.</param>
@@ -85,7 +85,7 @@ public sealed class WitnessProbe
         if (StateOf(_voter) is not { } state || ReferenceEquals(state, _seenState))
             return null;
         _seenState = state;
-        return new VoterMemory(LeaseOf(state), ReservationOf(state));
+        return new VoterMemory(LeaseOf(state) is (not null, _) lease ? lease : default, ReservationOf(state));
     }
 
     /// <summary>Null unless the lease has been renewed since the last call. Call it after each step.</summary>

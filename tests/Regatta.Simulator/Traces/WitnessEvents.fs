@@ -9,7 +9,7 @@ open Regatta.Replication
 
 /// The events of tla/WitnessesTrace from the naming of witnesses on, and the numbers that they use for sites, voters and sets. These
 /// numbers are known only in the end, so an event has a function that returns its fields.
-type WitnessEvents(founder: Guid, firstSet: WitnessSet) =
+type WitnessEvents(start: TimeSpan, founder: Guid, firstSet: WitnessSet) =
     let events = List<int64 * string * (unit -> string list)>()
     let sites = SortedSet [ founder ]
     let voters = List<ByteString>()
@@ -49,6 +49,7 @@ type WitnessEvents(founder: Guid, firstSet: WitnessSet) =
         lists.Add((set, snd lists[placeByVersion[before.Version]] + 1))
 
     member _.OwnerOf(epoch: SiteEpoch) = if epoch.Number = 0L then founder else epoch.Site
+    member _.Time(at: TimeSpan) = string (WitnessEvents.Milliseconds at - WitnessEvents.Milliseconds start)
     member _.Voter(id: ByteString) = string (voterNumber id)
     member _.Site(id: Guid) = string (sites |> Seq.findIndex ((=) id) |> (+) 1)
     member all.Epoch(epoch: SiteEpoch) = tupleOf [ string epoch.Number; all.Site(all.OwnerOf epoch) ]
@@ -65,7 +66,7 @@ type WitnessEvents(founder: Guid, firstSet: WitnessSet) =
     member _.Add(at: TimeSpan, action: string, fields: unit -> string list) = events.Add((WitnessEvents.Milliseconds at, action, fields))
 
     /// `promises`: what each voter had promised at the start.
-    member all.Lines(start: TimeSpan, leader: Guid, promises: IReadOnlyDictionary<ByteString, SiteEpoch>) =
+    member all.Lines(leader: Guid, promises: IReadOnlyDictionary<ByteString, SiteEpoch>) =
         let line (action: string) (fields: string list) = "[" + String.concat ", " ($"action |-> \"{action}\"" :: fields) + "]"
         let sorted = events |> Seq.sortBy (fun (at, _, _) -> at) |> List.ofSeq
         let times = sorted |> List.scan (fun before (at, _, _) -> max before at) (WitnessEvents.Milliseconds start)

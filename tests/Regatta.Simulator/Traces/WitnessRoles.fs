@@ -13,10 +13,13 @@ type Candidacy =
     {
         Site: Guid
         Set: WitnessSet
-        IsAtLeaderSite: bool
+        mutable CaughtUpAt: TimeSpan option
         /// Known only when a voter is asked to promise it.
         mutable Epoch: SiteEpoch option
     }
+
+    /// The first epoch, which no candidate can have, if it has asked for none.
+    member candidacy.Named = defaultArg candidacy.Epoch (SiteEpoch())
 
 /// The phase of a site in tla/Witnesses, unless it is idle.
 [<NoComparison>]
@@ -30,22 +33,17 @@ type WitnessRole =
 type WitnessRoles(world: World, events: WitnessEvents, founder: Guid, firstEpoch: SiteEpoch, firstSet: WitnessSet) =
     let roles = Dictionary(dict [ founder, Leading(firstEpoch, firstSet) ])
     let terms = Dictionary(dict [ founder, (firstEpoch, firstSet) ])
-    let overlapped = Event<unit>()
 
     let add (action: string) (site: Guid) (fields: unit -> string list) =
         events.AddSite site
         events.Add(world.Scheduler.Now, action, fun () -> $"site |-> {events.Site site}" :: fields ())
 
-    let addRole action site (epoch: SiteEpoch) (set: WitnessSet) =
-        add action site (fun () -> [ $"epoch |-> {events.Epoch epoch}"; $"set |-> {events.Set set}" ])
+    let describe (epoch: SiteEpoch) (set: WitnessSet) = [ $"epoch |-> {events.Epoch epoch}"; $"set |-> {events.Set set}" ]
+    let addRole action site epoch set = add action site (fun () -> describe epoch set)
 
     let lead site epoch set =
         roles[site] <- Leading(epoch, set)
         terms[site] <- (epoch, set)
-
-    let resume site epoch set =
-        addRole "Resume" site epoch set
-        lead site epoch set
 
     /// A former leader site steps down only when it needs another role, so the invariants see its lease for longer.
     let stepDown (site: Guid) = if roles.Remove site then add "StepDown" site (fun () -> [])
@@ -55,13 +53,21 @@ type WitnessRoles(world: World, events: WitnessEvents, founder: Guid, firstEpoch
         | Some(Leading(own, ownSet)) -> own = epoch && events.AreSame(ownSet, set)
         | _ -> false
 
-    /// Runs the action unless one of the sites is a candidate.
-    let unlessCandidate (sites: Guid list) (action: unit -> unit) =
-        let isCandidate site = roles.TryFind site |> Option.exists (fun role -> role.IsReserving || role.IsPromising)
-        if List.exists isCandidate sites then overlapped.Trigger() else action ()
+    let hasCandidacy (candidacy: Candidacy) =
+        match roles.TryFind candidacy.Site with
+        | Some(Reserving own | Promising own) -> own = candidacy
+        | _ -> false
 
-    /// Raised instead of an event if a candidate does something else at the same time.
-    member _.Overlapped = overlapped.Publish
+    let resumeLeading site epoch set =
+        if not (leads site epoch set) then
+            add "Resume" site (fun () -> "kind |-> \"leading\"" :: describe epoch set)
+            lead site epoch set
+
+    let resumeCandidacy ({ Site = site; Set = set } as candidacy: Candidacy) =
+        match candidacy.CaughtUpAt with
+        | _ when hasCandidacy candidacy -> ()
+        | None -> add "Resume" site (fun () -> [ "kind |-> \"reserving\""; $"set |-> {events.Set set}" ])
+        | Some at -> add "Resume" site (fun () -> "kind |-> \"promising\"" :: $"since |-> {events.Time at}" :: describe candidacy.Named set)
 
     member _.Leads(site, epoch, set) = leads site epoch set
 
@@ -77,45 +83,43 @@ type WitnessRoles(world: World, events: WitnessEvents, founder: Guid, firstEpoch
         | _ -> false
 
     member _.BeginPromotion({ Site = site } as candidacy: Candidacy) =
-        unlessCandidate [ site ] (fun () ->
-            stepDown site
-            add "BeginPromotion" site (fun () -> [ $"set |-> {events.Set candidacy.Set}" ])
-            roles[site] <- Reserving candidacy)
+        stepDown site
+        add "BeginPromotion" site (fun () -> [ $"set |-> {events.Set candidacy.Set}" ])
+        roles[site] <- Reserving candidacy
 
     member _.CatchUp({ Site = site } as candidacy: Candidacy) =
         let epoch () = candidacy.Epoch |> Option.fold (fun _ epoch -> events.Epoch epoch) "<<>>"
+        resumeCandidacy candidacy
         add "CatchUp" site (fun () -> [ $"epoch |-> {epoch ()}"; $"set |-> {events.Set candidacy.Set}" ])
+        candidacy.CaughtUpAt <- Some world.Scheduler.Now
         roles[site] <- Promising candidacy
 
     member _.CommitEpoch({ Site = site } as candidacy: Candidacy) =
-        let epoch = defaultArg candidacy.Epoch (SiteEpoch())
-        let set = WitnessSet(candidacy.Set, Epoch = CommandProtoMapper.ToProto epoch)
-        addRole "CommitEpoch" site epoch set
-        lead site epoch set
+        let set = WitnessSet(candidacy.Set, Epoch = CommandProtoMapper.ToProto candidacy.Named)
+        resumeCandidacy candidacy
+        addRole "CommitEpoch" site candidacy.Named set
+        lead site candidacy.Named set
 
-    member _.GiveUp({ Site = site } as candidacy: Candidacy) =
+    member _.GiveUp({ Site = site } as candidacy: Candidacy, isLeaderSite: bool) =
         match terms.TryFind site with
-        | Some(epoch, set) when candidacy.IsAtLeaderSite -> resume site epoch set
+        | _ when not (hasCandidacy candidacy) -> ()
+        | Some(epoch, set) when isLeaderSite -> resumeLeading site epoch set
         | _ -> stepDown site
 
     member _.StoreEpoch(epoch: SiteEpoch, set: WitnessSet) = addRole "StoreEpoch" epoch.Site epoch set
 
     member _.HandOver(before: SiteEpoch, epoch: SiteEpoch, set: WitnessSet) =
         let site = epoch.PromotedBy
-
-        unlessCandidate [ site; epoch.Site ] (fun () ->
-            if not (leads site before set) then resume site before set
-            events.AddSite epoch.Site
-            stepDown epoch.Site
-            addRole "HandOver" site epoch set
-            roles[site] <- HandedOver(epoch, set)
-            lead epoch.Site epoch set)
+        resumeLeading site before set
+        events.AddSite epoch.Site
+        stepDown epoch.Site
+        addRole "HandOver" site epoch set
+        roles[site] <- HandedOver(epoch, set)
+        lead epoch.Site epoch set
 
     member _.ChangeVoters(site: Guid, epoch: SiteEpoch, before: WitnessSet, set: WitnessSet) =
         let kind = if set.IsChanging then "joint" else "final"
-
-        unlessCandidate [ site ] (fun () ->
-            if not (leads site epoch before) then resume site epoch before
-            add "Renumber" site (fun () -> [])
-            add "ChangeVoters" site (fun () -> [ $"kind |-> \"{kind}\""; $"from |-> {events.Set before}"; $"set |-> {events.Set set}" ])
-            lead site epoch set)
+        resumeLeading site epoch before
+        add "Renumber" site (fun () -> [])
+        add "ChangeVoters" site (fun () -> [ $"kind |-> \"{kind}\""; $"from |-> {events.Set before}"; $"set |-> {events.Set set}" ])
+        lead site epoch set

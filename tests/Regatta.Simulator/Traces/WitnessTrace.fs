@@ -83,13 +83,13 @@ type private WitnessEra(world: World, events: WitnessEvents, roles: WitnessRoles
         let isLatest = uses.TryFind period |> Option.forall (fun kept -> kept.Since < used.Since)
         if used.Since >= era.InForceSince && used.At < era.EndedAt && isLatest then uses[period] <- used
 
-    member _.AddUses(start: TimeSpan) =
+    member _.AddUses() =
         for KeyValue((site, _), used) in uses do
             let fields () =
                 [ $"kind |-> \"{used.Kind}\""
                   $"site |-> {events.Site site}"
                   $"epoch |-> {events.Epoch used.Epoch}"
-                  $"since |-> {WitnessEvents.Milliseconds used.Since - WitnessEvents.Milliseconds start}" ]
+                  $"since |-> {events.Time used.Since}" ]
 
             events.AddSite site
             events.Add(used.At, "Acknowledge", fields)
@@ -105,7 +105,6 @@ type private WatchedProcess =
         /// The set of its last query that a voter has granted. It reserves with that one.
         mutable Queried: WitnessSet option
         mutable Candidacy: Candidacy option
-        mutable HasCaughtUp: bool
         /// The candidacy that has caught up, until a request shows its epoch.
         mutable Unnamed: Candidacy option
     }
@@ -117,7 +116,6 @@ type WitnessTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
     let nodesByMachine = Dictionary(dict [ for node in nodes -> node.Machine, node ])
     let processes = Dictionary<Node, WatchedProcess>()
     let promises = Dictionary<ByteString, SiteEpoch>()
-    let knownEpochs = HashSet [ SiteEpoch() ]
     let sets = Dictionary<ChainHash, WitnessSet>()
     let writers = List<unit -> unit>()
     let eras = List<WitnessEra>()
@@ -132,54 +130,52 @@ type WitnessTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
         current <- None
 
     let beginEra (site: Guid) (epoch: SiteEpoch) (set: WitnessSet) =
-        let events, start, promised = WitnessEvents(founder, set), world.Scheduler.Now, Dictionary promises
+        let events, promised = WitnessEvents(world.Scheduler.Now, founder, set), Dictionary promises
         let era = WitnessEra(world, events, WitnessRoles(world, events, site, epoch, set))
-        era.Roles.Overlapped.Add(fun () -> endEra "a candidate does two things" era)
         fleet.Sites |> List.iter (_.Id >> events.AddSite)
         promised.Values |> Seq.iter (events.OwnerOf >> events.AddSite)
         eras.Add era
         current <- Some era
 
         writers.Add(fun () ->
-            era.AddUses start
-            List.iter emit (events.Lines(start, site, promised)))
+            era.AddUses()
+            List.iter emit (events.Lines(site, promised)))
 
         for watched in processes.Values do
             watched.Candidacy <- None
 
     let beginCandidacy (watched: WatchedProcess) (set: WitnessSet) (era: WitnessEra) =
-        let candidacy =
-            { Site = watched.Site
-              Set = set
-              IsAtLeaderSite = watched.Probe.IsLeaderSite
-              Epoch = None }
+        let candidacy = { Site = watched.Site; Set = set; CaughtUpAt = None; Epoch = None }
 
         watched.Candidacy <- Some candidacy
-        watched.HasCaughtUp <- false
         watched.Queried <- None
         era.Roles.BeginPromotion candidacy
 
     let followCandidacy (watched: WatchedProcess) (isRunning: bool) (candidacy: Candidacy) (era: WitnessEra) =
         let probe = watched.Probe
 
-        if isRunning && probe.HasReserved && not watched.HasCaughtUp then
-            watched.HasCaughtUp <- true
+        if isRunning && probe.HasReserved && candidacy.CaughtUpAt.IsNone then
             watched.Unnamed <- Some candidacy
             era.Roles.CatchUp candidacy
         elif not (isRunning && (probe.IsReserving || probe.HasReserved)) then
             watched.Candidacy <- None
-            if isRunning && probe.IsCommitting then era.Roles.CommitEpoch candidacy else era.Roles.GiveUp candidacy
+
+            if isRunning && probe.IsCommitting then
+                era.Roles.CommitEpoch candidacy
+            else
+                era.Roles.GiveUp(candidacy, probe.IsLeaderSite)
 
     let voted (asker: WatchedProcess option) (vote: ObservedVote) (era: WitnessEra) =
         for watched in Option.toList asker do
             match vote.Epoch, watched.Unnamed with
             | None, _ when watched.Probe.IsReserving && watched.Candidacy.IsNone -> beginCandidacy watched vote.Set era
-            | Some epoch, Some candidacy when knownEpochs.Add epoch ->
+            // A leader site's forced epoch is that of its set.
+            | Some epoch, Some candidacy when epoch.IsForced && epoch <> CommandProtoMapper.FromProto vote.Set.Epoch ->
                 candidacy.Epoch <- Some epoch
                 watched.Unnamed <- None
             | _ -> ()
 
-        if current.IsSome then era.Vote vote
+        era.Vote vote
 
     /// Takes the voter's new state, and returns whether it differs.
     let takeVoter (watched: WatchedProcess) =
@@ -221,7 +217,6 @@ type WitnessTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
               Record = Option.ofObj probe.Record
               Queried = None
               Candidacy = None
-              HasCaughtUp = false
               Unnamed = None }
 
         for record in Option.toList (Option.ofObj probe.Record) do
@@ -310,7 +305,6 @@ type WitnessTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
         if commit.Table = Catalogue.name then
             let before, set = sets.GetValueOrDefault(entry.Before.Chain, WitnessSet()), WitnessProbe.SetOf entry.Store
             sets[commit.State.Chain] <- set
-            knownEpochs.Add commit.Epoch |> ignore
 
             if before.Sites.Count = 0 && set.IsChanging && current.IsNone then beginEra node.Site.Id commit.Epoch set
             elif set <> before || commit.Epoch <> commit.ParentEpoch then inEra (changed node.Site.Id commit before set)
