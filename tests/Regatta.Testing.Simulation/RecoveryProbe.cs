@@ -19,9 +19,9 @@ public sealed record RecoveryStatus(string StartupBlock, string Phase, string Ca
 public sealed record SurveyedNode(Guid Site, string Address, string Response);
 
 /// <summary>What a startup check has relied on.</summary>
-/// <param name="HasPeerFacts">Another node of the site accepts writes, or has found old data.</param>
+/// <param name="HasPeerFacts">Another node of the site accepts writes, or has found newer data.</param>
 public sealed record StartupInputs(
-    bool HasTimedOut, bool HasLiveLeaderSite, bool IsEnteringOwnEpoch, bool HasPeerFacts, IReadOnlyList<SurveyedNode> Nodes);
+    bool IsCopy, bool HasTimedOut, bool HasLiveLeaderSite, bool IsEnteringOwnEpoch, bool HasPeerFacts, IReadOnlyList<SurveyedNode> Nodes);
 
 /// <summary>
 /// Reads the recovery state of one process. It reads private fields, because the getter of the site's state can change that state, and
@@ -39,6 +39,8 @@ public sealed class RecoveryProbe
     private RecoveryState? _seenRecovery;
     private SiteState? _seenSite;
     private StartupFacts? _seenFacts;
+    private object? _seenPolling;
+    private SiteNodeRecord[]? _trustedNodes;
 
     internal RecoveryProbe(Node node, IServiceProvider parts, CancellationToken died)
     {
@@ -67,9 +69,6 @@ public sealed class RecoveryProbe
 
     public bool HasWitnesses => _campaign.HasWitnesses;
 
-    /// <summary>The other sites that the catalogue trusts.</summary>
-    public IEnumerable<Guid> TrustedSites => _survey.PromotableNodes.Select(static node => node.Site).Distinct();
-
     public static long GroupIdOf(long incarnation) => CatalogueKeys.ToGroupId(incarnation);
 
     /// <summary>The break that an entry of the catalogue requires of a table; null: the entry has no recovery record.</summary>
@@ -97,9 +96,9 @@ public sealed class RecoveryProbe
         if (ReferenceEquals(facts, _seenFacts))
             return null;
         _seenFacts = facts;
-        bool hasPeerFacts = facts!.PeerAcceptsWrites || facts.PeerKnowsNewerData || (facts.IsCopy && !IsCopy);
-        SurveyedNode[] nodes = facts.Site.ClaimsLeadership ? [.. _survey.PromotableNodes.Select(ResponseOf)] : [];
-        return new StartupInputs(facts.HasTimedOut, facts.HasLiveLeaderSite, facts.IsEnteringOwnEpoch, hasPeerFacts, nodes);
+        bool hasPeerFacts = facts!.PeerAcceptsWrites || facts.PeerKnowsNewerData;
+        SurveyedNode[] nodes = facts.Site.ClaimsLeadership ? [.. GetTrustedNodes().Select(ResponseOf)] : [];
+        return new StartupInputs(facts.IsCopy, facts.HasTimedOut, facts.HasLiveLeaderSite, facts.IsEnteringOwnEpoch, hasPeerFacts, nodes);
     }
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_state")]
@@ -110,10 +109,21 @@ public sealed class RecoveryProbe
 
     private static object? PropertyOf(object response, string name) => response.GetType().GetProperty(name)!.GetValue(response);
 
+    private object? ReadSurvey(string field) =>
+        typeof(StartupSiteSurvey).GetField(field, BindingFlags.Instance | BindingFlags.NonPublic)!.GetValue(_survey);
+
+    // Reading the access rules fills a cache, which logs. So read them only when the survey has just done so.
+    private SiteNodeRecord[] GetTrustedNodes()
+    {
+        object? polling = ReadSurvey("_polling");
+        if (_trustedNodes is null || !ReferenceEquals(polling, _seenPolling))
+            (_seenPolling, _trustedNodes) = (polling, [.. _survey.PromotableNodes]);
+        return _trustedNodes;
+    }
+
     private SurveyedNode ResponseOf(SiteNodeRecord node)
     {
-        FieldInfo responses = typeof(StartupSiteSurvey).GetField("_responses", BindingFlags.Instance | BindingFlags.NonPublic)!;
-        string name = ((System.Collections.IDictionary)responses.GetValue(_survey)!)[node] switch
+        string name = ((System.Collections.IDictionary)ReadSurvey("_responses")!)[node] switch
         {
             null => "Silent",
             var response when PropertyOf(response, "Refusal") is not null => "Refusal",

@@ -5,6 +5,9 @@ open System.Collections.Generic
 open Regatta.Core
 open Regatta.Testing.Simulation
 
+module Tla =
+    let bool (value: bool) = if value then "TRUE" else "FALSE"
+
 /// What one node had at some moment.
 [<NoComparison; NoEquality>]
 type NodeView =

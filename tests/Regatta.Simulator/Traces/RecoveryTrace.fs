@@ -10,31 +10,25 @@ open Regatta.Testing.Simulation
 open Regatta.Testing.Simulation.Groups
 open Regatta.Testing.Simulation.Networking
 
-/// What a node has told a starting node.
-[<NoComparison; NoEquality>]
-type private SurveyAnswer =
-    {
-        View: NodeView
-        IsInventory: bool
-        /// Some revision of the inventory is higher than at the starting node. The specification has only one table.
-        HasHigherRevision: bool
-    }
-
 /// One recovery at one node. Its events are written after the run, when all of this is known.
-type private Attempt(cause: string) =
+type private Attempt(cause: string, began: NodeView option) =
     member _.Cause = cause
+
+    /// Whether it can have chosen this epoch.
+    member _.IsNew(epoch: SiteEpoch) =
+        began |> Option.exists (fun view -> epoch.IsForced && epoch.Site = view.Site && epoch <> view.Applied)
+
     member val Epoch: SiteEpoch option = None with get, set
     member val Record: Commit option = None with get, set
 
 /// What the recorder has seen of one process.
-type private Observed(probe: RecoveryProbe) =
+type private Observed(probe: RecoveryProbe, histories: RecoveryHistories) =
     member _.Probe = probe
     member val Status = RecoveryStatus("AskingSites", "Idle", "") with get, set
     member val Latest = SiteEpoch() with get, set
     member val IsCopy = probe.IsCopy with get, set
-    member val Attempt = Attempt "None" with get, set
-    /// By address.
-    member val Answers = Dictionary<string, SurveyAnswer>()
+    member val Attempt = Attempt("None", None) with get, set
+    member val Survey = RecoverySurvey(probe.Node, histories)
     /// The content of the last event of each subject, so that repetitions can be left out.
     member val Last = Dictionary<string, string>()
 
@@ -59,7 +53,6 @@ type RecoveryTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
     let mutable highestEpoch = 0L
     let mutable hasEnded = false
 
-    let show (value: bool) = if value then "TRUE" else "FALSE"
     let later (step: unit -> unit) = if not hasEnded then steps.Add step
     let isModelled (node: Node) = List.contains node.Site fleet.Sites
     let living (node: Node) = processes.TryFind node |> Option.filter (fun one -> not one.Probe.HasDied)
@@ -114,8 +107,8 @@ type RecoveryTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
         elif formerId = probe.Node.Site.Id then "old-disks"
         else "new follower site"
 
-    let recordStart (probe: RecoveryProbe) (write: string -> string -> string list -> unit) =
-        let site, view = probe.Node.Site, viewOf probe.Node
+    let recordStart (one: Observed) (write: string -> string -> string list -> unit) =
+        let probe, site, view = one.Probe, one.Probe.Node.Site, viewOf one.Probe.Node
 
         let formerId, formerDisks =
             disks.TryFind site |> Option.defaultValue (founders[List.findIndex ((=) site) fleet.Sites], probe.Disks)
@@ -130,63 +123,23 @@ type RecoveryTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
             later (fun () -> events.LoseData(view, formerId, loss, [ $"recoveredFrom |-> {{{epochs ()}}}" ]))
 
         // A majority answers for a site, and one node says little about it.
-        let isAlone id = fleet.Sites |> List.exists (fun other -> other.Id = id && other.Nodes.Count = 1)
-        let peers = [ if view.IsAlone then yield! Seq.filter isAlone probe.TrustedSites ]
-        later (fun () -> write "Crash" "" [ $"peers |-> {histories.Sites peers}" ])
+        let single =
+            [ for other in fleet.Sites do
+                  if view.IsAlone && other.Nodes.Count = 1 then other.Id ]
+
+        later (fun () -> write "Crash" "" [ $"peers |-> {histories.Sites(List.filter one.Survey.Asks single)}" ])
 
     let started (probe: RecoveryProbe) =
         histories.AddSite probe.Node.Site.Id
         // The last process may have pulled in another phase.
         let write = writerAt { viewOf probe.Node with Latest = SiteEpoch() }
-        processes[probe.Node] <- Observed probe
-        if isModelled probe.Node then recordStart probe write
-
-    /// The response of a site, from those of its nodes.
-    let responseOf (inputs: StartupInputs) (nodes: SurveyedNode seq) =
-        let count response = nodes |> Seq.filter (fun node -> node.Response = response) |> Seq.length
-        let hasMajority = 2 * count "Silent" < Seq.length nodes
-
-        if count "Refusal" > 0 then "Refusal"
-        elif count "Ahead" > 0 && (hasMajority || inputs.HasTimedOut) then "Ahead"
-        elif hasMajority then "Consent"
-        else "Silent"
-
-    let showAnswer (response: string, answer: SurveyAnswer option) =
-        let inventory (view: NodeView) =
-            let changes = histories.HistoryOf >> histories.Changes
-            let latest = if view.Latest.CompareTo view.Applied > 0 then view.Latest else view.Applied
-            $"[latest |-> {histories.Epoch latest}, catalogue |-> {changes view.Catalogue}, table |-> {changes view.Table}]"
-
-        let remote = answer |> Option.fold (fun _ found -> inventory found.View) ""
-        let isListed, isHigher = Option.exists _.IsInventory answer, Option.exists _.HasHigherRevision answer
-        $"[response |-> \"{response}\", remote |-> {{{remote}}}, isListed |-> {show isListed}, hasHigherRevision |-> {show isHigher}]"
+        processes[probe.Node] <- Observed(probe, histories)
+        if isModelled probe.Node then recordStart processes[probe.Node] write
 
     let recordSurvey (one: Observed) (view: NodeView) (inputs: StartupInputs) (other: Guid, nodes: SurveyedNode seq) =
-        let write, response = writerAt view, responseOf inputs nodes
-        let responders = nodes |> Seq.filter (fun node -> node.Response <> "Silent") |> List.ofSeq
-        let answers = [ for node in responders -> node, one.Answers.TryFind node.Address ]
-        histories.AddSite other
-
-        for _, answer in answers do
-            for table in Option.toList answer |> List.collect (fun found -> [ found.View.Table; view.Table ]) do
-                Option.iter histories.Choose table
-
-        let writeAnswers () =
-            let isNew (node: SurveyedNode) = one.Last.TryFind node.Address <> Some $"{node.Response} {view.Applied}"
-
-            let fresh =
-                [ for node, answer in answers do
-                      if isNew node && node.Response <> "Refusal" then node.Response, answer ]
-
-            responders |> List.iter (fun node -> one.Last[node.Address] <- $"{node.Response} {view.Applied}")
-
-            write
-                "Survey"
-                response
-                [ $"other |-> {histories.Site other}"; $"""answers |-> <<{String.Join(", ", Seq.map showAnswer fresh)}>>""" ]
-
-        let content = String.Join(' ', response :: [ for node in nodes -> node.Response ])
-        if not responders.IsEmpty then later (fun () -> writeIfNew one (string other) content view writeAnswers)
+        for kind, fields in Option.toList (one.Survey.TakeEvent(view, inputs, other, List.ofSeq nodes)) do
+            let write = writerAt view
+            later (fun () -> write "Survey" kind (fields ()))
 
     let recordStartupCheck (one: Observed) (inputs: StartupInputs) (status: RecoveryStatus) =
         let view = viewOf one.Probe.Node
@@ -200,22 +153,29 @@ type RecoveryTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
 
         let fields () =
             [ $"peers |-> {histories.Sites(List.map fst bySite)}"
-              $"hasTimedOut |-> {show inputs.HasTimedOut}"
-              $"hasLiveLeaderSite |-> {show inputs.HasLiveLeaderSite}"
-              $"isEnteringOwnEpoch |-> {show inputs.IsEnteringOwnEpoch}" ]
+              $"hasTimedOut |-> {Tla.bool inputs.HasTimedOut}"
+              $"hasLiveLeaderSite |-> {Tla.bool inputs.HasLiveLeaderSite}"
+              $"isEnteringOwnEpoch |-> {Tla.bool inputs.IsEnteringOwnEpoch}" ]
             @ fieldsOf status
 
-        let action = if inputs.HasPeerFacts && not view.IsAlone then "FollowPeer" else "StartupChecked"
+        let reliesOnPeer = inputs.HasPeerFacts || (inputs.IsCopy && not one.IsCopy)
+        let action = if reliesOnPeer && not view.IsAlone then "FollowPeer" else "StartupChecked"
         // A recovery that fails is begun again.
-        let content = if status.Phase = "Idle" then $"{outcome} {inputs.HasTimedOut}" else string view.Seconds
+        let content =
+            if status.Phase = "Idle" then $"{outcome} {inputs.HasTimedOut} {one.Survey.EventCount}" else string view.Seconds
+
         later (fun () -> writeIfNew one "startup" content view (fun () -> write action outcome (fields ())))
+
+    let choose (attempt: Attempt) (epoch: SiteEpoch) =
+        attempt.Epoch <- Some epoch
+        highestEpoch <- max highestEpoch epoch.Number
 
     let recordChoice (attempt: Attempt) (view: NodeView) (hasVotes: bool) =
         let write, used = writerAt view, highestEpoch
 
         let fields (epoch: SiteEpoch) =
             let highest = histories.EpochNumber(SiteEpoch(used, Guid.Empty, Guid.Empty))
-            [ $"epoch |-> {histories.Epoch epoch}"; $"used |-> {highest}"; $"witnesses |-> {show hasVotes}"; nowOf view ]
+            [ $"epoch |-> {histories.Epoch epoch}"; $"used |-> {highest}"; $"witnesses |-> {Tla.bool hasVotes}"; nowOf view ]
 
         later (fun () -> attempt.Epoch |> Option.iter (fun epoch -> write "ChooseEpoch" attempt.Cause (fields epoch)))
 
@@ -223,7 +183,7 @@ type RecoveryTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
         let view, attempt, before = viewOf one.Probe.Node, one.Attempt, one.Status
         let write, isDismissing = writerAt view, dismissing.Contains view.Node.Site
         let needsVotes = one.Probe.HasWitnesses && (not isDismissing || status.Phase = "ReserveLease")
-        let fields = $"witnesses |-> {show needsVotes}" :: fieldsOf status
+        let fields = $"witnesses |-> {Tla.bool needsVotes}" :: fieldsOf status
         let record () = $"""record |-> {{{attempt.Record |> Option.fold (fun _ commit -> histories.Change commit) ""}}}"""
         let isLast = before.Phase = "Announce" || (before.Phase = "CommitFloors" && status.StartupBlock = "None")
 
@@ -253,7 +213,7 @@ type RecoveryTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
                 recordPhase one failed
                 one.Status <- failed
 
-            if one.Status.Phase = "Idle" then one.Attempt <- Attempt status.Cause
+            if one.Status.Phase = "Idle" then one.Attempt <- Attempt(status.Cause, Some view)
 
             match inputs with
             | NonNull inputs when one.Status.StartupBlock <> "None" -> recordStartupCheck one inputs status
@@ -276,10 +236,9 @@ type RecoveryTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
         match command with
         | :? ReplicatedBatch as batch when isChoice && batch.Commands.Length > 1 ->
             match batch.Commands[0] with
-            | :? EpochCommand as first when first.Epoch.Site = view.Site ->
+            | :? EpochCommand as first when attempt.IsNew first.Epoch ->
                 recordChoice attempt view false
-                attempt.Epoch <- Some first.Epoch
-                highestEpoch <- max highestEpoch first.Epoch.Number
+                choose attempt first.Epoch
             | _ -> ()
         | _ -> ()
 
@@ -373,24 +332,15 @@ type RecoveryTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
             if entry.IsSnapshot || state.Epoch <> entry.Before.Epoch || state.Break <> entry.Before.Break then
                 later (fun () -> events.Update(withState view name state, if isPull then pull else None))
 
-    let hasHigherRevision (asker: Node) (inventory: InventoryResponse) =
-        let revisionOf groupId = asker.StateOf groupId |> Option.ofNullable |> Option.fold (fun _ state -> uint64 state.Revision) 0UL
-        let isHigher (row: InventoryTable) = row.Revision > revisionOf (RecoveryProbe.GroupIdOf(int64 row.Incarnation))
-        inventory.Catalogue.Revision > revisionOf 1L || Seq.exists isHigher inventory.Tables
-
     let recordAnswer (asker: Observed) (node: Node) (call: AnsweredCall) =
-        let hasInventory = asker.Answers.TryFind node.AddressForSites |> Option.exists _.IsInventory
-
         match call.Request, call.Reply with
         | (:? InventoryRequest as request), (:? InventoryResponse as reply) when not request.LeaderSite.IsEmpty ->
-            let isHigher = hasHigherRevision asker.Probe.Node reply
-            asker.Answers[node.AddressForSites] <- { View = viewOf node; IsInventory = true; HasHigherRevision = isHigher }
-        | :? Meeting, _ when asker.Status.StartupBlock <> "None" && not hasInventory ->
-            asker.Answers[node.AddressForSites] <- { View = viewOf node; IsInventory = false; HasHigherRevision = false }
+            asker.Survey.AddInventory(viewOf node, reply)
+        | :? Meeting, _ when asker.Status.StartupBlock <> "None" -> asker.Survey.AddGossip(viewOf node)
         | (:? VoteRequest as request), _ when request.Kind = VoteRequest.Types.Kind.Promise && asker.Status.Phase = "RequestVotes" ->
+            // A leader site renews its lease with the same kind of request.
             let epoch: SiteEpoch = CommandProtoMapper.FromProto request.Epoch
-            highestEpoch <- max highestEpoch epoch.Number
-            if epoch.IsForced && epoch.Site = asker.Probe.Node.Site.Id then asker.Attempt.Epoch <- Some epoch
+            if asker.Attempt.IsNew epoch then choose asker.Attempt epoch
         | _ -> ()
 
     let answered (call: AnsweredCall) =
@@ -413,7 +363,7 @@ type RecoveryTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
 
     let finish () =
         let isSkewed = fleet.Plan.Steps |> List.exists (fun (step, _) -> step.IsSkew)
-        emit $"""[action |-> "Init", kind |-> "", running |-> {histories.Sites founders}, areClocksRight |-> {show (not isSkewed)}]"""
+        emit $"""[action |-> "Init", kind |-> "", running |-> {histories.Sites founders}, areClocksRight |-> {Tla.bool (not isSkewed)}]"""
         steps.ForEach(fun step -> step ())
 
     do
