@@ -6,7 +6,8 @@
    1. Clocks are right: the time of day is above all revisions and epoch numbers so far.
    2. If old disks are not recognized as a copy, a site that knows their epoch answers at the start, and then still has newer data.
       A refusal that is withdrawn is no such answer, because the site that has the data can then time out.
-   3. A site that consents has listed its revisions. Only 1.0.0-rc.2 can consent without that. *)
+   3. A site that consents has listed its revisions. Only 1.0.0-rc.2 can consent without that.
+   4. If old data lacks a handover to its own site, the site hears of that epoch before its startup check ends. *)
 EXTENDS SiteEpochs, Integers, TLC
 
 CONSTANTS
@@ -111,6 +112,7 @@ MightLackWrites(s) == IsForced(AppliedEpoch(s)) \/ node[s].isCopy
 MarkerFor(s) ==
     IF node[s].startupBlock # "None" /\ ~(node[s].phase = "CommitFloors" /\ IsLeaderSite(s))
        /\ Broken # "marks-before-the-startup-check" THEN "None"
+    ELSE IF ~IsForced(AppliedEpoch(s)) /\ AppliedEpoch(s) # LatestEpoch(s) THEN "None"
     ELSE IF MustEnterEpoch(s)
     THEN IF MightLackWrites(s) /\ Broken # "enters-the-epoch-without-a-break" THEN "EpochAndBreak" ELSE "Epoch"
     ELSE IF TableBlock(s) = "AwaitingBreak" /\ IsLeaderSite(s) THEN "Break" ELSE "None"
@@ -149,8 +151,13 @@ Responses(s, remote) ==
          \union (IF HasRefusals THEN {"Refusal"} ELSE {})
          \union (IF Broken = "promises-to-need-no-inventory" THEN {"Consent"} ELSE {}) \* assumption 3
 
-(* Only an objection that cannot be withdrawn meets assumption 2. A later epoch is withdrawn if another loss erases it. *)
-IsFinal(s, other, response) == response = "Ahead" \/ (Outranks(LatestEpoch(other), LatestEpoch(s)) /\ count.losses = MaxLosses)
+LacksOwnHandover(s) ==
+    \E other \in running : \E epoch \in EpochsIn(catalogue[other]) : epoch.site = s /\ ~IsForced(epoch) /\ Outranks(epoch, LatestEpoch(s))
+
+(* Only an objection that cannot be withdrawn meets assumption 2. A later epoch is withdrawn if another loss erases it, or if it leads back
+   to this site. *)
+IsFinal(s, other, response) ==
+    response = "Ahead" \/ (Outranks(LatestEpoch(other), LatestEpoch(s)) /\ count.losses = MaxLosses /\ ~LacksOwnHandover(s))
 
 Respond(s, other, response) ==
     LET objection == [to |-> s, from |-> other, epoch |-> AppliedEpoch(s)]
@@ -159,6 +166,7 @@ Respond(s, other, response) ==
        /\ node' = [node EXCEPT ![s].responses = [p \in Sites |-> IF p = other THEN response ELSE ResponseOf(s, p)],
                                ![s].surveyEpoch = AppliedEpoch(s)]
        /\ ghost' = [ghost EXCEPT !.objections = IF objects THEN @ \union {objection} ELSE @ \ {objection},
+                                 !.informed[s] = IF Outranks(LatestEpoch(other), AppliedEpoch(s)) THEN @ ELSE @ \ {other},
                                  !.needsResponse = IF objects /\ IsFinal(s, other, response) THEN @ \ {s} ELSE @]
        /\ UNCHANGED <<vars, fleetVars, promised, clock, count>>
 
@@ -398,11 +406,30 @@ Replicate(s, other) ==
           /\ (s \in ghost.needsResponse => table'[s] # table[other]) \* assumption 2
     /\ UNCHANGED recoveryVars
 
+(* Assumption 2: a second loss does not erase the newer data before the first one is noticed. *)
+HasAwaitedData(s) ==
+    \E waiting \in running : (waiting \in ghost.needsResponse \/ s \in SitesWith(waiting, "Ahead")) /\ IsNewer(table[s], table[waiting])
+
+(* Assumption 2: a site still has newer data, and knows its epoch. A promotion that has failed can have fetched all of it. *)
+LacksAwaitedData(s) ==
+    /\ s \in ghost.needsResponse
+    /\ ~\E other \in Peers(s) : IsNewer(table[other], table[s]) /\ ~Outranks(EpochOf(table[other]), LatestEpoch(other))
+
+(* Assumption 4. In the other cases, the startup check waits anyway. *)
+MissesOwnHandover(s) ==
+    /\ node[s].isCopy \/ s \in ghost.needsResponse
+    /\ ClaimsLeadership(s) \/ IsEnteringOwnEpoch(s) \/ HasLiveLeaderSite(s)
+    /\ LacksOwnHandover(s)
+    /\ Broken # "promises-to-notice-a-former-handover"
+
+MayCheckStartup(s) == ~LacksAwaitedData(s) /\ ~MissesOwnHandover(s)
+
 RecoveryNext ==
     \/ \E s \in running : ClientWrite(s)
     \/ \E s \in RegattaSites :
-        \/ StartupChecked(s) \/ ForgetCopy(s) \/ Requested(s) \/ PerformPhase(s) \/ ApplyMarker(s)
-        \/ FailPhase(s) \/ Crash(s) \/ LoseData(s)
+        \/ MayCheckStartup(s) /\ StartupChecked(s)
+        \/ ForgetCopy(s) \/ Requested(s) \/ PerformPhase(s) \/ ApplyMarker(s)
+        \/ FailPhase(s) \/ Crash(s) \/ (~HasAwaitedData(s) /\ LoseData(s))
         \/ \E other \in Peers(s) : Survey(s, other) \/ CatchUp(s, other) \/ HandOver(s, other) \/ Gossip(s, other)
         \/ \E other \in running \ {s} : Replicate(s, other)
 
@@ -433,7 +460,7 @@ ObjectionHolds ==
 
 NeverLeadsAgain == \A s \in running : Outranks(ghost.announced[s], AppliedEpoch(s)) => ~CanWrite(s)
 
-(* Only a timeout or an operator lets a replaced leader site write after a start. *)
+(* Only a timeout, an operator or a handover back to it lets a replaced leader site write after a start. *)
 SurveyBeforeWrite == \A s \in running : ghost.informed[s] # {} => ~CanWrite(s)
 
 OneLeaderSite == HasWitnesses => Cardinality({s \in running : CanWrite(s)}) <= 1

@@ -225,6 +225,9 @@ internal sealed record RecoveryState
         // On old disks, a marker would fork a history that has one already, and hide that other sites are ahead.
         if (StartupBlock is not null && !(Phase == RecoveryPhase.CommitFloors && site.IsLeaderSite))
             return TableMarker.None;
+        // A site that has started from old disks pulls its own former handovers again. Their markers would fork its outdated tables.
+        if (!site.AppliedEpoch.IsForced && site.AppliedEpoch != site.LatestEpoch)
+            return TableMarker.None;
         if (!site.MustEnterEpoch(table))
             return site.IsLeaderSite && GetTableWriteBlock(site, table) is AwaitingBreak ? TableMarker.Break : TableMarker.None;
         // A new table might look unused only because its writes were lost. A copy might repeat a handover that it has forgotten.

@@ -164,7 +164,13 @@ let private repeatedHandover =
         let marker = started.MarkerFor(siteIn (SiteEpoch(5L, other, me)), TableEpochState(first, true, 0L, false), isCopy = true)
         Expect.equal marker TableMarker.EpochAndBreak "the marker")
 
+let private formerHandover =
+    testCase "a site does not repeat its handover once it knows of a later epoch" (fun () ->
+        let site, table = siteIn (SiteEpoch(5L, other, me)), TableEpochState(first, true, 0L, false)
+        Expect.equal (started.MarkerFor(site, table, isCopy = false)) TableMarker.Epoch "while the handover is the latest epoch"
+        Expect.equal (started.MarkerFor(told foreign site, table, isCopy = false)) TableMarker.None "afterwards")
+
 let tests =
     testList
         "Recovery state"
-        (startups @ phases @ tables @ [ formerObjection; retry; requests; rivals; epochs; siteBlocks; repeatedHandover ])
+        (startups @ phases @ tables @ [ formerObjection; retry; requests; rivals; epochs; siteBlocks; repeatedHandover; formerHandover ])
