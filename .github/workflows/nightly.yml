@@ -80,6 +80,7 @@ jobs:
     runs-on: ubuntu-24.04
     env:
       CHECKER: tlc
+      FAILURES: counterexamples
       MODULE: ${{ matrix.module }}
     steps:
       - uses: actions/checkout@v5
@@ -96,7 +97,43 @@ jobs:
         if: always()
         with:
           name: tlc-${{ matrix.module }}
-          path: ${{ matrix.module }}.txt
+          path: |
+            ${{ matrix.module }}.txt
+            counterexamples
+
+  proofs:
+    runs-on: ubuntu-24.04
+    # The proofs were checked on Debian 12. This image has the compiler that the installer needs.
+    container:
+      image: node:20-bookworm
+      options: --init
+    env:
+      TLAPM: /opt/tlaps/bin/tlapm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Install TLAPS
+        timeout-minutes: 30
+        env:
+          URL: https://github.com/tlaplus/tlapm/releases/download/202210041448/tlaps-1.5.0-x86_64-linux-gnu-inst.bin
+          # Two other projects pin this value. We have not downloaded the file ourselves.
+          SHA256: ebb7a3f271bdb564f74cb0a2767ef7b9ff7045621a9be7c50d363a03c2e6f08a
+        run: |
+          curl -fsSL --retry 3 -o /tmp/install-tlaps "$URL"
+          echo "$SHA256  /tmp/install-tlaps" | sha256sum --check
+          chmod +x /tmp/install-tlaps
+          /tmp/install-tlaps -d /opt/tlaps
+      - name: Check the proofs
+        timeout-minutes: 60
+        run: |
+          tests/scripts/proof-gaps 2>&1 | tee proofs.txt
+          tla/prove 2>&1 | tee -a proofs.txt
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: proofs
+          path: proofs.txt
 
   chaos:
     runs-on: ubuntu-24.04
