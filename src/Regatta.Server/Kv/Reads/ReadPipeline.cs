@@ -180,6 +180,11 @@ internal sealed class ReadPipeline(
                 throw error.ToException();
         }
 
+        // A history break may have ended the wait for the revision. Without the table, the check below cannot tell.
+        bool isLocal = effective.Consistency != ReadConsistency.Global && !call.IsFromSite;
+        if (isLocal && effective.MinRevision > 0 && tables.Find(table) is null)
+            throw (tables.Snapshot.CheckAllowed(table.Span) ?? ServerError.TableClosed).ToException();
+
         if (choice is not null)
             result = RingReadRouter.ToClientView(choice, result);
         sessions.ThrowIfDiscarded(call, table, effective);
