@@ -13,6 +13,7 @@
      ask for the promise of only an epoch and a set that it has had in the specification.
    * LateRenew: such a node gets a lease. It needs a quorum of the grants for that very epoch and set.
    * A candidate's reservation lasts for as long as a quorum renews it without a gap.
+   * The first set is stored twice, to let all sites learn of it. Both count as one version.
    * Resume: a site takes up a role that it has had before, with the grants and the lease that it has for that role. Its nodes can lead
      and be candidates at the same time, a leader site goes on if its own promotion fails, and older disks have an earlier role.
    * The voters change any number of times. Before each step of a change, Renumber shifts all versions into the specification's range.

@@ -30,6 +30,7 @@ type Oracle(fleet: Fleet, lineage: Lineage) =
     let agreements = List<float>()
     let witnessChanges = List<float * bool> [ 0.0, false ]
     let sampled = Event<unit>()
+    let concluded = Event<(Answer * Commit) list>()
     let lostEpochs = List<SiteEpoch>()
     let mutable latest = SiteEpoch()
     let mutable leaders = [ fleet.Sites.Head ]
@@ -117,6 +118,11 @@ type Oracle(fleet: Fleet, lineage: Lineage) =
 
     /// Whether G11 applied: all sites knew of witnesses, and no operator had removed them.
     member _.HadWitnesses(time: float) = witnessChanges |> Seq.findBack (fun (at, _) -> at <= time) |> snd
+
+    /// Raised at the end of a run, with all acknowledged writes and global reads. With witnesses, each has needed a lease.
+    member _.Concluded = concluded.Publish
+
+    member _.Conclude(answers: (Answer * Commit) list) = concluded.Trigger answers
 
     /// In seconds, with the most jitter.
     member _.RoundTrip(site, other) = 1.1 * roundTrip site other

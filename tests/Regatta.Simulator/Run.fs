@@ -23,7 +23,7 @@ let private scenario (specifications: Specification list) (world: World) (plan: 
         let lineage = Lineage fleet
         let oracle = Oracle(fleet, lineage)
         let team = if plan.Has Feature.Releases then Some(Releases.Team(fleet, oracle)) else None
-        let forks, votes, lostWrites = Forks(fleet, oracle), Votes(fleet, oracle), LostWrites(fleet, oracle)
+        let forks, lostWrites = Forks(fleet, oracle), LostWrites(fleet, oracle)
         let routes, models = Routes(fleet, oracle), ModelClients(fleet, lineage)
         let shell name line = fleet.Run(fleet.Sites |> List.find (fun site -> site.Name = name), line)
         let operator = Operator(fleet.Sites |> List.map _.Name, shell, (fun () -> journal.Seconds), world.Scheduler.Random)
@@ -38,7 +38,7 @@ let private scenario (specifications: Specification list) (world: World) (plan: 
             }
 
         specifications |> List.iter (fun one -> one.Record fleet oracle (fun event -> journal.Record(one.Name, event)))
-        ignore (Leadership(fleet, oracle))
+        ignore (Leadership(fleet, oracle), Votes(fleet, oracle))
         Replicas.monitor fleet oracle
         Fallbacks.monitor fleet oracle
         operator.Followed.Add(Convergence.checkAdvice fleet oracle)
@@ -85,7 +85,7 @@ let private scenario (specifications: Specification list) (world: World) (plan: 
         lostWrites.GrantExemptions()
         journal.RunDeferred()
         if agrees.Value then lostWrites.Check(Answers.writes fleet models)
-        Answers.check fleet oracle votes models nemesis.Revocations
+        Answers.check fleet oracle models nemesis.Revocations
     }
 
 /// ChangeWaiter reports a wait that only its poll has ended.

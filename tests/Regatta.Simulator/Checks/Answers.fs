@@ -70,13 +70,15 @@ let private checkSessions (journal: Journal) (lineage: Lineage) (models: ModelCl
             if not (lineage.Find(later.Table, later.Revision) |> Option.exists continues) then
                 journal.Fail("sessions", $"{later.Source} at %.3f{later.Began} s lacks revision {earlier.Revision}, and was not told")
 
-let check (fleet: Fleet) (oracle: Oracle) (votes: Votes) (models: ModelClients) (revocations: (string * Answer) list) =
+let check (fleet: Fleet) (oracle: Oracle) (models: ModelClients) (revocations: (string * Answer) list) =
     let journal, writes = fleet.Journal, writes fleet models
     let commitOf (answer: Answer) = oracle.Lineage.Find(answer.Table, answer.Revision)
 
-    let committed =
-        [ for write in writes do
-              for commit in Option.toList (commitOf write) -> write, commit ]
+    let withCommits (answers: Answer list) =
+        [ for answer in answers do
+              for commit in Option.toList (commitOf answer) -> answer, commit ]
+
+    let committed = withCommits writes
 
     /// No write that was acknowledged before `due` has a higher revision or a later epoch. A fork excuses only those of other epochs,
     /// and those beyond a break.
@@ -92,9 +94,12 @@ let check (fleet: Fleet) (oracle: Oracle) (votes: Votes) (models: ModelClients) 
                     let missed = $"revision {write.Revision}, of {write.Source} at %.3f{write.Ended} s"
                     journal.Fail(check, $"{answer.Source} at %.3f{answer.Began} s gets revision {own.Revision}, after {missed}")
 
-    for answer in writes @ select fleet models _.IsReadGlobally _.IsRead do
+    let leaderAnswers = writes @ select fleet models _.IsReadGlobally _.IsRead
+
+    for answer in leaderAnswers do
         checkRecent (if oracle.HadWitnesses answer.Began then "witnesses" else "staleness") answer.Began answer
-        commitOf answer |> Option.iter (fun commit -> votes.CheckLease(answer, commit))
+
+    oracle.Conclude(withCommits leaderAnswers)
 
     for call, answer in models.Answered do
         journal.Exemptions.Count answer

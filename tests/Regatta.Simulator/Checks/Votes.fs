@@ -108,12 +108,8 @@ type Votes(fleet: Fleet, oracle: Oracle) =
             if not (isQuorum (votes.FindAll(fun vote -> vote.Epoch = commit.Epoch))) then
                 journal.Fail("votes", $"{commit.Origin.Name} begins epoch {commit.Epoch.Number} without the promises of a majority")
 
-    do
-        fleet.Answered.Add answered
-        oracle.Lineage.Committed.Add committed
-
     /// The leader site must have held a lease between the commit and the answer to a write, or during a global read.
-    member _.CheckLease(answer: Answer, commit: Commit) =
+    let checkLease (answer: Answer, commit: Commit) =
         let from = max answer.Began commit.At
 
         let counts (vote: Vote) =
@@ -124,3 +120,8 @@ type Votes(fleet: Fleet, oracle: Oracle) =
 
         if oracle.HadWitnesses answer.Began && oracle.HadWitnesses answer.Ended && not (isQuorum (votes.FindAll counts)) then
             journal.Fail("witnesses", $"{commit.Origin.Name} has no lease, but answers {answer.Source} at %.3f{answer.Ended} s")
+
+    do
+        fleet.Answered.Add answered
+        oracle.Lineage.Committed.Add committed
+        oracle.Concluded.Add(List.iter checkLease)

@@ -3,7 +3,6 @@ namespace Regatta.Simulator
 open System
 open System.Collections.Generic
 open Google.Protobuf
-open Regatta.Chaos.Operators
 open Regatta.Core
 open Regatta.Protocol.Replication
 open Regatta.Replication
@@ -310,33 +309,22 @@ type WitnessTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
             elif set <> before || commit.Epoch <> commit.ParentEpoch then inEra (changed node.Site.Id commit before set)
 
     /// The site must have had a lease between the commit and the answer to a write, or during a global read.
-    let noteAnswer (kind: string) (table: string) (revision: int64) (entry: Entry) =
-        for commit in Option.toList (oracle.Lineage.Find(table, revision)) do
-            let since = max (TimeSpan.FromMicroseconds entry.During.Began) (TimeSpan.FromSeconds commit.At)
+    let noteAnswer (answer: Answer, commit: Commit) =
+        let since, ended = TimeSpan.FromSeconds(max answer.Began commit.At), TimeSpan.FromSeconds answer.Ended
 
-            let used =
-                { Kind = kind
-                  Epoch = commit.Epoch
-                  Since = since
-                  At = TimeSpan.FromMicroseconds entry.During.Ended }
+        // The first entry of an epoch is written by the former leader site, and read at either.
+        if commit.Epoch = commit.ParentEpoch then
+            eras |> Seq.iter _.Use({ Kind = "answer"; Epoch = commit.Epoch; Since = since; At = ended })
 
-            // The first entry of an epoch is written by the former leader site, and read at either.
-            if commit.Epoch = commit.ParentEpoch then eras |> Seq.iter _.Use(used)
-
-    let conclude () =
-        for entry in fleet.Journal.History.Entries do
-            match entry.Event with
-            | Written(table, revision, _, _) -> noteAnswer "write" table revision entry
-            | ReadGlobally(table, revision) -> noteAnswer "global read" table revision entry
-            | _ -> ()
-
+    let conclude (answers: (Answer * Commit) list) =
+        List.iter noteAnswer answers
         writers |> Seq.iter (fun write -> write ())
 
     do
         world.Scheduler.Stepped.Add(fun _ -> stepped ())
         world.Network.Answered.Add answered
         oracle.Lineage.Committed.Add committed
-        fleet.Journal.Defer conclude
+        oracle.Concluded.Add conclude
 
     static member Specification =
         { Name = "Witnesses"
