@@ -7,7 +7,7 @@
    2. If old disks are not recognized as a copy, a site that knows their epoch answers at the start, and then still has newer data.
       A refusal that is withdrawn is no such answer, because the site that has the data can then time out.
    3. A site that consents has listed its revisions. Only 1.0.0-rc.2 can consent without that.
-   4. If old data lacks a handover to its own site, the site hears of that epoch before its startup check ends. *)
+   4. If such disks lack a handover to their own site, the site hears of that epoch before its startup check ends. *)
 EXTENDS SiteEpochs, Integers, TLC
 
 CONSTANTS
@@ -75,6 +75,7 @@ NoHistory ==
      announced |-> [s \in Sites |-> FirstEpoch],  \* the latest epoch that was announced to the site's present disks
      informed |-> [s \in Sites |-> {}],           \* the sites that knew a later epoch at its start, and did not time out
      needsResponse |-> {},                        \* the sites that must not time out until an objection is final
+     olderHandovers |-> [s \in Sites |-> {}],     \* those to the site from before its copy id, until it has recovered in them
      mayDiscard |-> FALSE]                        \* a recovery has skipped newer data, or has no catch-up
 
 RecoveryInit ==
@@ -89,8 +90,15 @@ RecoveryInit ==
 IsReservedByOther(s) == \E other \in Peers(s) : node[other].phase \in {"FinalCatchUp", "RequestVotes"}
 HasLease(s) == HasWitnesses => ~Outranks(promised, AppliedEpoch(s)) /\ ~IsReservedByOther(s)
 
+(* The code knows such a handover by the node's copy id, which the catalogue then lacks. *)
+MustCheckHandover(s) ==
+    /\ IsLeaderSite(s) /\ AppliedEpoch(s) \in ghost.olderHandovers[s]
+    /\ ~(node[s].isCopy /\ node[s].startupBlock # "None")
+    /\ Broken # "trusts-a-replayed-handover"
+
 SiteBlock(s) ==
     IF ~IsLeaderSite(s) THEN "NotLeaderSite"
+    ELSE IF MustCheckHandover(s) THEN "AskingSites"
     ELSE IF node[s].startupBlock # "None" /\ Broken # "writes-before-it-asks" THEN node[s].startupBlock
     ELSE IF HasLease(s) THEN "None" ELSE "NoLease"
 
@@ -113,6 +121,7 @@ MarkerFor(s) ==
     IF node[s].startupBlock # "None" /\ ~(node[s].phase = "CommitFloors" /\ IsLeaderSite(s))
        /\ Broken # "marks-before-the-startup-check" THEN "None"
     ELSE IF ~IsForced(AppliedEpoch(s)) /\ AppliedEpoch(s) # LatestEpoch(s) THEN "None"
+    ELSE IF MustCheckHandover(s) THEN "None"
     ELSE IF MustEnterEpoch(s)
     THEN IF MightLackWrites(s) /\ Broken # "enters-the-epoch-without-a-break" THEN "EpochAndBreak" ELSE "Epoch"
     ELSE IF TableBlock(s) = "AwaitingBreak" /\ IsLeaderSite(s) THEN "Break" ELSE "None"
@@ -151,8 +160,8 @@ Responses(s, remote) ==
          \union (IF HasRefusals THEN {"Refusal"} ELSE {})
          \union (IF Broken = "promises-to-need-no-inventory" THEN {"Consent"} ELSE {}) \* assumption 3
 
-LacksOwnHandover(s) ==
-    \E other \in running : \E epoch \in EpochsIn(catalogue[other]) : epoch.site = s /\ ~IsForced(epoch) /\ Outranks(epoch, LatestEpoch(s))
+HandoversTo(s) == {epoch \in UNION {EpochsIn(catalogue[other]) : other \in running} : epoch.site = s /\ ~IsForced(epoch)}
+LacksOwnHandover(s) == \E epoch \in HandoversTo(s) : Outranks(epoch, LatestEpoch(s))
 
 (* Only an objection that cannot be withdrawn meets assumption 2. A later epoch is withdrawn if another loss erases it, or if it leads back
    to this site. *)
@@ -213,6 +222,13 @@ StartupChecked(s) ==
         /\ ghost' = [ghost EXCEPT !.informed[s] = IF hasTimedOut THEN @ \ SitesWith(s, "Silent") ELSE @,
                                   !.mayDiscard = @ \/ (HasWitnesses /\ node'[s].cause = "OldData")]
     /\ UNCHANGED <<vars, fleetVars, promised, clock, count>>
+
+RestartCheck(s) ==
+    /\ node[s].phase = "Idle"
+    /\ node' = [node EXCEPT ![s].isCopy = TRUE, ![s].startupBlock = IF node[s].startupBlock = "None" THEN "AskingSites" ELSE @]
+    /\ UNCHANGED <<vars, fleetVars, promised, clock, count, ghost>>
+
+HandoverChecked(s) == MustCheckHandover(s) /\ RestartCheck(s)
 
 ForgetCopy(s) ==
     /\ node[s].isCopy /\ node[s].startupBlock = "None"
@@ -320,6 +336,7 @@ ApplyRecord(s, record, cause) ==
                               !.automaticEpochs = IF IsEpoch(record) /\ IsAutomatic(cause) THEN @ \union {epoch} ELSE @,
                               !.informed[s] = IF IsAutomatic(cause) THEN @ ELSE {},
                               !.needsResponse = @ \ {s},
+                              !.olderHandovers[s] = @ \ {AppliedEpoch(s)},
                               !.mayDiscard = @ \/ (HasWitnesses /\ cause = "Repromotion")]
     /\ clock' = Now
     /\ UNCHANGED <<table, announced, surplus, acknowledged, fleetVars, promised>>
@@ -374,6 +391,7 @@ StartWithData(s, id, loss, oldCatalogue, oldTable) ==
         !.recoveries = IF AppliedEpoch(s).site = s THEN @ \union {[epoch |-> AppliedEpoch(s), time |-> clock]} ELSE @,
         !.objections = {objection \in @ : objection.to # s},
         !.announced[s] = FirstEpoch,
+        !.olderHandovers[s] = IF loss = "copy" THEN {handover \in HandoversTo(s) : Outranks(handover, epoch)} ELSE {},
         !.informed = [other \in Sites |-> IF other = id THEN InformedSites(s, epoch) ELSE @[other] \ {s}],
         !.needsResponse = IF loss = "old-disks" THEN @ \union {s} ELSE @ \ {s}]
     /\ UNCHANGED <<surplus, acknowledged, promotions, promised, clock>>
@@ -417,7 +435,7 @@ LacksAwaitedData(s) ==
 
 (* Assumption 4. In the other cases, the startup check waits anyway. *)
 MissesOwnHandover(s) ==
-    /\ node[s].isCopy \/ s \in ghost.needsResponse
+    /\ s \in ghost.needsResponse
     /\ ClaimsLeadership(s) \/ IsEnteringOwnEpoch(s) \/ HasLiveLeaderSite(s)
     /\ LacksOwnHandover(s)
     /\ Broken # "promises-to-notice-a-former-handover"
@@ -428,7 +446,7 @@ RecoveryNext ==
     \/ \E s \in running : ClientWrite(s)
     \/ \E s \in RegattaSites :
         \/ MayCheckStartup(s) /\ StartupChecked(s)
-        \/ ForgetCopy(s) \/ Requested(s) \/ PerformPhase(s) \/ ApplyMarker(s)
+        \/ HandoverChecked(s) \/ ForgetCopy(s) \/ Requested(s) \/ PerformPhase(s) \/ ApplyMarker(s)
         \/ FailPhase(s) \/ Crash(s) \/ (~HasAwaitedData(s) /\ LoseData(s))
         \/ \E other \in Peers(s) : Survey(s, other) \/ CatchUp(s, other) \/ HandOver(s, other) \/ Gossip(s, other)
         \/ \E other \in running \ {s} : Replicate(s, other)

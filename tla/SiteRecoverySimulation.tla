@@ -5,7 +5,7 @@ EXTENDS SiteRecovery
 
 Frequent(s) ==
     \/ MayCheckStartup(s) /\ StartupChecked(s)
-    \/ ForgetCopy(s) \/ PerformPhase(s) \/ ApplyMarker(s)
+    \/ HandoverChecked(s) \/ ForgetCopy(s) \/ PerformPhase(s) \/ ApplyMarker(s)
     \/ \E other \in Peers(s) : Survey(s, other) \/ CatchUp(s, other) \/ Gossip(s, other)
     \/ \E other \in running \ {s} : Replicate(s, other)
 

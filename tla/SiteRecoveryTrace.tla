@@ -23,7 +23,8 @@
       times out when it says so. MarkerBeforeWrite is checked only in runs without a wrong clock. A break or a floor may be higher than
       the clock, and a break may be lower if it clears the floor and the table's revision.
    8. The specification lacks repairs, erased tables, `table adopt` and the compaction of the changelog (Load), and the breaks that a
-      follower site asks for (HistoryBreaks has them; here they need CanWrite). *)
+      follower site asks for (HistoryBreaks has them; here they need CanWrite).
+   9. A node whose copy id was not registered in time takes a new handover for a replayed one. *)
 EXTENDS SiteRecovery
 
 CONSTANT Trace
@@ -192,6 +193,7 @@ Reset(e) ==
 Step(s, e) ==
     CASE e.action = "StartupChecked" -> CheckStartup(s, e)
       [] e.action = "Survey" -> (\A i \in DOMAIN e.answers : MayRespond(s, e.answers[i])) /\ Respond(s, e.other, e.kind)
+      [] e.action = "HandoverChecked" -> IsLeaderSite(s) /\ ~IsForced(AppliedEpoch(s)) /\ RestartCheck(s)
       [] e.action = "ForgetCopy" -> IF node[s].isCopy THEN ForgetCopy(s) ELSE UNCHANGED allVars
       [] e.action = "Requested" -> Requested(s) /\ Begins(s, e)
       [] e.action = "CompletePhase" -> CompletePhase(s) /\ Shows(s, e)

@@ -120,11 +120,7 @@ internal sealed class NodeProcess
             directory.Join(await options.Site!.GetHistoryId!(token), site.Founders);
         SimulatedHost host = (SimulatedHost)_node.OpenGroups(options);
         if (host.Disk.IsCopy)
-        {
-            directory.SetMayLackWrites(true);
-            directory.AcceptCopiedDirectory();
-        }
-
+            directory.ContinueFromCopy();
         host.Disk.IsCopy = false;
         _sockets.Died.Register(host.Crash);
         return host;

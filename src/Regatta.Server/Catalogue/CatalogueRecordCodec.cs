@@ -70,6 +70,12 @@ internal sealed record SiteNodeRecord(
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public bool IsChecked { get; init; }
 
+    /// <summary>
+    /// The node's <c>NodeDirectory.CopyId</c>. A catalogue that has it was written after the node's latest start from a copy.
+    /// </summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public ulong CopyId { get; init; }
+
     /// <summary>The identity that decides whether the node has the right <c>promote</c>.</summary>
     [JsonIgnore]
     public Caller ProvenIdentity => ClaimedBy is null ? new Caller(Who ?? "", [.. Groups ?? []]) : Caller.Anonymous;

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Collections.Immutable;
+using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using Google.Protobuf;
 using Microsoft.Extensions.Logging;
@@ -11,6 +12,7 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Server.Sites.Members;
+using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Server.Sites;
 
@@ -26,7 +28,7 @@ namespace Regatta.Server.Sites;
 internal sealed partial class EpochGossip(
     SiteLeadership leadership, TableCatalogue catalogue, IRemoteSiteClient sites, NodeAddresses localAddresses, ServerOptions options,
     TimeProvider time, PromotionRights rights, EpochAnnouncementStore announcements, RoundTripTracker trips, WitnessLease lease,
-    EpochConflictTracker conflicts, WriteGate gate, ILogger<EpochGossip> logger)
+    EpochConflictTracker conflicts, WriteGate gate, NodeDirectory directory, ILogger<EpochGossip> logger)
 {
     // This node asks the leader site to record its address in the catalogue. If the record is still missing after this many answered
     // requests, the node assumes a refusal and retries less often.
@@ -83,7 +85,11 @@ internal sealed partial class EpochGossip(
         NodeId = (ulong)options.RaftNodeId,
         SiteName = options.ClusterName,
         Address = localAddresses.ReplicationUrl is { } address ? FormatAddress(address) : "",
+        CopyId = directory.CopyId,
     };
+
+    /// <summary>Whether the catalogue has this node's <see cref="NodeDirectory.CopyId"/>.</summary>
+    public bool IsCopyIdRegistered => (FindOwnRecord()?.CopyId ?? 0) == directory.CopyId;
 
     /// <exception cref="ServerException">Other sites would not accept this site as the leader site.</exception>
     public void ThrowUnlessMayLead()
@@ -106,7 +112,7 @@ internal sealed partial class EpochGossip(
         }
 
         if (_pendingRegistration is { AnsweredAttemptCount: >= RegistrationAttemptsBeforeBackoff } && !leadership.IsLeaderSite
-            && !FollowsOwnAddress)
+            && !FollowsOwnAddress && !HasOwnAddress(FindOwnRecord()))
         {
             yield return "the leader site has not recorded this node's address: check that its certificate names the site, that no other "
                 + "site has the address, that no second machine runs as this node, that site-name is printable, "
@@ -177,15 +183,14 @@ internal sealed partial class EpochGossip(
     /// <param name="checksIdentity">Whether to also check that the registered identity matches the node's current certificate.</param>
     public async Task EnsureRegisteredAsync(bool checksIdentity, CancellationToken cancellationToken)
     {
-        (ImmutableArray<SiteNodeRecord> nodes, SiteNode self) = (RegisteredNodes(), Self);
-        SiteNodeRecord? record = nodes.FirstOrDefault(node => node.Site == leadership.SiteId && node.NodeId == options.RaftNodeId);
-        if (!localAddresses.ArePortsBound
-            || (record?.Address == self.Address && record.SiteName == self.SiteName && (!checksIdentity || HasLocalIdentity(record))))
+        SiteNodeRecord? record = FindOwnRecord();
+        bool isRegistered = HasOwnAddress(record) && IsCopyIdRegistered && (!checksIdentity || HasLocalIdentity(record));
+        if (isRegistered || !localAddresses.ArePortsBound)
             _pendingRegistration = null;
         else if (!leadership.IsLeaderSite && !sites.LeaderSiteAddresses.IsEmpty)
             await RequestRegistrationAsync(cancellationToken);
         // A node of the leader site adds itself to the catalogue only after another site has registered.
-        else if (leadership.IsLeaderSite && nodes.Any(node => node.Site != leadership.SiteId))
+        else if (leadership.IsLeaderSite && RegisteredNodes().Any(node => node.Site != leadership.SiteId))
             await RegisterSelfAsync(cancellationToken);
 
         bool HasLocalIdentity(SiteNodeRecord node) =>
@@ -283,6 +288,15 @@ internal sealed partial class EpochGossip(
 
     public ImmutableArray<SiteNodeRecord> RegisteredNodes() => catalogue.AllSiteNodes();
 
+    private SiteNodeRecord? FindOwnRecord() =>
+        RegisteredNodes().FirstOrDefault(node => node.Site == leadership.SiteId && node.NodeId == options.RaftNodeId);
+
+    private bool HasOwnAddress([NotNullWhen(true)] SiteNodeRecord? record)
+    {
+        SiteNode self = Self;
+        return record?.Address == self.Address && record.SiteName == self.SiteName;
+    }
+
     private async Task RequestRegistrationAsync(CancellationToken cancellationToken)
     {
         if (catalogue.FollowsGoRegatta
@@ -313,7 +327,7 @@ internal sealed partial class EpochGossip(
         SiteNodeRecord record = new(
             CatalogueRecordCodec.CurrentFormat, CommandProtoMapper.Id(node.Site), (long)node.NodeId, node.SiteName,
             address is null ? "" : FormatAddress(address), identity?.Name, identity?.Groups.ToArray())
-        { ClaimedBy = claimedBy, IsChecked = identity is not null };
+        { ClaimedBy = claimedBy, IsChecked = identity is not null, CopyId = node.CopyId };
         return rights.MayLead(record) ? catalogue.RegisterNodeAsync(
             record, cancellationToken) : _registrationQuota.WriteAsync(record, WriteAsync);
 

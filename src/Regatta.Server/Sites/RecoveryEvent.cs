@@ -1,3 +1,5 @@
+using Regatta.Core;
+
 namespace Regatta.Server.Sites;
 
 internal abstract record RecoveryEvent
@@ -6,6 +8,10 @@ internal abstract record RecoveryEvent
 
     /// <summary>Repeated until the node may accept writes, or knows that its site follows another.</summary>
     public sealed record StartupChecked(StartupFacts Facts) : RecoveryEvent;
+
+    /// <summary>A node that has once started from a copy has looked at a handover to its site.</summary>
+    /// <param name="IsReplayed">Whether the handover might be older than that start, so that the site has led in this epoch before.</param>
+    public sealed record HandoverChecked(SiteEpoch Epoch, bool IsReplayed) : RecoveryEvent;
 
     public sealed record Requested(RecoveryCause Cause) : RecoveryEvent;
 

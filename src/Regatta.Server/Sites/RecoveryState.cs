@@ -19,7 +19,8 @@ namespace Regatta.Server.Sites;
 //
 //   1. A recovery begins. An operator asks for it (CauseOfRequest), or a starting node finds that it is needed (DecideStartup).
 //      A starting node first asks the trusted sites. If one distrusts it or has newer data, it holds writes (ReasonToWait), until an
-//      operator promotes that site to keep the data, or this one to give it up.
+//      operator promotes that site to keep the data, or this one to give it up. A site that has started from a copy might later pull a
+//      handover to itself that the copy lacks. It then asks again (AwaitsHandoverCheck).
 //   2. It runs the phases of its cause (NextPhase). Those in brackets are for witnesses, and stop the former leader site.
 //        ForcedPromotion, RebuiltSite   Validate, CatchUp, [ReserveLease, FinalCatchUp, RequestVotes], CommitEpoch, Announce
 //        Repromotion                    Validate, [ReserveLease, RequestVotes], CommitEpoch, Announce
@@ -107,13 +108,15 @@ internal sealed record RecoveryState
     // Reached in 2089. It keeps a wrong clock from using up all epoch numbers.
     private const long MaxClockEpoch = 2_000_000_000;
 
-    /// <summary>Why this node has not been allowed to accept writes since it started. Once null, it stays null.</summary>
+    /// <summary>Why this node has not been allowed to accept writes since it started. Only a replayed handover sets it again.</summary>
     public WriteBlockReason? StartupBlock { get; private init; } = new AskingSites([]);
 
     public RecoveryPhase Phase { get; private init; }
 
     /// <summary>Meaningless while the phase is <see cref="RecoveryPhase.Idle"/>.</summary>
     public RecoveryCause Cause { get; private init; }
+
+    private SiteEpoch CheckedHandover { get; init; }
 
     /// <summary>Decides what <c>regatta site promote --force</c> does. Null for nothing, which makes it safe to run again.</summary>
     /// <param name="hasConflict">Whether another site or a witness cannot follow this site in its current epoch.</param>
@@ -123,10 +126,15 @@ internal sealed record RecoveryState
         : hasConflict || (bump != 0 && bump != lastBump) ? RecoveryCause.Repromotion
         : null;
 
-    /// <summary>Applies an event. Only one recovery runs at a time: the first two events must come while the phase is idle.</summary>
+    /// <summary>Applies an event. Only one recovery runs at a time: the first three events must come while the phase is idle.</summary>
     public RecoveryState Step(RecoveryEvent recoveryEvent) => recoveryEvent switch
     {
         RecoveryEvent.StartupChecked(var facts) => StartupBlock is null ? this : DecideStartup(facts),
+        RecoveryEvent.HandoverChecked(var epoch, var isReplayed) => this with
+        {
+            CheckedHandover = epoch,
+            StartupBlock = isReplayed ? StartupBlock ?? new AskingSites([]) : StartupBlock,
+        },
         RecoveryEvent.Requested(var cause) => Begin(cause),
         RecoveryEvent.PhaseCompleted(var needsVotes) => this with
         {
@@ -142,6 +150,13 @@ internal sealed record RecoveryState
         },
         _ => throw new ArgumentOutOfRangeException(nameof(recoveryEvent)),
     };
+
+    /// <summary>Whether this site leads by a handover for which there was no <see cref="RecoveryEvent.HandoverChecked"/> yet.</summary>
+    public bool AwaitsHandoverCheck(SiteState site)
+    {
+        bool leadsByHandover = site is { IsLeaderSite: true, AppliedEpoch: { Number: > 0, IsForced: false } };
+        return leadsByHandover && site.AppliedEpoch != CheckedHandover;
+    }
 
     private RecoveryState DecideStartup(StartupFacts facts)
     {

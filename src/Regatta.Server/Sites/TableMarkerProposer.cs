@@ -42,9 +42,13 @@ internal sealed partial class TableMarkerProposer(
         return mightMark ? ChangeWaiter.FallbackPollInterval : Timeout.InfiniteTimeSpan;
     }
 
-    private TableMarker MarkerToPropose(SiteState site, ServedTable table) => table.Group.LeaderNodeId == options.RaftNodeId
-        ? gate.Recovery.MarkerFor(site, gate.EpochStateOf(table), !leadership.HasEnteredEpoch(table) && directory.MayLackWrites)
-        : TableMarker.None;
+    private TableMarker MarkerToPropose(SiteState site, ServedTable table)
+    {
+        RecoveryState recovery = gate.Recovery;
+        if (table.Group.LeaderNodeId != options.RaftNodeId || gate.MustCheckHandover(recovery, site))
+            return TableMarker.None;
+        return recovery.MarkerFor(site, gate.EpochStateOf(table), !leadership.HasEnteredEpoch(table) && directory.MayLackWrites);
+    }
 
     // The marker would let the table accept writes, which a fallback would then lose.
     private bool MayFallBack(ServedTable table) =>

@@ -3,6 +3,7 @@ using Regatta.Core;
 using Regatta.RaftLog;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
 
 namespace Regatta.Server.Sites;
@@ -11,7 +12,8 @@ namespace Regatta.Server.Sites;
 /// Tells the data path whether it may write, by the rules of <see cref="RecoveryState"/>. Thread-safe. Admitting a write takes no lock
 /// and allocates nothing.
 /// </summary>
-internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalogue, WitnessLease lease, TimeProvider time)
+internal sealed class WriteGate(
+    SiteLeadership leadership, TableCatalogue catalogue, WitnessLease lease, NodeDirectory directory, TimeProvider time)
 {
     private volatile RecoveryState _recovery = new();
 
@@ -20,7 +22,14 @@ internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalo
     public bool IsLeaderSite => leadership.IsLeaderSite;
 
     /// <summary>Whether this site leads, and this node has finished its startup check.</summary>
-    public bool HasPassedStartup => _recovery.StartupBlock is null && IsLeaderSite;
+    public bool HasPassedStartup
+    {
+        get
+        {
+            (RecoveryState recovery, SiteState site) = (_recovery, leadership.Current);
+            return site.IsLeaderSite && recovery.StartupBlock is null && !MustCheckHandover(recovery, site);
+        }
+    }
 
     /// <summary>What this node's startup check is waiting for. Null at a follower site, where it holds nothing.</summary>
     public WriteBlockReason? StartupBlock => leadership.Current.ClaimsLeadership ? _recovery.StartupBlock : null;
@@ -54,10 +63,13 @@ internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalo
             throw ToException(reason, "the leader site");
     }
 
+    /// <summary>Whether this node must change nothing, because it has once started from a copy, which might lack this handover.</summary>
+    public bool MustCheckHandover(RecoveryState recovery, SiteState site) => directory.CopyId != 0 && recovery.AwaitsHandoverCheck(site);
+
     /// <summary>Only the recovery driver calls this, so calls do not overlap.</summary>
     public void Apply(RecoveryEvent recoveryEvent)
     {
-        bool wasBlocked = _recovery.StartupBlock is not null;
+        bool wasBlocked = _recovery.StartupBlock is not null || recoveryEvent is RecoveryEvent.HandoverChecked;
         _recovery = _recovery.Step(recoveryEvent);
         if (wasBlocked && _recovery.StartupBlock is null)
             leadership.Changed.Raise();
@@ -132,6 +144,10 @@ internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalo
         return FindSiteBlock(recovery, site) ?? RecoveryState.GetTableWriteBlock(site, EpochStateOf(table));
     }
 
-    private WriteBlockReason? FindSiteBlock(RecoveryState recovery, SiteState site) =>
-        recovery.SiteBlock(site, lease.IsValidFor(site.AppliedEpoch), lease.HasMissedWitnessConfig);
+    private WriteBlockReason? FindSiteBlock(RecoveryState recovery, SiteState site)
+    {
+        if (MustCheckHandover(recovery, site))
+            return recovery.StartupBlock ?? new WriteBlockReason.AskingSites([]);
+        return recovery.SiteBlock(site, lease.IsValidFor(site.AppliedEpoch), lease.HasMissedWitnessConfig);
+    }
 }

@@ -70,7 +70,7 @@ public sealed partial class NodeDirectory
         List<string> files =
         [
             IdentityPath(Root), InitialSyncTargetsPath, AnnouncedEpochPath, OidcKeysPath, LeadershipObjectionsPath, WitnessVotePath,
-            RestoredMarkerPath, PromotedEpochPath, RepairHistoryPath, RevokedKeysPath, .. extraFiles,
+            RestoredMarkerPath, CopyIdPath, PromotedEpochPath, RepairHistoryPath, RevokedKeysPath, .. extraFiles,
         ];
         // The node recovers from the loss of both copies of these two files.
         if (IdentityLoss is not null)

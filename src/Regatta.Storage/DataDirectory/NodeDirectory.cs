@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using System.Globalization;
+using System.Text;
 using Regatta.Core;
 using Regatta.Storage.Files;
 using Regatta.Storage.Stores;
@@ -52,6 +53,7 @@ public sealed partial class NodeDirectory : IDisposable
         IsCopy = DirectoryCopyDetector.IsCopy(path);
         IsOriginal = !IsCopy;
         Repairs = new RepairHistory(RepairHistoryPath);
+        CopyId = ReadCopyId();
     }
 
     public RepairHistory Repairs { get; }
@@ -215,6 +217,21 @@ public sealed partial class NodeDirectory : IDisposable
             MirroredFile.Delete(RestoredMarkerPath);
     }
 
+    /// <summary>A random number for the node's latest start from a copy of its directory, or 0 if there was none.</summary>
+    public ulong CopyId { get; private set; }
+
+    /// <summary>
+    /// Keeps the data of a copied directory: durably sets <see cref="MayLackWrites"/>, chooses a new <see cref="CopyId"/>, and accepts the
+    /// directory. Call it before other threads use the directory.
+    /// </summary>
+    public void ContinueFromCopy()
+    {
+        SetMayLackWrites(true);
+        CopyId = (ulong)Random.Shared.NextInt64(1, long.MaxValue);
+        MirroredFile.Write(CopyIdPath, Encoding.ASCII.GetBytes(CopyId.ToString(CultureInfo.InvariantCulture)));
+        AcceptCopiedDirectory();
+    }
+
     /// <summary>
     /// Durably marks a copied data directory, such as a restored backup, as the node's original one. Deletes the votes that the node stored
     /// as a witness. They could be outdated, because the node might have voted again after the copy was made.
@@ -251,6 +268,16 @@ public sealed partial class NodeDirectory : IDisposable
     public void Dispose() => _directoryLock.Dispose();
 
     private string RestoredMarkerPath => Path.Combine(Root, "restored");
+
+    private string CopyIdPath => Path.Combine(Root, "copy-id");
+
+    private ulong ReadCopyId()
+    {
+        if (!MirroredFile.Exists(CopyIdPath))
+            return 0;
+        // Any number is safe in place of a damaged one: the node then does not find it in the catalogue.
+        return ulong.TryParse(MirroredFile.Read(CopyIdPath), CultureInfo.InvariantCulture, out ulong id) ? id : 1;
+    }
 
     private string RepairHistoryPath => Path.Combine(Root, "repairs");
 

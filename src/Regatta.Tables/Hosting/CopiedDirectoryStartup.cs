@@ -28,8 +28,7 @@ internal static partial class CopiedDirectoryStartup
         else
         {
             LogTaken(logger, directory.Root);
-            directory.SetMayLackWrites(true);
-            directory.AcceptCopiedDirectory();
+            directory.ContinueFromCopy();
         }
     }
 

@@ -170,7 +170,22 @@ let private formerHandover =
         Expect.equal (started.MarkerFor(site, table, isCopy = false)) TableMarker.Epoch "while the handover is the latest epoch"
         Expect.equal (started.MarkerFor(told foreign site, table, isCopy = false)) TableMarker.None "afterwards")
 
+let private handoverCheck =
+    testCase "each handover to a site awaits one check, and only a replayed one blocks it again" (fun () ->
+        let afterCheck isReplayed (state: RecoveryState) = state.Step(RecoveryEvent.HandoverChecked(appointed, isReplayed))
+        let awaited = [ appointed; first; forced; SiteEpoch(5L, other, me) ] |> List.filter (siteIn >> started.AwaitsHandoverCheck)
+        Expect.equal awaited [ appointed ] "the epochs that await a check"
+        Expect.isFalse ((afterCheck false started).AwaitsHandoverCheck(siteIn appointed)) "after its check"
+        Expect.isTrue ((afterCheck false started).AwaitsHandoverCheck(siteIn (SiteEpoch(7L, me, other)))) "a later handover"
+        Expect.equal (nameOf (afterCheck false started).StartupBlock) "none" "after a new handover"
+        Expect.equal (nameOf (afterCheck true started).StartupBlock) "AskingSites" "after a replayed one"
+        let holding = RecoveryState() |> check (StartupFacts(leader, SitesAhead = [| "us" |]))
+        Expect.equal (nameOf (afterCheck true holding).StartupBlock) "NewerDataElsewhere" "an earlier block")
+
 let tests =
     testList
         "Recovery state"
-        (startups @ phases @ tables @ [ formerObjection; retry; requests; rivals; epochs; siteBlocks; repeatedHandover; formerHandover ])
+        (startups
+         @ phases
+         @ tables
+         @ [ formerObjection; retry; requests; rivals; epochs; siteBlocks; repeatedHandover; formerHandover; handoverCheck ])

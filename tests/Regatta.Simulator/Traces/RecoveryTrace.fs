@@ -207,6 +207,14 @@ type RecoveryTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
             if view.Latest <> one.Latest && view.Latest.CompareTo view.Applied > 0 then later (fun () -> events.Update(view, pull))
             one.Latest <- view.Latest
 
+            let isBlockedAgain = one.Status.StartupBlock = "None" && status.StartupBlock <> "None"
+
+            if isBlockedAgain || (probe.IsCopy && not one.IsCopy) then
+                let write = writerAt view
+                one.IsCopy <- true
+                if isBlockedAgain then one.Status <- RecoveryStatus("AskingSites", one.Status.Phase, one.Status.Cause)
+                later (fun () -> write "HandoverChecked" "" [])
+
             // The next startup check can follow a failure within the same piece of work.
             if not (isNull inputs) && one.Status.Phase <> "Idle" then
                 let failed = RecoveryStatus(one.Status.StartupBlock, "Idle", one.Status.Cause)
@@ -381,6 +389,7 @@ type RecoveryTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
           Actions =
             [ "ClientWrite"
               "StartupChecked"
+              "HandoverChecked"
               "ForgetCopy"
               "Requested"
               "CompletePhase"

@@ -30,7 +30,10 @@ let tests =
         [ test "a damaged small file or mirror is noticed and rewritten" (fun path ->
               let key = Path.Combine("join", "id", "node.key")
               Directory.CreateDirectory(Path.Combine(path, "join", "id")) |> ignore
-              let names = [ "arrivals.json"; "epoch.json"; "issuer.json"; "refusals"; "voter.json"; "restored"; "promoted"; key ]
+
+              let names =
+                  [ "arrivals.json"; "epoch.json"; "issuer.json"; "refusals"; "voter.json"; "restored"; "copy-id"; "promoted"; key ]
+
               names |> List.iter (write path >> ignore)
 
               for suffix in [ ""; ".mirror" ] do

@@ -10,9 +10,9 @@ namespace Regatta.Server.Sites.Promotions;
 /// <summary>Reports <see cref="StartupFacts"/> to the recovery state machine until that lets this node accept writes.</summary>
 /// <remarks>See docs/design/decisions/0062.</remarks>
 internal sealed partial class StartupCheck(
-    SiteLeadership leadership, WriteGate gate, RecoveryDriver driver, StartupSiteSurvey survey, TableCatalogue catalogue,
-    HealthReportCache reports, ServedTables served, NodeDirectory directory, CallDeadlinePool deadlines, TimeProvider time,
-    ILogger<StartupCheck> logger)
+    SiteLeadership leadership, WriteGate gate, RecoveryDriver driver, StartupSiteSurvey survey, EpochGossip gossip,
+    TableCatalogue catalogue, HealthReportCache reports, ServedTables served, NodeDirectory directory, CallDeadlinePool deadlines,
+    TimeProvider time, ILogger<StartupCheck> logger)
 {
     private const string LacksOwnPromotionMessage =
         "no site accepts writes, because this one has started from disks that are older than its own promotion. "
@@ -55,6 +55,7 @@ internal sealed partial class StartupCheck(
     /// <summary>Finishes the check at once if it needs no other site. Call it when the catalogue and the tables are up to date.</summary>
     public async Task FinishIfNoSurveyNeededAsync(CancellationToken stopping)
     {
+        await CheckHandoverAsync(stopping);
         SiteState site = leadership.Current;
         if (!site.ClaimsLeadership || (site.IsLeaderSite && !NeedsSurvey))
             await TryReportAsync(stopping);
@@ -71,6 +72,7 @@ internal sealed partial class StartupCheck(
 
     private async Task<TimeSpan> CheckAsync(ChangeWaiter next, CancellationToken stopping)
     {
+        await CheckHandoverAsync(stopping);
         if (gate.Recovery.StartupBlock is not null)
         {
             if (survey.IsOutdated)
@@ -90,6 +92,22 @@ internal sealed partial class StartupCheck(
             return StartupSiteSurvey.PollInterval;
         directory.SetMayLackWrites(false);
         return Timeout.InfiniteTimeSpan;
+    }
+
+    /// <summary>
+    /// If the site leads by a handover, and the catalogue lacks this node's copy id, then the handover can be older than the copy's
+    /// restore. The node then goes on as if it had just started from that copy. See docs/design/decisions/0107.
+    /// </summary>
+    private async Task CheckHandoverAsync(CancellationToken stopping)
+    {
+        SiteState site = leadership.Current;
+        if (!gate.MustCheckHandover(gate.Recovery, site))
+            return;
+        bool isReplayed = !gossip.IsCopyIdRegistered;
+        if (isReplayed)
+            directory.SetMayLackWrites(true);
+        using CallDeadline deadline = deadlines.StartUnlimited(stopping);
+        await driver.RunAsync(() => new RecoveryEvent.HandoverChecked(site.AppliedEpoch, isReplayed), new PromoteRequest(), deadline);
     }
 
     private async Task<bool> TryReportAsync(CancellationToken stopping)

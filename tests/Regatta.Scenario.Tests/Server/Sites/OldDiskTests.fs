@@ -340,6 +340,80 @@ let private ownPlannedPromotion =
             do! untilPrints "newer" (fun () -> standby.Run "kv get key")
         })
 
+/// Starts the leader site without its standby sites, and waits until it no longer counts as a copy.
+let private startAloneFromCopy (node: Node) =
+    task {
+        do! node.Start()
+        do! eventually "the node forgets the copy" not (fun () -> task { return IO.File.Exists(IO.Path.Combine(node.Data, "restored")) })
+    }
+
+let private replayAfterReplacedLeader =
+    onlySimulated "a copy that has followed a replaced leader site reuses no revision when it pulls its own promotion" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            let! third = fleet.Follower(home.Head, named "third")
+            do! untilPrints "Healthy: 3 sites" (fun () -> standby.Run "status")
+            do! third.Stop()
+            let restore = third.CopyDisk()
+            do! third.Start()
+            do! stopAll home
+            do! runAll standby.Run [ promote; "kv put key old --wait-for third" ]
+            do! third.Run "site promote" |> succeeds
+            do! standby.Stop()
+            let! lost = third.Put("key", "lost")
+            do! third.Stop()
+            restore ()
+
+            do! Fleet.Start home
+            do! startAloneFromCopy third
+            do! standby.Start()
+            do! untilPrints "old" (fun () -> third.Run "kv get key")
+            let! next = third.Put("key", "next")
+            Expect.isGreaterThan next lost "the next revision"
+        })
+
+let private replayAfterSilence =
+    onlySimulated "a copy that has led alone reuses no revision when it pulls a later promotion of its own" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            let leader = home.Head
+            do! leader.Stop()
+            let restore = leader.CopyDisk()
+            do! leader.Start()
+            do! runAll standby.Run [ "status --wait 30s"; "site promote"; "table create later"; "kv put key old -t later --wait-for home" ]
+            do! leader.Run "site promote" |> succeeds
+            do! standby.Stop()
+            let put value = leader.Run $"kv put key {value} -t later --timeout 60s -o json" |> output
+            let revisionOf (json: string) = Text.Json.JsonDocument.Parse(json).RootElement.GetProperty("revision").GetInt64()
+            let! lost = put "lost"
+            do! leader.Stop()
+            restore ()
+
+            do! startAloneFromCopy leader
+            do! standby.Start()
+            do! untilPrints "old" (fun () -> leader.Run "kv get key -t later")
+            let! next = put "next"
+            Expect.isGreaterThan (revisionOf next) (revisionOf lost) "the next revision"
+        })
+
+let private newHandover (nodes: int) =
+    onlySimulated $"a new planned promotion of {nodes} nodes that have started from copies breaks no history" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet nodes
+            do! stopAll home
+            let restores = [ for node in home -> node.CopyDisk() ]
+            restores |> List.iter (fun restore -> restore ())
+            do! Fleet.Start home
+            do! home.Head.Run "kv put key 1 --wait-for standby" |> succeeds
+            do! runAll standby.Run [ "status --wait 30s"; "site promote"; "kv put key 2 --wait-for home" ]
+            let! before = standby.Put("key", "3")
+            do! home.Head.Run "site promote" |> succeeds
+            do! stopAll home
+            do! Fleet.Start home
+            let! after = home.Head.Put("key", "4")
+            Expect.isLessThan after (before + 10L) "the next revision"
+        })
+
 let private rebuilt =
     onlySimulated "a leader site is healthy after a start, although the lost nodes of a rebuilt site never answer" (fun fleet ->
         task {
@@ -524,6 +598,10 @@ let tests =
       repeatedElsewhere
       ownPromotion
       ownPlannedPromotion
+      replayAfterReplacedLeader
+      replayAfterSilence
+      newHandover 1
+      newHandover 3
       rebuilt
       untrusted
       withoutFollowRight false
