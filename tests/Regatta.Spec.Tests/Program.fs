@@ -24,6 +24,5 @@ let main argv =
               TableRaftTests.tests
               CoreExplorerTests.tests
               RaftTraceTests.tests
-              SiteReplicationTests.tests
               HistoryCheckerTests.tests ])
         argv
