@@ -19,15 +19,15 @@ type Model =
         Constants: Map<string, string>
     }
 
-let private directory = Path.Combine(__SOURCE_DIRECTORY__, "..", "..", "tla")
+let directory = Path.Combine(__SOURCE_DIRECTORY__, "..", "..", "tla")
 
 let private pair (text: string) =
     let at = text.IndexOf '='
     text.Substring(0, at).Trim(), text.Substring(at + 1).Trim()
 
-/// The constants of a module's configuration.
-let private defaultConstants name =
-    File.ReadLines(Path.Combine(directory, $"{name}.cfg")) |> Seq.filter _.Contains('=') |> Seq.map pair |> Map.ofSeq
+/// The names and values of the constants in a module's configuration, in its order.
+let defaultConstants name =
+    File.ReadLines(Path.Combine(directory, $"{name}.cfg")) |> Seq.filter _.Contains(" = ") |> Seq.map pair |> List.ofSeq
 
 let read name =
     [ for line in File.ReadLines(Path.Combine(directory, "models")) do
@@ -44,7 +44,7 @@ let read name =
 let text (model: Model) constant =
     match Map.tryFind constant model.Constants with
     | Some value -> value
-    | None -> Map.find constant (defaultConstants model.Module)
+    | None -> defaultConstants model.Module |> Map.ofList |> Map.find constant
 
 let number model constant = int (text model constant)
 

@@ -21,6 +21,7 @@ let main argv =
             [ yield! examples
               Tier.medium GenerateTests.tests
               Laws.tests
+              EvidenceTableTests.tests
               TableRaftTests.tests
               CoreExplorerTests.tests
               RaftTraceTests.tests
