@@ -189,9 +189,13 @@ internal sealed partial class EpochGossip(
             _pendingRegistration = null;
         else if (!leadership.IsLeaderSite && !sites.LeaderSiteAddresses.IsEmpty)
             await RequestRegistrationAsync(cancellationToken);
-        // A node of the leader site adds itself to the catalogue only after another site has registered.
-        else if (leadership.IsLeaderSite && RegisteredNodes().Any(node => node.Site != leadership.SiteId))
+        else if (leadership.IsLeaderSite && (HasOtherSites() || MustRegisterCopyId()))
             await RegisterSelfAsync(cancellationToken);
+
+        bool HasOtherSites() => RegisteredNodes().Any(node => node.Site != leadership.SiteId);
+
+        // Otherwise each start would take this site's promotion for a replayed one, even if the other sites were forgotten.
+        bool MustRegisterCopyId() => !IsCopyIdRegistered && catalogue.Epoch.Number > 0;
 
         bool HasLocalIdentity(SiteNodeRecord node) =>
             node.ClaimedBy is null && node.Who == rights.LocalIdentity?.Name

@@ -86,6 +86,9 @@ internal sealed partial class StartupCheck(
         survey.StoreObjections();
         if (!directory.MayLackWrites)
             return Timeout.InfiniteTimeSpan;
+        // Until the catalogue has the copy id, a restart would make another break.
+        if (gate.HasPassedStartup && !gossip.IsCopyIdRegistered)
+            await gossip.EnsureRegisteredAsync(checksIdentity: false, stopping);
         ServedTable? unbroken = served.Snapshot.Tables.FirstOrDefault(table => gate.EpochStateOf(table).AwaitsBreak);
         unbroken?.SubscribeToInitialSync(next);
         if (unbroken is not null || IsEnteringOwnEpoch(leadership.Current))

@@ -340,8 +340,8 @@ let private ownPlannedPromotion =
             do! untilPrints "newer" (fun () -> standby.Run "kv get key")
         })
 
-/// Starts the leader site without its standby sites, and waits until it no longer counts as a copy.
-let private startAloneFromCopy (node: Node) =
+/// Starts a node, and waits until it no longer counts as a copy.
+let private startFromCopy (node: Node) =
     task {
         do! node.Start()
         do! eventually "the node forgets the copy" not (fun () -> task { return IO.File.Exists(IO.Path.Combine(node.Data, "restored")) })
@@ -365,7 +365,7 @@ let private replayAfterReplacedLeader =
             restore ()
 
             do! Fleet.Start home
-            do! startAloneFromCopy third
+            do! startFromCopy third
             do! standby.Start()
             do! untilPrints "old" (fun () -> third.Run "kv get key")
             let! next = third.Put("key", "next")
@@ -389,7 +389,7 @@ let private replayAfterSilence =
             do! leader.Stop()
             restore ()
 
-            do! startAloneFromCopy leader
+            do! startFromCopy leader
             do! standby.Start()
             do! untilPrints "old" (fun () -> leader.Run "kv get key -t later")
             let! next = put "next"
@@ -412,6 +412,24 @@ let private newHandover (nodes: int) =
             do! Fleet.Start home
             let! after = home.Head.Put("key", "4")
             Expect.isLessThan after (before + 10L) "the next revision"
+        })
+
+let private lastSite =
+    onlySimulated "a promoted site that has forgotten all others makes one break for a copy, not one at each start" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            do! runAll standby.Run [ "status --wait 30s"; "site promote" ]
+            do! stopAll home
+            do! standby.Run "site forget home --force --yes" |> succeeds
+            do! standby.Stop()
+            let restore = standby.CopyDisk()
+            restore ()
+            do! startFromCopy standby
+            let! before = standby.Put("key", "1")
+            do! standby.Stop()
+            do! standby.Start()
+            let! after = standby.Put("key", "2")
+            Expect.equal after (before + 1L) "the revision after a restart"
         })
 
 let private rebuilt =
@@ -602,6 +620,7 @@ let tests =
       replayAfterSilence
       newHandover 1
       newHandover 3
+      lastSite
       rebuilt
       untrusted
       withoutFollowRight false
