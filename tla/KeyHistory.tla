@@ -5,6 +5,8 @@ EXTENDS Naturals, FiniteSets
 
 CONSTANTS
     MaxRevision,
+    MayLowerLimit,
+    MaxGap, \* most writes between two passes of maintenance; at least 2
     Limits, \* numbers of revisions that the changelog may be told to keep, even ones; it is told at each start
     Broken  \* the injected bug; "nothing" is the correct system
 
@@ -36,10 +38,10 @@ Init ==
     /\ limit \in Limits
     /\ maintainedAt = 0
 
-(* The next revision. Maintenance comes often enough: before half of what is kept has been written. *)
+(* The next revision. *)
 Write(modRevision) ==
     /\ Revision < MaxRevision
-    /\ Revision - maintainedAt < limit \div 2 \/ Broken = "comes-too-rarely"
+    /\ Revision - maintainedAt < MaxGap \/ Broken = "comes-too-rarely"
     /\ record' = [r \in 0..Revision + 1 |-> IF r = Revision + 1 THEN modRevision ELSE record[r]]
     /\ IF Newest = 0 \/ modRevision = Newest
        THEN UNCHANGED <<replaced, saved>>
@@ -62,6 +64,7 @@ Sweep ==
 
 (* The operator may have changed the limit. *)
 Restart(newLimit) ==
+    /\ newLimit >= limit \/ MayLowerLimit
     /\ limit' = newLimit
     /\ saveBelow' = FloorFor(newLimit \div 2)
     /\ maintainedAt' = Revision
@@ -95,5 +98,10 @@ TypeOK == floor \in 0..MaxRevision + 1 /\ compacted <= MaxRevision + 1
 
 (* An earlier revision is refused or shown as it was. *)
 ReadsMatchHistory == \A q \in Readable : ReadAt(q) = record[q]
-NothingMissing == \A q \in Readable : HasValue(q)
+
+(* A read that lacks a value is refused. That happens after the limit was lowered, and at the oldest revisions, because saveBelow
+   lags by up to MaxGap writes. *)
+Margin == IF Broken = "promises-every-readable-revision" THEN 0 ELSE MaxGap - 2
+NothingMissing ==
+    (~MayLowerLimit \/ Broken = "promises-to-survive-a-lower-limit") => \A q \in Readable : q >= Oldest + Margin => HasValue(q)
 =============================================================================
