@@ -24,7 +24,8 @@
       the clock, and a break may be lower if it clears the floor and the table's revision.
    8. The specification lacks repairs, erased tables, `table adopt` and the compaction of the changelog (Load), and the breaks that a
       follower site asks for (HistoryBreaks has them; here they need CanWrite).
-   9. A node whose copy id was not registered in time takes a new handover for a replayed one. *)
+   9. A node whose copy id was not registered in time takes a new handover for a replayed one. A node also checks a handover
+      from its site, so that a diverged table gets no marker and is saved as surplus. *)
 EXTENDS SiteRecovery
 
 CONSTANT Trace
@@ -193,7 +194,7 @@ Reset(e) ==
 Step(s, e) ==
     CASE e.action = "StartupChecked" -> CheckStartup(s, e)
       [] e.action = "Survey" -> (\A i \in DOMAIN e.answers : MayRespond(s, e.answers[i])) /\ Respond(s, e.other, e.kind)
-      [] e.action = "HandoverChecked" -> IsLeaderSite(s) /\ ~IsForced(AppliedEpoch(s)) /\ RestartCheck(s)
+      [] e.action = "HandoverChecked" -> s \in {AppliedEpoch(s).site, AppliedEpoch(s).by} /\ ~IsForced(AppliedEpoch(s)) /\ RestartCheck(s)
       [] e.action = "ForgetCopy" -> IF node[s].isCopy THEN ForgetCopy(s) ELSE UNCHANGED allVars
       [] e.action = "Requested" -> Requested(s) /\ Begins(s, e)
       [] e.action = "CompletePhase" -> CompletePhase(s) /\ Shows(s, e)

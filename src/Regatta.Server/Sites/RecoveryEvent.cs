@@ -9,8 +9,8 @@ internal abstract record RecoveryEvent
     /// <summary>Repeated until the node may accept writes, or knows that its site follows another.</summary>
     public sealed record StartupChecked(StartupFacts Facts) : RecoveryEvent;
 
-    /// <summary>A node that has once started from a copy has looked at a handover to its site.</summary>
-    /// <param name="IsReplayed">Whether the handover might be older than that start, so that the site has led in this epoch before.</param>
+    /// <summary>A node that has once started from a copy has looked at a handover to or from its site.</summary>
+    /// <param name="IsReplayed">Whether the handover might be older than that start, so that the site has done its part before.</param>
     public sealed record HandoverChecked(SiteEpoch Epoch, bool IsReplayed) : RecoveryEvent;
 
     public sealed record Requested(RecoveryCause Cause) : RecoveryEvent;

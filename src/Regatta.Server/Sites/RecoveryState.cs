@@ -20,7 +20,7 @@ namespace Regatta.Server.Sites;
 //   1. A recovery begins. An operator asks for it (CauseOfRequest), or a starting node finds that it is needed (DecideStartup).
 //      A starting node first asks the trusted sites. If one distrusts it or has newer data, it holds writes (ReasonToWait), until an
 //      operator promotes that site to keep the data, or this one to give it up. A site that has started from a copy might later pull a
-//      handover to itself that the copy lacks. It then asks again (AwaitsHandoverCheck).
+//      handover to or from itself that the copy lacks. It then starts over (AwaitsHandoverCheck).
 //   2. It runs the phases of its cause (NextPhase). Those in brackets are for witnesses, and stop the former leader site.
 //        ForcedPromotion, RebuiltSite   Validate, CatchUp, [ReserveLease, FinalCatchUp, RequestVotes], CommitEpoch, Announce
 //        Repromotion                    Validate, [ReserveLease, RequestVotes], CommitEpoch, Announce
@@ -151,11 +151,12 @@ internal sealed record RecoveryState
         _ => throw new ArgumentOutOfRangeException(nameof(recoveryEvent)),
     };
 
-    /// <summary>Whether this site leads by a handover for which there was no <see cref="RecoveryEvent.HandoverChecked"/> yet.</summary>
+    /// <summary>Whether this site is part of a handover for which there was no <see cref="RecoveryEvent.HandoverChecked"/> yet.</summary>
     public bool AwaitsHandoverCheck(SiteState site)
     {
-        bool leadsByHandover = site is { IsLeaderSite: true, AppliedEpoch: { Number: > 0, IsForced: false } };
-        return leadsByHandover && site.AppliedEpoch != CheckedHandover;
+        bool isHandover = site.AppliedEpoch is { Number: > 0, IsForced: false };
+        bool isInvolved = site.Role is SiteRole.Leader or SiteRole.HandedOver;
+        return isHandover && isInvolved && site.AppliedEpoch != CheckedHandover;
     }
 
     private RecoveryState DecideStartup(StartupFacts facts)

@@ -146,7 +146,7 @@ internal sealed class WriteGate(
 
     private WriteBlockReason? FindSiteBlock(RecoveryState recovery, SiteState site)
     {
-        if (MustCheckHandover(recovery, site))
+        if (site.IsLeaderSite && MustCheckHandover(recovery, site))
             return recovery.StartupBlock ?? new WriteBlockReason.AskingSites([]);
         return recovery.SiteBlock(site, lease.IsValidFor(site.AppliedEpoch), lease.HasMissedWitnessConfig);
     }

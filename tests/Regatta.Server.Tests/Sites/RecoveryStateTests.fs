@@ -171,10 +171,11 @@ let private formerHandover =
         Expect.equal (started.MarkerFor(told foreign site, table, isCopy = false)) TableMarker.None "afterwards")
 
 let private handoverCheck =
-    testCase "each handover to a site awaits one check, and only a replayed one blocks it again" (fun () ->
+    testCase "each handover to or from a site awaits one check, and only a replayed one blocks it again" (fun () ->
         let afterCheck isReplayed (state: RecoveryState) = state.Step(RecoveryEvent.HandoverChecked(appointed, isReplayed))
-        let awaited = [ appointed; first; forced; SiteEpoch(5L, other, me) ] |> List.filter (siteIn >> started.AwaitsHandoverCheck)
-        Expect.equal awaited [ appointed ] "the epochs that await a check"
+        let given, betweenOthers = SiteEpoch(5L, other, me), SiteEpoch(5L, other, Guid.Empty)
+        let awaited = [ appointed; given; betweenOthers; first; forced ] |> List.filter (siteIn >> started.AwaitsHandoverCheck)
+        Expect.equal awaited [ appointed; given ] "the epochs that await a check"
         Expect.isFalse ((afterCheck false started).AwaitsHandoverCheck(siteIn appointed)) "after its check"
         Expect.isTrue ((afterCheck false started).AwaitsHandoverCheck(siteIn (SiteEpoch(7L, me, other)))) "a later handover"
         Expect.equal (nameOf (afterCheck false started).StartupBlock) "none" "after a new handover"

@@ -98,7 +98,7 @@ internal sealed partial class StartupCheck(
     }
 
     /// <summary>
-    /// If the site leads by a handover, and the catalogue lacks this node's copy id, then the handover can be older than the copy's
+    /// If the site is part of a handover, and the catalogue lacks this node's copy id, then the handover can be older than the
     /// restore. The node then goes on as if it had just started from that copy. See docs/design/decisions/0107.
     /// </summary>
     private async Task CheckHandoverAsync(CancellationToken stopping)

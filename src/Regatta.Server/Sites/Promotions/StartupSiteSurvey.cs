@@ -8,6 +8,7 @@ using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
+using Regatta.Server.Sites.Lifecycle;
 using Regatta.Server.Sites.Members;
 using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Files;
@@ -21,7 +22,8 @@ namespace Regatta.Server.Sites.Promotions;
 /// </summary>
 internal sealed class StartupSiteSurvey(
     SiteLeadership leadership, EpochGossip gossip, PromotionRights rights, TableCatalogue catalogue, ServedTables served,
-    IRemoteSiteClient sites, PeerRpcClient rpc, NodeDirectory directory, ServerOptions options, TimeProvider time)
+    TableReconciler reconciler, IRemoteSiteClient sites, PeerRpcClient rpc, NodeDirectory directory, ServerOptions options,
+    TimeProvider time)
 {
     public static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
 
@@ -229,6 +231,7 @@ internal sealed class StartupSiteSurvey(
         bool isUndecided = false;
         foreach (InventoryTable row in remote.Tables)
         {
+            await WaitUntilOpenAsync(row);
             isUndecided |= served.Snapshot.Faults.ContainsKey(row.Name) && rpc.PeerIds.Any();
             if (served.Snapshot.Find((long)row.Incarnation) is not { } table || !await IsBehindAsync(table.Group, row))
                 continue;
@@ -240,6 +243,16 @@ internal sealed class StartupSiteSurvey(
         // Only a peer can compare a table that is not open here. In one that awaits its handover, the node might have only the former
         // leader site's last writes, or also later ones that this site has lost.
         return isUndecided ? throw new OperationCanceledException("A table cannot be compared yet.") : false;
+
+        // A site that has just pulled its own handover is still opening the tables that the catalogue has brought.
+        async Task WaitUntilOpenAsync(InventoryTable row)
+        {
+            while (served.Snapshot.Find((long)row.Incarnation) is null && !reconciler.IsReconciled)
+            {
+                _awaitingComparison[node] = true;
+                await Task.Delay(PollInterval, time, stopping);
+            }
+        }
 
         bool AwaitsHandover(ServedTable table) =>
             !leadership.HasEnteredEpoch(table) && !leadership.IsNewInEpoch(table) && !catalogue.Epoch.IsForced;

@@ -396,6 +396,53 @@ let private replayAfterSilence =
             Expect.isGreaterThan (revisionOf next) (revisionOf lost) "the next revision"
         })
 
+let private replayAtFormerLeader =
+    onlySimulated "a copy that has led alone saves its writes as surplus when it pulls its own handover" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            let leader = home.Head
+            let! _ = leader.Put("key", "old")
+            do! leader.Stop()
+            let restore = leader.CopyDisk()
+            do! leader.Start()
+            do! runAll standby.Run [ "status --wait 30s"; "site promote"; "kv put key newer --wait-for home" ]
+            do! stopAll [ standby; leader ]
+            restore ()
+
+            do! startFromCopy leader
+            let! _ = leader.Put("lost", "acknowledged")
+            do! standby.Start()
+            do! untilPrints "newer" (fun () -> leader.Run "kv get key")
+            let! surplus = leader.Run "site surplus" |> output
+            Expect.stringContains surplus "acknowledged" "the surplus"
+        })
+
+let private tableOfOwnEpoch (isImage: bool) =
+    let disks = if isImage then "an image" else "a copy"
+
+    onlySimulated $"a site on {disks} from before its promotion holds writes for a table that it has not opened yet" (fun fleet ->
+        task {
+            let! _, standby = twoSites fleet 1
+            do! standby.Stop()
+            let restore = if isImage then standby.ImageDisk() else standby.CopyDisk()
+            do! standby.Start()
+
+            do!
+                runAll
+                    standby.Run
+                    [ "status --wait 30s"; "site promote"; "table create later"; "kv put key kept -t later --wait-for home" ]
+
+            do! standby.Stop()
+            restore ()
+
+            standby.Simulated.DiskDelay <- TimeSpan.FromSeconds 1.
+            standby.Launch()
+            do! untilPrints "site home has newer data" (fun () -> standby.Run "status")
+            standby.Simulated.DiskDelay <- TimeSpan.Zero
+            do! standby.Run promote |> succeeds
+            do! untilPrints "kept" (fun () -> standby.Run "kv get key -t later")
+        })
+
 let private newHandover (nodes: int) =
     onlySimulated $"a new planned promotion of {nodes} nodes that have started from copies breaks no history" (fun fleet ->
         task {
@@ -618,6 +665,9 @@ let tests =
       ownPlannedPromotion
       replayAfterReplacedLeader
       replayAfterSilence
+      replayAtFormerLeader
+      tableOfOwnEpoch true
+      tableOfOwnEpoch false
       newHandover 1
       newHandover 3
       lastSite
