@@ -76,6 +76,10 @@ internal sealed record SiteNodeRecord(
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public ulong CopyId { get; init; }
 
+    /// <summary>The number of the epoch in which <see cref="CopyId"/> was first stored.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public long CopyIdEpoch { get; init; }
+
     /// <summary>The identity that decides whether the node has the right <c>promote</c>.</summary>
     [JsonIgnore]
     public Caller ProvenIdentity => ClaimedBy is null ? new Caller(Who ?? "", [.. Groups ?? []]) : Caller.Anonymous;

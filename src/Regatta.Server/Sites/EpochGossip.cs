@@ -91,6 +91,10 @@ internal sealed partial class EpochGossip(
     /// <summary>Whether the catalogue has this node's <see cref="NodeDirectory.CopyId"/>.</summary>
     public bool IsCopyIdRegistered => (FindOwnRecord()?.CopyId ?? 0) == directory.CopyId;
 
+    /// <summary>Whether the catalogue had this node's copy id before this epoch began.</summary>
+    public bool WasCopyIdRegisteredBefore(SiteEpoch epoch) =>
+        FindOwnRecord() is { } record && record.CopyId == directory.CopyId && record.CopyIdEpoch < epoch.Number;
+
     /// <exception cref="ServerException">Other sites would not accept this site as the leader site.</exception>
     public void ThrowUnlessMayLead()
     {
@@ -295,6 +299,15 @@ internal sealed partial class EpochGossip(
     private SiteNodeRecord? FindOwnRecord() =>
         RegisteredNodes().FirstOrDefault(node => node.Site == leadership.SiteId && node.NodeId == options.RaftNodeId);
 
+    private long FindCopyIdEpoch(SiteNode node)
+    {
+        if (node.CopyId == 0)
+            return 0;
+        Guid site = CommandProtoMapper.Id(node.Site);
+        SiteNodeRecord? stored = RegisteredNodes().FirstOrDefault(record => record.Site == site && record.NodeId == (long)node.NodeId);
+        return stored?.CopyId == node.CopyId ? stored.CopyIdEpoch : catalogue.Epoch.Number;
+    }
+
     private bool HasOwnAddress([NotNullWhen(true)] SiteNodeRecord? record)
     {
         SiteNode self = Self;
@@ -331,7 +344,7 @@ internal sealed partial class EpochGossip(
         SiteNodeRecord record = new(
             CatalogueRecordCodec.CurrentFormat, CommandProtoMapper.Id(node.Site), (long)node.NodeId, node.SiteName,
             address is null ? "" : FormatAddress(address), identity?.Name, identity?.Groups.ToArray())
-        { ClaimedBy = claimedBy, IsChecked = identity is not null, CopyId = node.CopyId };
+        { ClaimedBy = claimedBy, IsChecked = identity is not null, CopyId = node.CopyId, CopyIdEpoch = FindCopyIdEpoch(node) };
         return rights.MayLead(record) ? catalogue.RegisterNodeAsync(
             record, cancellationToken) : _registrationQuota.WriteAsync(record, WriteAsync);
 

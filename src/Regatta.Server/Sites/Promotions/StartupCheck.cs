@@ -106,7 +106,8 @@ internal sealed partial class StartupCheck(
         SiteState site = leadership.Current;
         if (!gate.MustCheckHandover(gate.Recovery, site))
             return;
-        bool isReplayed = !gossip.IsCopyIdRegistered;
+        // In the successor's epoch, only the successor registers ids. It registers its own only after this check.
+        bool isReplayed = site.IsLeaderSite ? !gossip.IsCopyIdRegistered : !gossip.WasCopyIdRegisteredBefore(site.AppliedEpoch);
         if (isReplayed)
             directory.SetMayLackWrites(true);
         using CallDeadline deadline = deadlines.StartUnlimited(stopping);

@@ -411,6 +411,8 @@ let private replayAtFormerLeader =
 
             do! startFromCopy leader
             let! _ = leader.Put("lost", "acknowledged")
+            // The successor registers the copy id before the node has pulled the catalogue.
+            leader.BlockBarriers("catalogue", TimeSpan.FromSeconds 15.)
             do! standby.Start()
             do! untilPrints "newer" (fun () -> leader.Run "kv get key")
             let! surplus = leader.Run "site surplus" |> output
