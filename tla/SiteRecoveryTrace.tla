@@ -20,8 +20,8 @@
    6. Leases and reservations are left to WitnessesTrace, so OneLeaderSite and CatchUpLosesNothing are not checked, nor is MustAbort in
       the phase ReserveLease. Witnesses come and go. A candidate sees at least the last promise that a majority has given.
    7. The simulator's faults need not meet the assumptions: disks can have any content, and any number of sites can be rebuilt. A node
-      times out when it says so. MarkerBeforeWrite is checked only in runs without a wrong clock. A break or a floor may be higher than
-      the clock, and a break may be lower if it clears the floor and the table's revision.
+      times out when it says so. MarkerBeforeWrite is checked only in runs without a wrong clock, and not just before Crash. A break
+      or a floor may be higher than the clock, and a break may be lower if it clears the floor and the table's revision.
    8. The specification lacks repairs, erased tables, `table adopt` and the compaction of the changelog (Load), and the breaks that a
       follower site asks for (HistoryBreaks has them; here they need CanWrite).
    9. A node whose copy id was not registered in time takes a new handover for a replayed one. A node also checks a handover
@@ -223,6 +223,7 @@ Replay(e) ==
 TraceInit == line = 1 /\ RecoveryInit /\ parked = <<>> /\ rebuilt = {} /\ areClocksRight = TRUE
 TraceNext == IF line <= Len(Events) THEN Replay(Events[line]) /\ line' = line + 1 ELSE UNCHANGED <<allVars, traceVars, line>>
 
-MarkerBeforeWriteIfClocksAreRight == areClocksRight => MarkerBeforeWrite
+(* Just before the event Crash, the variables mix the old process with the new one's tables, which can lack entries of the log. *)
+MarkerBeforeWriteIfClocksAreRight == areClocksRight /\ Field("action", "") # "Crash" => MarkerBeforeWrite
 OldDataAloneDiscardsNothing == rebuilt = {} => OldDataDiscardsNothing
 =============================================================================

@@ -116,7 +116,8 @@ public sealed class RecoveryProbe
     private SiteNodeRecord[] GetTrustedNodes()
     {
         object? polling = ReadSurvey("_polling");
-        if (_trustedNodes is null || !ReferenceEquals(polling, _seenPolling))
+        bool hasStarted = polling is not null && !ReferenceEquals(polling, _seenPolling);
+        if (_trustedNodes is null || hasStarted)
             (_seenPolling, _trustedNodes) = (polling, [.. _survey.PromotableNodes]);
         return _trustedNodes;
     }
