@@ -89,6 +89,7 @@ let private slowTests =
       NodeRemovalTests.tests
       LastDiskTests.tests
       OldDiskTests.tests
+      OldDiskAdviceTests.tests
       WitnessTests.tests
       Tier.long GoRegattaTests.tests
       ReplaceTests.tests

@@ -31,6 +31,9 @@ internal sealed class SiteLeadershipHealthCheck(
             .. RivalPromotions(),
             .. DiscardedWrites(),
         ];
+        // A node that is cut off from its peers can hear of a new handover before its catalogue has it.
+        if (!mayBeLocalFault)
+            findings.AddRange(startup.ForgottenHandoverFindings());
         // With this finding in the site's report, any node begins a new epoch on request.
         if (gate.HasPassedStartup && conflicts.Message is { } conflict)
             findings.Add(HealthFindings.Of(Kind.Diverged, conflict));

@@ -1,5 +1,7 @@
 using Microsoft.Extensions.Logging;
+using Regatta.Core;
 using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.Reports;
@@ -49,6 +51,21 @@ internal sealed partial class StartupCheck(
             ? [HealthFindings.Of(HealthFinding.Types.Kind.Other, FollowsOwnAddressMessage)]
         : [];
 
+    /// <summary>Reports that this site and its successor wait for each other, because both lack the handover. Thread-safe.</summary>
+    public IEnumerable<HealthFinding> ForgottenHandoverFindings()
+    {
+        SiteEpoch handover = leadership.LatestEpoch;
+        if (handover.IsForced || handover.PromotedBy != leadership.SiteId || handover <= catalogue.Epoch)
+            yield break;
+        // A successor that has the handover leads, and this site pulls it from there.
+        if (reports.Find(CommandProtoMapper.Id(handover.Site)) is not { Report.Leads: false } successor || !reports.IsRecent(successor))
+            yield break;
+        if (successor.Report.Findings.All(static finding => finding.Kind != HealthFinding.Types.Kind.LeaderSiteUnreachable))
+            yield break;
+        string[] others = [.. survey.PromotableNodes.Where(node => node.Site != handover.Site).Select(static node => node.Name).Distinct()];
+        yield return HealthFindings.Of(HealthFinding.Types.Kind.Other, DescribeForgottenHandover(successor.Report.Name, others));
+    }
+
     /// <summary>Whether other sites must be asked before this node changes anything. On old disks, a change forks the history.</summary>
     public bool NeedsSurvey => survey.PromotableNodes.Any();
 
@@ -68,6 +85,19 @@ internal sealed partial class StartupCheck(
     {
         await WorkLoop.RunAsync(CheckAsync, [survey.Changed, leadership.Changed], time, logger, stopping);
         await survey.StopAsync();
+    }
+
+    /// <param name="others">The other promotable sites. One of them has announced the handover, unless it is unknown or untrusted.</param>
+    private static string DescribeForgottenHandover(string successor, string[] others)
+    {
+        string cause = "no site accepts writes, because this one has started from disks that are older than its handover to site "
+            + $"{successor}, which lacks that handover too. ";
+        if (others.Length == 0)
+            return cause + "To lead again, without the writes that followed it, run `regatta site promote --force` at this site";
+        return cause
+            + "To keep the writes that followed the handover, run `regatta site promote --force` "
+            + $"at a site that has them ({NameList.FormatBriefly(others)}). "
+            + $"To keep the writes that followed the restore instead, run {WriteBlockReason.ForcePromoteCommand(others)} at this site";
     }
 
     private async Task<TimeSpan> CheckAsync(ChangeWaiter next, CancellationToken stopping)
