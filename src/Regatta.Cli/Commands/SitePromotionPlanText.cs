@@ -15,6 +15,7 @@ internal static class SitePromotionPlanText
     [
         $"this site ({site}) becomes the leader site; all other sites follow it",
         .. plan.Sites.Select(DescribeSite),
+        .. plan.Sites.SelectMany(static site => site.Warnings, static (site, warning) => $"warning: site {site.Name}: {warning}"),
         DescribeTable("the catalogue (tables and access rules)", plan.Tables[0], isCatalogue: true),
         .. plan.Tables.Skip(1).Select(DescribeTable),
         "revisions jump to numbers of 13 or 14 digits, so that none of the old leader site's revisions is used again",

@@ -1,3 +1,4 @@
+using Google.Protobuf;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Replication;
@@ -108,6 +109,11 @@ internal sealed partial class PromotionCatchUp(
             let raft = FindGroup(row)
             where raft is not null && fetched.Contains(row.Name)
             select CheckForConflictAsync(raft, IncarnationOf(row), copies.Newest(row), remotes, limit.Token));
+        DiscardedDataForecast forecast = new(copies, local, ReadLocalHash);
+        ILookup<string, InventoryResponse> answers =
+            remotes.Where(static node => node.Response is not null).ToLookup(static node => node.Site, static node => node.Response!);
+        foreach (AskedSite site in plan.Sites.DistinctBy(static site => site.Name))
+            site.Warnings.AddRange(forecast.Describe(answers[site.Name]));
         return plan;
     }
 
@@ -251,6 +257,12 @@ internal sealed partial class PromotionCatchUp(
         // The old table's DeletionAwareGroup could refuse the puller.
         bool isPredecessor = table?.Predecessor?.Incarnation == IncarnationOf(row);
         return isPredecessor && groups.TryGet(CatalogueKeys.ToGroupId((long)row.Incarnation), out ITableGroup? group) ? group : null;
+    }
+
+    private ByteString ReadLocalHash(InventoryTable row, long revision)
+    {
+        ITableGroup? group = row.Name == LeaderSiteTables.CatalogueTableName ? catalogue.Group : FindGroup(row);
+        return group is null ? ByteString.Empty : TableRevisionInventory.ReadChainHash(group, revision);
     }
 
     private async Task CheckForConflictAsync(

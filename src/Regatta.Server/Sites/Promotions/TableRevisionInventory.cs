@@ -1,3 +1,4 @@
+using Google.Protobuf;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
@@ -145,6 +146,20 @@ internal sealed class TableRevisionInventory(
         }
     }
 
+    /// <summary>Returns a table's chain hash as in an inventory. Empty if this node does not have that revision.</summary>
+    public static ByteString ReadChainHash(ITableGroup group, long revision)
+    {
+        try
+        {
+            return group.Reader.ReadChainHash(revision) is { Found: true } lookup ? WireBytes.EncodeHash(lookup.Chain) : ByteString.Empty;
+        }
+        catch (Exception e) when (e is Core.TableClosedException or ArgumentOutOfRangeException)
+        {
+            // A snapshot can replace the table at any time, also with a lower revision.
+            return ByteString.Empty;
+        }
+    }
+
     /// <returns>The incarnation numbers of those that most of this site's nodes still run. The others can accept no writes.</returns>
     private async Task<HashSet<ulong>> ReadBarrierOnReplacedTablesAsync(CancellationToken cancellationToken)
     {
@@ -247,12 +262,14 @@ internal sealed class TableRevisionInventory(
     {
         // Read the epoch before the revision. In the opposite order, a concurrent change could pair a new epoch with an old revision.
         Core.SiteEpoch epoch = group.Reader.Epoch;
+        long revision = group.Reader.Revision;
         return new InventoryTable
         {
             Name = name,
             Incarnation = (ulong)number,
             Epoch = CommandProtoMapper.ToProto(epoch),
-            Revision = (ulong)group.Reader.Revision,
+            Revision = (ulong)revision,
+            ChainHash = ReadChainHash(group, revision),
             HasArrived = hasArrived,
             LeaderRevision = (ulong)(follower.GetStatus(group.GroupId)?.LeaderSiteRevision ?? 0),
         };

@@ -66,8 +66,52 @@ let private forgottenHandover (keepsRestored: bool) =
                 do! node.Run "kv put other 1" |> succeeds
         })
 
+let private olderEpochInPlan =
+    onlySimulated "the plan of a forced promotion warns of a site's conflicting writes from an earlier epoch" (fun fleet ->
+        task {
+            let! _, _, c = forgetHandover fleet
+            let! plan = c.Run "site promote --force --dry-run" |> output
+            Expect.stringContains plan "site a: its changes to the catalogue, table default conflict" "the plan"
+        })
+
+let private sameEpochInPlan =
+    onlySimulated "the plan of a forced promotion warns of a conflicting table with a lower revision, and of a lost one" (fun fleet ->
+        task {
+            let! a, b, c = threeSites fleet
+            let! restore = copyDisks [ a ]
+            do! c.Stop()
+            do! runAll a.Run [ "table create lost"; "kv put key 1 -t lost --wait-for b"; "kv put key lost --wait-for b" ]
+            do! stopAll [ a; b ]
+            restore ()
+            do! Fleet.Start [ a; c ]
+            do! runAll a.Run [ "table create x"; "table create y"; "kv put key 1 -t y --wait-for c"; "kv put key restored --wait-for c" ]
+            do! a.Stop()
+            do! b.Start()
+            do! untilPrints "site b answers" (fun () -> c.Run "site promote --force --dry-run")
+            let! plan = c.Run "site promote --force --dry-run" |> output
+            Expect.stringContains plan "site b: its changes to the catalogue, table default, table lost conflict" "the plan"
+        })
+
+let private laggingInPlan =
+    onlySimulated "the plan of a forced promotion does not warn of a site that only lags, even by an epoch" (fun fleet ->
+        task {
+            let! a, b, c = threeSites fleet
+            do! runAll a.Run [ "table create deleted"; "kv put key 1 -t deleted --wait-for b,c" ]
+            do! c.Stop()
+            do! runAll b.Run [ "site promote --skip-sites c"; "table delete deleted --yes"; "kv put key later --wait-for a" ]
+            do! b.Stop()
+            a.Link.Close()
+            do! c.Start()
+            do! untilPrints "site c answers" (fun () -> a.Run "site promote --force --dry-run")
+            let! plan = a.Run "site promote --force --dry-run" |> output
+            Expect.isFalse (plan.Contains "warning") plan
+        })
+
 let tests =
     [ forgottenHandover true
-      forgottenHandover false ]
+      forgottenHandover false
+      olderEpochInPlan
+      sameEpochInPlan
+      laggingInPlan ]
     |> List.map Tier.medium
     |> testList "advice after a restore"
