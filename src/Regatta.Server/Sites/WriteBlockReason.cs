@@ -48,7 +48,8 @@ internal abstract record WriteBlockReason
         NoLease => "waiting for a majority of its witnesses (see `regatta status`)",
         AwaitingEpoch(IsNewTable: true) => "opening new tables",
         AwaitingEpoch => "waiting for the last writes of the former leader site; "
-            + "if it is lost or was recovered, give them up with `regatta site promote --force`",
+            + "if it is lost or was recovered, or if this site has led from old disks, run `regatta site promote --force`. "
+            + "That fetches those writes if a site that answers has them, and discards this site's conflicting writes",
         AwaitingBreak => "waiting for its history break, because the site has started from older data",
         _ => "following another site",
     };

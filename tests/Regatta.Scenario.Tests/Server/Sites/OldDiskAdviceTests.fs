@@ -107,11 +107,33 @@ let private laggingInPlan =
             Expect.isFalse (plan.Contains "warning") plan
         })
 
+let private divergedSuccessor =
+    onlySimulated "a copy that has led alone, and pulls a later handover to itself, is told what a forced promotion does" (fun fleet ->
+        task {
+            let! a = fleet.Leader(named "a")
+            let! b = fleet.Follower(a, named "b")
+            do! a.Run "kv put key first --wait-for b" |> succeeds
+            let! restore = copyDisks [ a ]
+            do! runAll b.Run [ "status --wait 30s"; "site promote"; "kv put key handed-over --wait-for a" ]
+            do! a.Run "site promote" |> succeeds
+            do! stopAll [ b; a ]
+            restore ()
+            do! a.Start()
+            do! a.Run "kv put key restored" |> succeeds
+            do! b.Start()
+
+            do! untilPrints "if this site has led from old disks, run `regatta site promote --force`" (fun () -> a.Run "status")
+            do! a.Run promote |> succeeds
+            do! untilPrints "handed-over" (fun () -> a.Run "kv get key")
+            do! untilPrints "restored" (fun () -> a.Run "site surplus")
+        })
+
 let tests =
     [ forgottenHandover true
       forgottenHandover false
       olderEpochInPlan
       sameEpochInPlan
-      laggingInPlan ]
+      laggingInPlan
+      divergedSuccessor ]
     |> List.map Tier.medium
     |> testList "advice after a restore"
