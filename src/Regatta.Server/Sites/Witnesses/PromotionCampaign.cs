@@ -106,8 +106,10 @@ internal sealed partial class PromotionCampaign(WitnessLease lease, WitnessPollF
 
     private static ServerError NoQuorumError(WitnessVotePoller poll) => ServerError.FailedPrecondition(
         $"cannot reach a majority of the witnesses ({string.Join("; ", poll.Problems())}); {NotPromotedMessage}. "
-        + "Restore the connection to the witnesses, or promote a site that reaches them. If they are lost for good, "
-        + "run `regatta site promote --force --without-witnesses`; two sites might then accept writes at the same time");
+        + (poll.HasLostMajority
+            ? $"The cause is that {WitnessVotePoller.LostMajorityMessage}"
+            : "Restore the connection to the witnesses, or promote a site that reaches them. If they are lost for good, "
+                + "run `regatta site promote --force --without-witnesses`; two sites might then accept writes at the same time"));
 
     [LoggerMessage(LogLevel.Warning, "Site lease reserved for a forced promotion: no other site accepts writes")]
     private partial void LogReserved();

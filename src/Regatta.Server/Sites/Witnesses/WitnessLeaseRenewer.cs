@@ -48,6 +48,10 @@ internal sealed partial class WitnessLeaseRenewer(
         {
             yield return "this node refuses writes, because it reaches no majority of the witnesses";
         }
+        else if (lacksLease && !lease.HasMissedWitnessConfig && CurrentPoll is { HasLostMajority: true })
+        {
+            yield return $"the leader site refuses writes, because {WitnessVotePoller.LostMajorityMessage}";
+        }
         else if (lacksLease)
         {
             yield return "the leader site refuses writes, because " + (lease.HasMissedWitnessConfig

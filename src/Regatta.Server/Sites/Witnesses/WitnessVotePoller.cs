@@ -17,6 +17,12 @@ internal delegate Task<VoteResponse> RequestVote(string address, VoteRequest req
 /// </summary>
 internal sealed class WitnessVotePoller : IAsyncDisposable
 {
+    /// <summary>What to do if <see cref="HasLostMajority"/>.</summary>
+    public const string LostMajorityMessage =
+        "too many witnesses have replaced data directories, and waiting does not help. "
+            + "If the original directories are lost, and no other site leads, run `regatta site promote --force --without-witnesses`, "
+            + "and then name the witnesses again with `regatta site witnesses`";
+
     private static readonly TimeSpan PollInterval = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan MinBackoff = TimeSpan.FromMilliseconds(20);
 
@@ -93,6 +99,21 @@ internal sealed class WitnessVotePoller : IAsyncDisposable
     }
 
     public WitnessSet? NewerWitnessSet => Responses.Select(static vote => vote.Voter.Set).FirstOrDefault(Request.Set.IsOlderThan);
+
+    /// <summary>
+    /// Whether so many witnesses have replaced data directories that the others are no majority. Only a majority can admit them again.
+    /// </summary>
+    public bool HasLostMajority
+    {
+        get
+        {
+            // A newer set might have admitted them already.
+            if (NewerWitnessSet is not null)
+                return false;
+            lock (_gate)
+                return !Request.Set.HasMajority(HasOriginalMajority);
+        }
+    }
 
     /// <summary>Whether the given witness node has voted for this poll's request, and its vote has not expired.</summary>
     public bool HasGranted(ByteString voter)
@@ -183,13 +204,28 @@ internal sealed class WitnessVotePoller : IAsyncDisposable
     private bool IsResponseUnexpired(long requestedAt) =>
         Request.Kind == VoteRequest.Types.Kind.Query || _time.GetElapsedTime(requestedAt) < WitnessLease.Duration;
 
+    /// <summary>A node that has not answered might still have its data directory.</summary>
+    private bool HasOriginalMajority(Witness site)
+    {
+        HashSet<ByteString> replaced =
+        [
+            .. from node in Nodes
+               where node.Name == site.Name
+               let voter = site.Voters.GetValueOrDefault((ulong)node.NodeId)
+               let response = _lastResults.GetValueOrDefault(_targets[node]).Response
+               where voter is not null && response is not null && response.Voter.Id != voter
+               select voter,
+        ];
+        return site.HasMajority(voter => !replaced.Contains(voter));
+    }
+
     private string ProblemOf(string site, long node, ByteString voter) =>
         Nodes.LastOrDefault(record => record.Name == site && record.NodeId == node) is not { } registered
             ? "it was forgotten, has no address, or lacks the right 'promote'"
             : _lastResults.GetValueOrDefault(_targets[registered]) switch
             {
                 { Response: { } response } when response.Voter.Id != voter =>
-                    "its data directory was replaced, so its vote does not count yet",
+                    "its data directory was replaced, so its vote does not count" + (HasLostMajority ? "" : " yet"),
                 { Problem: { Length: > 0 } problem } => problem,
                 _ => "it does not answer",
             };

@@ -128,12 +128,31 @@ let private divergedSuccessor =
             do! untilPrints "restored" (fun () -> a.Run "site surplus")
         })
 
+let private restoredWitnesses =
+    onlySimulated "if most witnesses start from copies, status and a forced promotion say that waiting does not help" (fun fleet ->
+        task {
+            let! a, b, c = threeSites fleet
+            do! untilPrints "will be" (fun () -> a.Run "site witnesses a,b,c --dry-run")
+            do! a.Run "site witnesses a,b,c --yes" |> succeeds
+            do! stopAll [ b; c ]
+            [ b; c ] |> List.iter (fun node -> node.CopyDisk () ())
+            do! Fleet.Start [ b; c ]
+
+            do! untilPrints "waiting does not help" (fun () -> a.Run "status")
+            let! status = a.Run "status --all"
+            Expect.isFalse (status.Output.Contains "does not count yet") status.Output
+            let! refused = c.Run promote
+            Expect.stringContains refused.Errors "waiting does not help" "the promotion"
+            do! runAll a.Run [ $"{promote} --without-witnesses"; "kv put key later --wait-for b,c"; "site witnesses a,b,c --yes" ]
+        })
+
 let tests =
     [ forgottenHandover true
       forgottenHandover false
       olderEpochInPlan
       sameEpochInPlan
       laggingInPlan
-      divergedSuccessor ]
+      divergedSuccessor
+      restoredWitnesses ]
     |> List.map Tier.medium
     |> testList "advice after a restore"
