@@ -280,8 +280,9 @@ let private heldAdoption =
 let private reusedNumber =
     simulated "a new table with the number of a lost one reaches follower sites, and never shows the lost one's keys" (fun fleet ->
         task {
-            // The restore itself takes one revision of the catalogue.
-            let! leader, follower = forked fleet [ "table create first"; "table create lost"; "kv put key secret -t lost --wait-for *" ]
+            // The restore itself takes two revisions of the catalogue: for its record, and for the node's copy id.
+            let creations = [ for table in [ "first"; "second"; "lost" ] -> $"table create {table}" ]
+            let! leader, follower = forked fleet (creations @ [ "kv put key secret -t lost --wait-for *" ])
             do! leader.StartUnawareOf [ follower ]
             do! runAll leader.Run [ "table create new"; "kv put key public -t new"; $"{promoteCommand} --bump-revision 1" ]
             let groupOf (table: string) = Text.RegularExpressions.Regex.Match(fleet.Log, $@"Table {table} \(group (\d+)").Groups[1].Value
