@@ -39,7 +39,7 @@ internal static class DevCommand
             nodes, sites, port, directory, logLevel,
         };
         command.Add(DevSetFaultCommand.Create(context, GetDataDirectory));
-        command.SetAction((parsed, token) =>
+        command.SetAction(async (parsed, token) =>
         {
             string root = GetDataDirectory(parsed);
             ThrowIfUnreadable(root);
@@ -48,8 +48,9 @@ internal static class DevCommand
             DevManifest? lastRun = DevManifest.Load(root);
             DevTopology topology =
                 DevTopology.Parse(parsed.GetValue(nodes) ?? lastRun?.Nodes ?? 3, parsed.GetValue(sites) ?? lastRun?.Sites ?? "1");
-            return RunAsync(
-                root, topology, CreateNodeOptions(root, topology, parsed.GetValue(port), parsed.GetValue(logLevel)!), context, token);
+            using DevPorts ports = DevPorts.Allocate(parsed.GetValue(port), topology, root);
+            NodeOptions[] options = CreateNodeOptions(root, topology, ports, parsed.GetValue(logLevel)!);
+            return await RunAsync(root, topology, options, context, token);
         });
         return command;
 
@@ -63,12 +64,8 @@ internal static class DevCommand
     }
 
     /// <summary>Builds the options for every node, ordered by site.</summary>
-    /// <param name="port">The client port of the first node, or 0 to choose free ports automatically.</param>
-    public static NodeOptions[] CreateNodeOptions(string root, DevTopology topology, int port, string logLevel)
-    {
-        DevPorts ports = DevPorts.Allocate(port, topology, root);
-        return [.. topology.AllNodes.Select(id => CreateNodeOptions(root, id.Site, id.Node, topology, ports, logLevel))];
-    }
+    public static NodeOptions[] CreateNodeOptions(string root, DevTopology topology, DevPorts ports, string logLevel) =>
+        [.. topology.AllNodes.Select(id => CreateNodeOptions(root, id.Site, id.Node, topology, ports, logLevel))];
 
     private static async Task<int> RunAsync(
         string root, DevTopology topology, NodeOptions[] options, CommandContext context, CancellationToken stop)
@@ -80,22 +77,17 @@ internal static class DevCommand
             nodes =>
             {
                 DevSiteController sites = new(nodes, network);
-                SaveManifest(sites);
+                string siteNames = string.Join(',', topology.SiteNames);
+                new DevManifest(control.Port, control.RunId, sites.GetCliContexts(), topology.FirstSiteNodeCount, siteNames).Save(root);
                 return DevBanner.GetLines(sites, root, context.Environment);
             },
             (nodes, running) => control.ServeAsync(async (request, token) =>
             {
                 DevSiteController sites = new(nodes, network);
                 await sites.ApplyFaultAsync(request, token);
-                // Publish the addresses again, because a restarted node gets new ports if the operating system assigns them.
-                SaveManifest(sites);
                 return sites.RenderStatusTable();
             }, running));
         return await NodeRunner.RunAsync(network.StartProxies(options), context, supervisor, readSettings: null, stop);
-
-        void SaveManifest(DevSiteController sites) =>
-            new DevManifest(control.Port, control.RunId, sites.GetCliContexts(), topology.FirstSiteNodeCount, string.Join(
-                ',', topology.SiteNames)).Save(root);
     }
 
     /// <summary>

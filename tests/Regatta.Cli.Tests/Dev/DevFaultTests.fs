@@ -203,4 +203,19 @@ let private mistakes =
                 do! terminal.ExpectExit ExitCode.Unreachable "dev set eu down" "is not running"
             }))
 
-let tests = testList "dev faults" [ relay; mistakes; Tier.medium promotion ]
+let private samePorts =
+    testCaseTask "a single node with --base-port 0 has the same addresses after its site was down" (fun () ->
+        withTempDirectory (fun directory ->
+            task {
+                let terminal = Terminal directory
+                let! dev = terminal.Start "dev --nodes 1 --sites eu"
+
+                use _ =
+                    { new IAsyncDisposable with
+                        member _.DisposeAsync() = ValueTask(dev.Stop()) }
+
+                do! terminal.ExpectOutput "dev set eu down" "eu +down"
+                do! terminal.ExpectOutput "dev set eu up" $"eu +up +dev-eu +{dev.Site.Endpoint} +{dev.Rest} +{etcdEndpoint dev}"
+            }))
+
+let tests = testList "dev faults" [ relay; mistakes; samePorts; Tier.medium promotion ]

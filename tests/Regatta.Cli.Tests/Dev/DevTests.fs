@@ -19,7 +19,9 @@ open Regatta.Server.Options
 open Regatta.Storage.DataDirectory
 
 let private optionsOf nodes (sites: int) port =
-    DevCommand.CreateNodeOptions("/data", DevTopology.Parse(nodes, string sites), port, "ERROR") |> List.ofArray
+    let topology = DevTopology.Parse(nodes, string sites)
+    use ports = DevPorts.Allocate(port, topology, "/data")
+    DevCommand.CreateNodeOptions("/data", topology, ports, "ERROR") |> List.ofArray
 
 let private options nodes port = optionsOf nodes 1 port
 
@@ -51,24 +53,29 @@ let private layout =
               Expect.equal [ for node in nodes -> List.ofSeq node.TablesNames ] (List.replicate 3 [ "default" ]) "tables"
               Expect.equal (options 5 65491 |> List.last).RestAddress.Port 65534 "the last port that there is follows, for etcd's clients")
 
-          testCase "use ports chosen by the system without a base port, except those that other nodes must know" (fun () ->
+          testCase "get consecutive ports without a base port" (fun () ->
               let nodes = options 5 0
 
               for node in nodes do
-                  Expect.equal
-                      [ node.ApiAddress.Port; (nonNull node.ReplicationAddress).Port; node.RestAddress.Port ]
-                      [ 0; 0; 0 ]
-                      "chosen by the system"
-
                   Expect.equal
                       [ for other in node.Members -> other.Address ]
                       [ for other in nodes -> other.RaftAddress ]
                       "the same list on each"
 
-              let peers = [ for node in nodes -> int (node.RaftAddress.Split(':')[1]) ]
-              Expect.equal peers [ peers.Head .. peers.Head + 4 ] "in a row"
-              Expect.isTrue (peers.Head >= 21_000 && List.last peers < 32_768) "below what outgoing connections take, above what tests do"
-              Expect.equal (options 1 0).Head.RaftAddress "127.0.0.1:0" "one alone has no peers")
+              let ports =
+                  [ for node in nodes do
+                        node.ApiAddress.Port
+                        (nonNull node.ReplicationAddress).Port
+                        int (node.RaftAddress.Split(':')[1])
+                        node.RestAddress.Port ]
+
+              Expect.equal
+                  ports
+                  [ for offset in 0..24 do
+                        if offset % 5 < 4 then ports.Head + offset ]
+                  "every fifth is for etcd's clients"
+
+              Expect.isTrue (ports.Head >= 21_000 && List.last ports < 32_768) "below what outgoing connections take, above what tests do")
 
           testCase "of a follower site have ports of their own and the leader site's addresses" (fun () ->
               let summarize (node: NodeOptions) =
@@ -95,11 +102,16 @@ let private layout =
               Expect.equal (nonNull chosen[3].ReplicationAddress).Port (replication.Head + 15) "in one block, five ports for each node")
 
           testCase "do not get a port that is in use" (fun () ->
-              let first () = int ((options 3 0).Head.RaftAddress.Split(':')[1])
-              let taken = first ()
+              let taken = using (PortReservation.Acquire(5, "/in-use")) _.FirstPort
               use listener = new TcpListener(IPAddress.Loopback, taken + 1)
               listener.Start()
-              Expect.notEqual (first ()) taken "another block") ]
+              use second = PortReservation.Acquire(5, "/in-use")
+              Expect.notEqual second.FirstPort taken "another block")
+
+          testCase "do not get ports that another run has chosen but does not listen on" (fun () ->
+              use first = PortReservation.Acquire(5, "/same-hash")
+              use second = PortReservation.Acquire(5, "/same-hash")
+              Expect.notEqual second.FirstPort first.FirstPort "another block") ]
 
 /// Options of independent nodes: they need not be one site for these tests.
 let private independentNodesAt apiPort (directory: string) =
