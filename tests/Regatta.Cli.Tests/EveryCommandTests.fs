@@ -126,6 +126,7 @@ let private steps =
       "limit set", LeaderSite, "site-tables gone-{format} unlimited --yes"
       "site surplus", FollowerSite, ""
       "site promote", FollowerSite, ""
+      "dev", Nowhere, "--nodes 1 --base-port 0 --data-dir {dir}/other --log-level ERROR"
       "dev set", Nowhere, "site-1 1ms --data-dir {dir}/data"
       "dev set", Nowhere, "site-1 cut --data-dir {dir}/data"
       "dev set", Nowhere, "site-1 down --data-dir {dir}/data"
@@ -135,20 +136,19 @@ let private steps =
       "site recover", Stopped, "--data-dir {node} --yes" ]
 
 /// They run until Ctrl-C.
-let private endlessCommands = [ "kv watch"; "lock" ]
+let private endlessCommands = [ "kv watch"; "lock"; "dev" ]
 
 /// They may have nothing to print.
 let private mayBeSilent = [ "export"; "login"; "top"; "site surplus"; "context set"; "context delete" ]
 
 /// The commands that do something, each with whether it has the option --output.
-let rec private leafCommands (path: string list) hasOutput (command: System.CommandLine.Command) =
-    let hasOutput = hasOutput || command.Options |> Seq.exists (fun option -> option.Name = "--output")
+let rec private runnableCommands (path: string list) inheritsOutput (command: System.CommandLine.Command) =
+    let output = command.Options |> Seq.tryFind (fun option -> option.Name = "--output")
 
-    if command.Subcommands.Count = 0 then
-        [ String.concat " " path, hasOutput ]
-    else
-        [ for sub in command.Subcommands do
-              yield! leafCommands (path @ [ sub.Name ]) hasOutput sub ]
+    [ if not path.IsEmpty && not (isNull command.Action) then String.concat " " path, inheritsOutput || output.IsSome
+
+      for sub in command.Subcommands do
+          yield! runnableCommands (path @ [ sub.Name ]) (inheritsOutput || output |> Option.exists _.Recursive) sub ]
 
 /// Standard output that presses Ctrl-C when something was written.
 type private InterruptingOutput(interrupt: CancellationTokenSource) =
@@ -204,7 +204,7 @@ let private findProblem command format (result: Run.Result) =
 let private everyCommand (directory: string) =
     task {
         let tree = Regatta.Cli.CommandLine.CreateRootCommand(Run.context Run.defaultSetup Stream.Null TextWriter.Null, true)
-        let commands = Map(leafCommands [] false tree)
+        let commands = Map(runnableCommands [] false tree)
         let coveredCommands = set [ for command, _, _ in steps -> command ]
         Expect.isEmpty (set commands.Keys - coveredCommands) "commands that this test does not know: add a step for each"
 

@@ -203,14 +203,36 @@ internal sealed class CommonCliOptions(CommandContext context)
             : null;
     }
 
-    public OutputFormat GetFormat(ParseResult parsed, OutputFormat fallback) => parsed.GetValue(OutputFormatOption) switch
+    public OutputFormat GetFormat(ParseResult parsed, OutputFormat fallback) =>
+        ParseFormat(parsed.GetValue(OutputFormatOption)) ?? fallback;
+
+    /// <returns>Null if the option was not given.</returns>
+    public static OutputFormat? ParseFormat(string? name) => name switch
     {
         "table" => OutputFormat.Table,
         "json" => OutputFormat.Json,
         "jsonl" => OutputFormat.JsonLines,
         "simple" => OutputFormat.Simple,
-        _ => fallback,
+        _ => null,
     };
+
+    public static Option<string?> CreateOutputOption()
+    {
+        Option<string?> option = new("--output", "-o")
+        {
+            Description =
+                "Output format: table (human-readable), json (one document), jsonl (one object per line) or simple (tab-separated fields).",
+            HelpName = "table|json|jsonl|simple",
+            Recursive = true,
+        };
+        option.CompletionSources.Add(OutputFormatNames);
+        option.Validators.Add(result =>
+        {
+            if (result.GetValueOrDefault<string?>() is { } text && !OutputFormatNames.Contains(text))
+                result.AddError($"--output must be {string.Join(", ", OutputFormatNames[..^1])} or {OutputFormatNames[^1]}, not {text}");
+        });
+        return option;
+    }
 
     private bool CanSkipSystemRootCas(ParseResult parsed) =>
         parsed.GetResult(CaCertificateFile) is not null && parsed.GetValue(CaCertificateFile) is { Length: > 0 }
@@ -236,24 +258,6 @@ internal sealed class CommonCliOptions(CommandContext context)
             Recursive = true,
             DefaultValueFactory = result => ResolveDefault(context, result, variable, saved, ""),
         };
-
-    private static Option<string?> CreateOutputOption()
-    {
-        Option<string?> option = new("--output", "-o")
-        {
-            Description =
-                "Output format: table (human-readable), json (one document), jsonl (one object per line) or simple (tab-separated fields).",
-            HelpName = "table|json|jsonl|simple",
-            Recursive = true,
-        };
-        option.CompletionSources.Add(OutputFormatNames);
-        option.Validators.Add(result =>
-        {
-            if (result.GetValueOrDefault<string?>() is { } text && !OutputFormatNames.Contains(text))
-                result.AddError($"--output must be {string.Join(", ", OutputFormatNames[..^1])} or {OutputFormatNames[^1]}, not {text}");
-        });
-        return option;
-    }
 
     /// <summary>
     /// Computes an option's default from its environment variable and the active saved context (see <c>regatta context</c>). The variable

@@ -1,6 +1,8 @@
 using System.CommandLine;
+using Regatta.Cli.Commands;
 using Regatta.Cli.Input;
 using Regatta.Cli.Nodes;
+using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 using Regatta.Cli.Settings;
 using Regatta.Node.Options;
@@ -32,11 +34,14 @@ internal static class DevCommand
             Recursive = true,
         };
         ValueOption<string> logLevel = new("--log-level", "LEVEL", "DEBUG, INFO, WARN or ERROR.", defaultValue: "WARN");
+        Option<string?> output = CommonCliOptions.CreateOutputOption();
+        output.Description = "For programs: print only the addresses of the nodes, in this format, once all are ready.";
+        output.Recursive = false;
         Command command = new("dev",
             "Run one or more sites for development, in one process on 127.0.0.1, until Ctrl-C. Creates the table `default` and prints "
                 + "`ready` once every node is ready. Use `regatta dev set` in another terminal to stop, cut off and delay sites.")
         {
-            nodes, sites, port, directory, logLevel,
+            nodes, sites, port, directory, logLevel, output,
         };
         command.Add(DevSetFaultCommand.Create(context, GetDataDirectory));
         command.SetAction(async (parsed, token) =>
@@ -50,7 +55,7 @@ internal static class DevCommand
                 DevTopology.Parse(parsed.GetValue(nodes) ?? lastRun?.Nodes ?? 3, parsed.GetValue(sites) ?? lastRun?.Sites ?? "1");
             using DevPorts ports = DevPorts.Allocate(parsed.GetValue(port), topology, root);
             NodeOptions[] options = CreateNodeOptions(root, topology, ports, parsed.GetValue(logLevel)!);
-            return await RunAsync(root, topology, options, context, token);
+            return await RunAsync(root, topology, options, CommonCliOptions.ParseFormat(parsed.GetValue(output)), context, token);
         });
         return command;
 
@@ -67,8 +72,9 @@ internal static class DevCommand
     public static NodeOptions[] CreateNodeOptions(string root, DevTopology topology, DevPorts ports, string logLevel) =>
         [.. topology.AllNodes.Select(id => CreateNodeOptions(root, id.Site, id.Node, topology, ports, logLevel))];
 
+    /// <param name="format">The format of the addresses, or null to print the banner.</param>
     private static async Task<int> RunAsync(
-        string root, DevTopology topology, NodeOptions[] options, CommandContext context, CancellationToken stop)
+        string root, DevTopology topology, NodeOptions[] options, OutputFormat? format, CommandContext context, CancellationToken stop)
     {
         using IDisposable directoryLock = LockDirectory(root);
         await using SimulatedDevNetwork network = new(options.Select(static node => node.ClusterName).Distinct(), context.Clock);
@@ -79,7 +85,14 @@ internal static class DevCommand
                 DevSiteController sites = new(nodes, network);
                 string siteNames = string.Join(',', topology.SiteNames);
                 new DevManifest(control.Port, control.RunId, sites.GetCliContexts(), topology.FirstSiteNodeCount, siteNames).Save(root);
-                return DevBanner.GetLines(sites, root, context.Environment);
+                return format is null ? DevBanner.GetLines(sites, root, context.Environment) : [];
+            },
+            (nodes, output) =>
+            {
+                if (format is null)
+                    output.WriteLine(NodeRunner.ReadyLine);
+                else
+                    new DevSiteController(nodes, network).WriteAddresses(output, format.Value);
             },
             (nodes, running) => control.ServeAsync(async (request, token) =>
             {

@@ -24,6 +24,10 @@ internal sealed class DevSiteController(InProcessNodes nodes, SimulatedDevNetwor
         AlignedColumnFormatter.Render(["SITE", "STATE", "CONTEXT", "GRPC", "HTTP AND CONSOLE", "ETCD"], Sites.SelectMany(ToRows))
             .TrimEnd('\n');
 
+    public void WriteAddresses(BufferedOutput output, OutputFormat format) => ResultPrinter.Write(
+        output, format, ["site", "grpc", "http", "etcd"],
+        nodes.All.Select(static object?[] (node) => [node.Options.ClusterName, .. GetAddresses(node)]));
+
     /// <exception cref="CommandException">There is no such site, or it cannot be restarted.</exception>
     public async Task ApplyFaultAsync(DevRequest request, CancellationToken stop)
     {
@@ -76,7 +80,10 @@ internal sealed class DevSiteController(InProcessNodes nodes, SimulatedDevNetwor
         return site.Select(string[] (node, index) =>
         [
             .. index == 0 ? (string[])[site.Key, state, GetContextName(site.Key)] : ["", "", ""],
-            $"{node.Node.ApiAddress.EndPoint}", $"{node.Node.RestAddress}", $"{node.Node.EtcdAddresses.Single().Value.EndPoint}",
+            .. GetAddresses(node),
         ]);
     }
+
+    private static string[] GetAddresses(StartedNode node) =>
+        [$"{node.Node.ApiAddress.EndPoint}", $"{node.Node.RestAddress}", $"{node.Node.EtcdAddresses.Single().Value.EndPoint}"];
 }

@@ -1,5 +1,6 @@
 using Microsoft.Extensions.Hosting.Systemd;
 using Microsoft.Extensions.Logging;
+using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 using Regatta.Cli.Settings;
 using Regatta.Node;
@@ -56,9 +57,10 @@ internal static class NodeRunner
         {
             await using InProcessNodes nodes = await InProcessNodes.StartAsync(options, settings, loggers, clock, stop);
             Volatile.Write(ref areStarted, true);
-            await context.PrintLineAsync(string.Join('\n', supervisor?.GetBanner(nodes) ?? nodes.All.SelectMany(FormatAddresses)));
+            List<string> banner = [.. supervisor?.GetBanner(nodes) ?? nodes.All.SelectMany(FormatAddresses)];
+            await context.PrintAsync(output => banner.ForEach(output.WriteLine));
             using CancellationTokenSource running = CancellationTokenSource.CreateLinkedTokenSource(stop);
-            Task readyTask = NotifyWhenReadyAsync(nodes, context, running.Token);
+            Task readyTask = NotifyWhenReadyAsync(nodes, supervisor, context, running.Token);
             Task supervisorTask = supervisor?.RunAlongsideNodesAsync(nodes, running.Token) ?? Task.CompletedTask;
             await nodes.AnyStopped.WaitAsync(stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             await running.CancelAsync();
@@ -106,7 +108,8 @@ internal static class NodeRunner
     /// Waits until every table accepts writes on every node, then prints "ready" and notifies systemd. If the wait is long, prints the
     /// reason once. While any table is damaged, "ready" is not printed, even though the other tables are available.
     /// </summary>
-    private static async Task NotifyWhenReadyAsync(InProcessNodes nodes, CommandContext context, CancellationToken stop)
+    private static async Task NotifyWhenReadyAsync(
+        InProcessNodes nodes, NodeRunnerHooks? supervisor, CommandContext context, CancellationToken stop)
     {
         try
         {
@@ -118,7 +121,10 @@ internal static class NodeRunner
                         "other tables are available; /readyz shows when all are ready");
                 await timer.WaitForNextTickAsync(stop);
             }
-            await context.PrintLineAsync(ReadyLine);
+            if (supervisor is null)
+                await context.PrintLineAsync(ReadyLine);
+            else
+                await context.PrintAsync(output => supervisor.WriteReady(nodes, output));
             // Lets `systemctl start` return. Does nothing outside systemd.
             new SystemdNotifier().Notify(ServiceState.Ready);
         }
@@ -131,6 +137,8 @@ internal static class NodeRunner
 
 /// <summary>Callbacks that let <c>regatta dev</c> print its own startup message and control the running nodes.</summary>
 /// <param name="GetBanner">Called once the nodes have started. Returns the lines to print instead of the usual list of addresses.</param>
+/// <param name="WriteReady">Called once all nodes are ready. Writes what to print instead of the usual line.</param>
 /// <param name="RunAlongsideNodesAsync">Runs alongside the nodes. It is cancelled before they are stopped.</param>
 internal sealed record NodeRunnerHooks(
-    Func<InProcessNodes, IEnumerable<string>> GetBanner, Func<InProcessNodes, CancellationToken, Task> RunAlongsideNodesAsync);
+    Func<InProcessNodes, IEnumerable<string>> GetBanner, Action<InProcessNodes, BufferedOutput> WriteReady,
+    Func<InProcessNodes, CancellationToken, Task> RunAlongsideNodesAsync);
