@@ -29,4 +29,5 @@ def increment(url):
                 raise
 
 
-print(increment(sys.argv[1]))
+if __name__ == "__main__":
+    print(increment(sys.argv[1]))

@@ -1,4 +1,4 @@
-"""Keeps an application's settings current. Replace parse and use with your own code. See docs/how-to/any-language.md.
+"""Keeps an application's settings current. Import Mirror, or run this file. See docs/how-to/any-language.md.
 
 Usage: python3 mirror.py URL[,URL...] TABLE PREFIX
 """
@@ -10,20 +10,14 @@ import random
 import socket
 import ssl
 import sys
-import time
-from http.client import HTTPException
+import threading
+from contextlib import closing, contextmanager, suppress
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
-from urllib.error import HTTPError
-from urllib.parse import quote, urlencode
-from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
-
-TIMEOUT = float(os.getenv("MIRROR_TIMEOUT") or 30)  # Seconds that a node may be silent or stale.
-FILE = Path(os.getenv("MIRROR_FILE") or "last-good.json").absolute()
-APPLICATION = f"mirror@{socket.gethostname()}:{FILE}"
-log = logging.getLogger(__name__)
+from urllib.parse import quote, urlencode, urlsplit
 
 
-def parse(values):
+def parse_json(values):
     """Turns the values into settings. An exception rejects them."""
     if not values:
         raise ValueError("there are no keys")
@@ -36,32 +30,55 @@ def parse(values):
     return settings
 
 
-def use(settings):
-    print(json.dumps(settings), flush=True)
+class StatusError(HTTPException):
+    def __init__(self, status, body):
+        super().__init__(f"HTTP {status}: {body}")
+        self.status = status
 
 
 class Mirror:
-    def __init__(self, table, prefix):
-        self.table, self.prefix = table, prefix
+    """Calls use(parse(values)) on its own thread whenever the keys with the prefix change.
+
+    file is the last good copy; each mirror needs its own. timeout is how many seconds a node may be silent or stale.
+    """
+
+    def __init__(self, nodes, table, prefix, *, file, use, parse=parse_json, timeout=30, cacert=None, token_file=None):
+        self.nodes, self.table, self.prefix = nodes, table, prefix
+        self.file = Path(file).absolute()
+        self.use, self.parse = use, parse
+        self.timeout = timeout
+        self.tls = ssl.create_default_context(cafile=cacert)
+        self.token_file = token_file
+        self.application = f"mirror@{socket.gethostname()}:{self.file}"
         self.good = {"source": f"{table}/{prefix}", "session": "", "revision": 0, "values": None}
         self.backoff = 1
-        tls = ssl.create_default_context(cafile=os.getenv("REGATTA_CACERT"))
-        self.http = build_opener(ProxyHandler({}), HTTPSHandler(context=tls))
+        self.sockets = set()
+        self.stopped = threading.Event()
+        self.thread = threading.Thread(target=self.run, daemon=True)
 
-    def run(self, nodes):
+    def start(self):
+        self.thread.start()
+
+    def stop(self):
+        """Ends the watch, and waits for the thread. An attempt to connect delays this by up to the timeout."""
+        self.stopped.set()
+        for sock in self.sockets.copy():
+            with suppress(OSError):  # Its request has just ended.
+                sock.shutdown(socket.SHUT_RDWR)
+        self.thread.join()
+
+    def run(self):
         self.load()
-        for node in itertools.cycle(nodes):
+        nodes = itertools.cycle(self.nodes)
+        node = next(nodes)
+        while not self.stopped.is_set():
             try:
-                while True:
-                    self.follow(node)
-                    self.pause()
+                self.follow(node)
             except Exception as error:
-                log.warning("leaving %s: %s", node, error)
-            self.pause()
-
-    def pause(self):
-        time.sleep(random.uniform(0, self.backoff))
-        self.backoff = min(2 * self.backoff, TIMEOUT)
+                self.warn(f"leaving {node}: {error}")
+                node = next(nodes)
+            self.stopped.wait(random.uniform(0, self.backoff))
+            self.backoff = min(2 * self.backoff, self.timeout)
 
     def follow(self, node):
         """Lists the keys, and watches them until the node fails. Returns if they must be listed again, as after a promotion."""
@@ -85,7 +102,7 @@ class Mirror:
                     rejection = self.offer({**self.good, "session": session, "revision": revision, "values": dict(values)})
                     must_answer = revision > 0
                 if kind == "progress":
-                    if event.get("staleness_ms", float("inf")) > TIMEOUT * 1000:
+                    if event.get("staleness_ms", float("inf")) > self.timeout * 1000:
                         raise ConnectionError("the node is stale")
                     self.backoff = 1
                 if must_answer:
@@ -96,8 +113,8 @@ class Mirror:
         """Returns the values, the last page and a session token. A node refuses if its data is older than the last good copy."""
         try:
             return self.read_pages(node, {"min_revision": self.good["revision"]}, self.good["session"])
-        except HTTPError as error:
-            if error.code not in (400, 409):
+        except StatusError as error:
+            if error.status not in (400, 409):
                 raise
         # The copy is damaged, or from another history, as after a restore. Only a node that is up to date may replace it.
         return self.read_pages(node, {"max_staleness": "1ms"}, "")
@@ -116,13 +133,13 @@ class Mirror:
     def offer(self, copy):
         """Saves and uses a copy, or returns the reason for rejecting it."""
         try:
-            settings = parse(copy["values"])
+            settings = self.parse(copy["values"])
         except Exception as error:
-            log.warning("rejected revision %d: %s", copy["revision"], error)
+            self.warn(f"rejected revision {copy['revision']}: {error}")
             return f"invalid settings: {error}"
-        save(copy)
+        self.save(copy)
         if copy["values"] != self.good["values"]:
-            use(settings)
+            self.use(settings)
         self.good = copy
         return None
 
@@ -130,34 +147,70 @@ class Mirror:
         """Accepts or rejects a staged release. Returns whether the answer must be repeated."""
         verdict = {"rejected": "true", "reason": rejection[:200]} if rejection else {}
         try:
-            with self.call("PUT", node, "acknowledge", {"revision": revision, "application": APPLICATION, **verdict}) as response:
+            with self.call("PUT", node, "acknowledge", {"revision": revision, "application": self.application, **verdict}) as response:
                 return json.load(response)["release"] != 0
         except (OSError, HTTPException) as error:
-            log.warning("cannot answer the release: %s", error)
+            self.warn(f"cannot answer the release: {error}")
             return True
 
     def load(self):
         try:
-            copy = json.loads(FILE.read_bytes())
+            copy = json.loads(self.file.read_bytes())
             if copy["source"] != self.good["source"]:
                 raise ValueError("it is a copy of other keys")
             self.offer({**self.good, **copy})
         except FileNotFoundError:
             pass
         except (OSError, ValueError, LookupError, TypeError) as error:
-            log.warning("ignoring %s: %s", FILE, error)
+            self.warn(f"ignoring {self.file}: {error}")
 
-    def call(self, method, node, route, query, session=""):
-        headers = {"regatta-application": quote(APPLICATION), "regatta-session": quote(str(session))}
-        request = Request(f"{node}/v1/{route}/{self.table}?{urlencode(query)}", headers=headers, method=method)
-        if token_file := os.getenv("REGATTA_TOKEN_FILE"):  # Read it each time, because tokens are rotated.
-            request.add_unredirected_header("Authorization", f"Bearer {Path(token_file).read_text().strip()}")
+    def save(self, copy):
+        """Replaces the file in one step, so that a crash leaves the old copy or the new one."""
         try:
-            return self.http.open(request, timeout=TIMEOUT)
-        except HTTPError as error:
-            with error:
-                error.msg = error.read().decode(errors="replace").strip()
-            raise
+            with open(f"{self.file}.new", "w", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
+                json.dump(copy, file)
+                file.flush()
+                os.fsync(file.fileno())
+            os.replace(file.name, self.file)
+        except OSError as error:
+            self.warn(f"cannot save the copy: {error}")
+
+    @contextmanager
+    def call(self, method, node, route, query, session=""):
+        url = urlsplit(node)
+        headers = {"regatta-application": quote(self.application), "regatta-session": quote(str(session))}
+        if self.token_file:  # Read it each time, because tokens are rotated.
+            headers["Authorization"] = f"Bearer {Path(self.token_file).read_text().strip()}"
+        with self.connect(url) as connection:
+            connection.request(method, f"{url.path}/v1/{route}/{self.table}?{urlencode(query)}", headers=headers)
+            with connection.getresponse() as response:
+                if response.status != 200:
+                    raise StatusError(response.status, response.read().decode(errors="replace").strip())
+                yield response
+
+    @contextmanager
+    def connect(self, url):
+        """Opens a connection that stop can interrupt. urlopen would hide the socket."""
+        if url.scheme == "https":
+            connection = HTTPSConnection(url.netloc, timeout=self.timeout, context=self.tls)
+        elif url.scheme == "http":
+            connection = HTTPConnection(url.netloc, timeout=self.timeout)
+        else:
+            raise ValueError("the address must start with http:// or https://")
+        with closing(connection):
+            connection.connect()
+            sock = connection.sock
+            self.sockets.add(sock)
+            try:
+                if self.stopped.is_set():  # stop may have missed this socket.
+                    raise ConnectionError("the mirror has stopped")
+                yield connection
+            finally:
+                self.sockets.remove(sock)
+
+    def warn(self, message):
+        if not self.stopped.is_set():  # Stopping makes requests fail.
+            logging.getLogger(__name__).warning("%s: %s", self.good["source"], message)
 
 
 def put(values, item):
@@ -174,19 +227,19 @@ def read_events(stream):
             yield kind, json.loads(text)
 
 
-def save(copy):
-    """Replaces the file in one step, so that a crash leaves the old copy or the new one."""
-    try:
-        with open(f"{FILE}.new", "w", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
-            json.dump(copy, file)
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(file.name, FILE)
-    except OSError as error:
-        log.warning("cannot save the copy: %s", error)
+def main():
+    if len(sys.argv) != 4:
+        sys.exit("usage: python3 mirror.py URL[,URL...] TABLE PREFIX")
+    _, urls, table, prefix = sys.argv
+    Mirror(
+        urls.split(","), table, prefix,
+        file=os.getenv("MIRROR_FILE") or "last-good.json",
+        use=lambda settings: print(json.dumps(settings), flush=True),
+        timeout=float(os.getenv("MIRROR_TIMEOUT") or 30),
+        cacert=os.getenv("REGATTA_CACERT"),
+        token_file=os.getenv("REGATTA_TOKEN_FILE"),
+    ).run()
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 4:
-        sys.exit("usage: python3 mirror.py URL[,URL...] TABLE PREFIX")
-    Mirror(table=sys.argv[2], prefix=sys.argv[3]).run(sys.argv[1].split(","))
+    main()
