@@ -22,6 +22,7 @@ export const sections = {
     'docs/how-to/dotnet.md': '.NET',
     'docs/how-to/http.md': 'HTTP and curl',
     'docs/how-to/any-language.md': 'Python, Node.js and Go',
+    'docs/how-to/testing.md': 'Test your application',
     'docs/how-to/grpc.md': 'Generate a gRPC client',
     'docs/how-to/opa.md': 'Open Policy Agent',
     'docs/how-to/feature-flags.md': 'Feature flags',

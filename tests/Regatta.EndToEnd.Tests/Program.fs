@@ -52,6 +52,7 @@ let private slowTests =
       Tier.long RecipeTests.tests
       Tier.long (testList "recipes" [ GeneratedClientTests.tests; WorkflowTests.tests ])
       MirrorTests.tests
+      ApplicationTestingTests.tests
       WebsiteTests.tests
       HostileClientTests.tests
       CertificateTests.tests
