@@ -16,12 +16,20 @@ internal static class KvGetCommand
         KeySelectionOptions keys = new(command, isReadOnly: true);
         RangeOptions range = new(command);
         Flag showTtl = new("--show-ttl", "Also print the time until each key expires. For keys with a lease, this asks the leader site.");
+        Flag raw = new("--raw", "Write the value of one key byte for byte, without a final newline. A terminal still gets escaped text.");
         command.Add(showTtl);
+        command.Add(raw);
         ReadConsistencyOptions readOptions = new(command, common, "local");
         return common.SetAction(command, async (run, token) =>
         {
             RangeRequest request = range.CreateRequest(run, keys.GetSelection(run), readOptions.CreateRequest(run, Consistency.Local));
             RangePrintMode view = range.GetPrintMode(run);
+            bool printsOnlyValue = request.RangeEnd.IsEmpty && run.GetFormat() == OutputFormat.Simple
+                && view is { KeysOnly: false, CountOnly: false } && !run.Get(showTtl);
+            if (run.Get(raw) && !printsOnlyValue)
+                throw CommandException.UsageError(
+                    "--raw writes only the value of one key",
+                    "name one KEY, and omit --output, --keys-only, --count-only and --show-ttl; for many keys, use `regatta export --dir`");
             KeyValuePrinter printer = new(new BufferedOutput(run.Context.Output), run.GetFormat(), view)
             {
                 Ttls = run.Get(showTtl) ? new KeyTtlLookup(run.Client, run.Table) : null,
@@ -39,8 +47,10 @@ internal static class KvGetCommand
             {
                 RangeResponse reply = await client.Kv.RangeAsync(request, token);
                 keyCount = reply.Kvs.Count;
-                if (run.GetFormat() == OutputFormat.Simple && !view.KeysOnly && printer.Ttls is null)
-                    return keyCount > 0 ? await PrintValueAsync(run.Context, reply.Kvs[0].Value.Memory) : ReportNotFound(run, request);
+                if (printsOnlyValue && keyCount == 0)
+                    return ReportNotFound(run, request);
+                if (printsOnlyValue)
+                    return await PrintValueAsync(run.Context, reply.Kvs[0].Value.Memory, newLine: !run.Get(raw));
                 await printer.PrintPageAsync(reply, token);
             }
             else
@@ -57,12 +67,12 @@ internal static class KvGetCommand
     }
 
     // Prints the exact bytes, but escapes control characters on a terminal.
-    private static async Task<int> PrintValueAsync(CommandContext context, ReadOnlyMemory<byte> value)
+    private static async Task<int> PrintValueAsync(CommandContext context, ReadOnlyMemory<byte> value, bool newLine)
     {
         if (context.OutputIsTerminal)
             await context.PrintLineAsync(ByteEscaping.EscapeForTerminal(value.Span));
         else
-            await context.PrintAsync(output => output.WriteRaw(value.Span, newLine: true));
+            await context.PrintAsync(output => output.WriteRaw(value.Span, newLine));
         return ExitCode.Ok;
     }
 

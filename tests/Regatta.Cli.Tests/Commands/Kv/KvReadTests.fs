@@ -17,6 +17,20 @@ let private get =
                   Expect.equal (result.Code, result.Bytes) (ExitCode.Ok, [| 0xFFuy; 0uy; 10uy |]) "bytes"
               })
 
+          testCaseTask "--raw prints the bytes of the value and nothing else, and refuses any other output" (fun () ->
+              task {
+                  use! site = withKeys ()
+                  let! result = Run.at site [ "kv"; "get"; "b"; "--raw" ]
+                  Expect.equal (result.Code, result.Bytes) (ExitCode.Ok, [| 0xFFuy; 0uy |]) "bytes"
+                  let! missing = Run.at site [ "kv"; "get"; "nope"; "--raw" ]
+                  Expect.equal (missing.Code, missing.Bytes) (ExitCode.NotFound, [||]) "a missing key"
+
+                  for arguments in [ "--all"; "a z"; "b -o json"; "b --keys-only"; "b --count-only"; "b --show-ttl" ] do
+                      let! refused = Run.at site [ "kv"; "get"; "--raw"; yield! arguments.Split ' ' ]
+                      Expect.equal (refused.Code, refused.Bytes) (ExitCode.Usage, [||]) arguments
+                      Expect.stringContains refused.Errors "--raw writes only the value of one key" arguments
+              })
+
           testCaseTask "repeats a count that timed out, unless one key times out too, or the user has set the timeout" (fun () ->
               task {
                   for failures, extraArgs, expected in [ 1, [], (true, 3); 2, [], (false, 2); 1, [ "--timeout"; "1m" ], (false, 1) ] do
@@ -61,8 +75,9 @@ let private get =
                           Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ]
                           Terminal = true }
 
-                  let! result = Run.withSetup setup [ "kv"; "get"; "evil" ]
-                  expectOutput "\\x1b[2J\tback\\slash\nline\n" result
+                  for options in [ []; [ "--raw" ] ] do
+                      let! result = Run.withSetup setup ([ "kv"; "get"; "evil" ] @ options)
+                      expectOutput "\\x1b[2J\tback\\slash\nline\n" result
               })
 
           testCaseTask "of a missing key is exit code 3, with nothing on standard output" (fun () ->
