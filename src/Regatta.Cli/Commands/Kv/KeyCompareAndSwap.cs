@@ -34,17 +34,46 @@ internal sealed class KeyCompareAndSwap(CommandInvocation run, ByteString key) :
     /// <exception cref="CommandException">The key's mod revision does not match.</exception>
     public async Task<WriteResultPrinter> WriteAsync(long modRevision, ByteString value, bool prevKv, CancellationToken token)
     {
-        RequestOp write = new() { RequestPut = new() { Key = key, Value = value, PrevKv = prevKv } };
-        TxnRequest request = new()
-        {
-            Table = run.TableNameUtf8,
-            Compare = { new Compare { Key = key, Target = Compare.Types.CompareTarget.Mod, ModRevision = modRevision } },
-            Success = { write },
-            Failure = { new RequestOp { RequestRange = new() { Key = key, KeysOnly = true } } },
-        };
+        RequestOp put = new() { RequestPut = new() { Key = key, Value = value, PrevKv = prevKv } };
+        TxnResponse reply = await SendAsync(CreateTxn(modRevision, [put]), token);
+        return new WriteResultPrinter(reply.Header, null, reply.Responses[0].ResponsePut?.PrevKv is { } previous ? [previous] : []);
+    }
+
+    /// <inheritdoc cref="WriteAsync"/>
+    public async Task<DeleteRangeResponse> DeleteAsync(long modRevision, bool prevKv, CancellationToken token)
+    {
+        TxnResponse reply = await SendAsync(CreateDeleteTxn(modRevision, prevKv), token);
+        ResponseOp.Types.DeleteRange result = reply.Responses[0].ResponseDeleteRange;
+        return new DeleteRangeResponse { Header = reply.Header, Deleted = result.Deleted, PrevKvs = { result.PrevKvs } };
+    }
+
+    /// <summary>Fails as <see cref="DeleteAsync"/> would, but deletes nothing.</summary>
+    public async Task CheckDeleteAsync(long modRevision, bool prevKv, CancellationToken token)
+    {
+        await run.CheckAsync(client => client.Kv.TxnAsync(CreateDeleteTxn(modRevision, prevKv), token));
+        // A node's dry run does not evaluate compares, so a read-only transaction does.
+        await SendAsync(new TxnRequest(CreateTxn(modRevision, [])) { Consistency = Consistency.Global }, token);
+    }
+
+    public void Dispose() => _client.Dispose();
+
+    private TxnRequest CreateDeleteTxn(long modRevision, bool prevKv) =>
+        CreateTxn(modRevision, [new RequestOp { RequestDeleteRange = new() { Key = key, PrevKv = prevKv, Count = true } }]);
+
+    private TxnRequest CreateTxn(long modRevision, RequestOp[] changes) => new()
+    {
+        Table = run.TableNameUtf8,
+        Compare = { new Compare { Key = key, Target = Compare.Types.CompareTarget.Mod, ModRevision = modRevision } },
+        Success = { changes },
+        Failure = { new RequestOp { RequestRange = new() { Key = key, KeysOnly = true } } },
+    };
+
+    private async Task<TxnResponse> SendAsync(TxnRequest request, CancellationToken token)
+    {
         TxnResponse reply = await _client.Kv.TxnAsync(request, token);
         if (reply.Succeeded)
-            return new WriteResultPrinter(reply.Header, null, reply.Responses[0].ResponsePut?.PrevKv is { } previous ? [previous] : []);
+            return reply;
+        long modRevision = request.Compare[0].ModRevision;
         string conflict = reply.Responses[0].ResponseRange.Kvs switch
         {
             [] => "does not exist",
@@ -54,6 +83,4 @@ internal sealed class KeyCompareAndSwap(CommandInvocation run, ByteString key) :
         throw new CommandException(
             ExitCode.Failed, $"key {DisplayKey} {conflict}; nothing was written", "`regatta kv history` shows what happened to the key");
     }
-
-    public void Dispose() => _client.Dispose();
 }

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
+using Regatta.Cli.Running;
 using Regatta.Client;
 using Regatta.Protocol.V1;
 
@@ -12,11 +13,14 @@ internal static class KvDelCommand
     {
         Flag prevKv = new("--prev-kv", "Print the deleted keys and values, and how many there were.");
         Flag count = new("--count", "Print how many keys were deleted, even for a single key.");
+        ValueOption<long?> ifRevision = new("--if-revision", "REVISION",
+            "Delete one key only if it was last changed at this revision (mod_revision in `regatta kv get -o json`). "
+                + "Otherwise, exit with code 1.");
         Command command = new("del",
             "Delete a key or a range of keys. Succeeds even if there is nothing to delete. For a range, shows a plan and asks for "
                 + "confirmation first. A range with too many keys for one revision is deleted in parts, after a second confirmation.")
         {
-            prevKv, count, common.WriteMessageOption, common.SessionFileOption,
+            ifRevision, prevKv, count, common.WriteMessageOption, common.SessionFileOption,
         };
         KeySelectionOptions keyOptions = new(command, isReadOnly: false);
         SiteWaiter siteWait = new(command);
@@ -24,6 +28,10 @@ internal static class KvDelCommand
         return common.SetAction(command, async (run, token) =>
         {
             KeySelection keys = keyOptions.GetSelection(run);
+            long? modRevision = run.Get(ifRevision);
+            if (modRevision is not null && !keys.RangeEnd.IsEmpty)
+                throw CommandException.UsageError(
+                    "--if-revision applies to one key, not to a range", "to delete a range under a condition, use `regatta kv txn`");
             await siteWait.ValidateOptionsAsync(run, token);
             DeleteRangeRequest request = new()
             {
@@ -34,7 +42,7 @@ internal static class KvDelCommand
                 Count = run.Get(count),
             };
             DeleteRangeResponse? reply = keys.RangeEnd.IsEmpty && !confirmation.IsDryRun(run)
-                ? await run.Client.Kv.DeleteRangeAsync(request, token)
+                ? await DeleteKeyAsync(run, request, modRevision, token)
                 : await TableIncarnationPin.RunAsync(
                     run, "the delete", "check the table's new content before you run the command again", PlanAndDeleteAsync, token);
             if (reply is null)
@@ -52,7 +60,7 @@ internal static class KvDelCommand
                 request.Count |= !keyCount.IsPermissionDenied;
                 if (!await confirmation.ConfirmAsync(run, [.. DescribePlan(run.Table, keyCount)], run.Table, sessionAborted))
                 {
-                    await CheckAsync(run, request, sessionAborted);
+                    await CheckAsync(run, request, modRevision, sessionAborted);
                     return null;
                 }
 
@@ -60,6 +68,15 @@ internal static class KvDelCommand
                 return await DeleteAsync(run, client, request, confirmation, sessionAborted);
             }
         });
+    }
+
+    private static async Task<DeleteRangeResponse> DeleteKeyAsync(
+        CommandInvocation run, DeleteRangeRequest request, long? modRevision, CancellationToken token)
+    {
+        if (modRevision is null)
+            return await run.Client.Kv.DeleteRangeAsync(request, token);
+        using KeyCompareAndSwap swap = new(run, request.Key);
+        return await swap.DeleteAsync(modRevision.Value, request.PrevKv, token);
     }
 
     private static IEnumerable<string> DescribePlan(string table, AffectedKeyCount keys)
@@ -73,8 +90,15 @@ internal static class KvDelCommand
     private static bool CanDeleteInParts(DeleteRangeRequest request, RegattaException refusal) =>
         BatchedRangeDelete.IsTooLarge(refusal) && request is { Count: true, PrevKv: false };
 
-    private static async Task CheckAsync(CommandInvocation run, DeleteRangeRequest request, CancellationToken token)
+    private static async Task CheckAsync(CommandInvocation run, DeleteRangeRequest request, long? modRevision, CancellationToken token)
     {
+        if (modRevision is not null)
+        {
+            using KeyCompareAndSwap swap = new(run, request.Key);
+            await swap.CheckDeleteAsync(modRevision.Value, request.PrevKv, token);
+            return;
+        }
+
         try
         {
             await run.CheckAsync(client => client.Kv.DeleteRangeAsync(request, token));

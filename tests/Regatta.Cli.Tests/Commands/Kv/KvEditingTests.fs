@@ -1,4 +1,4 @@
-/// Conditional puts, `kv put --edit`, `table revert`, `kv ls` and the completion of names, with a real node.
+/// Conditional writes, `kv put --edit`, `table revert`, `kv ls` and the completion of names, with a real node.
 module KvEditingTests
 
 open System
@@ -48,6 +48,38 @@ let private conditions =
             do! shell.Run "kv put b 3 --if-absent --ttl 1h" |> expectExit ExitCode.Usage "cannot be combined with --ttl"
             do! shell.Run "kv get --all" |> expectPrints [ "a\t2" ]
         })
+
+let private conditionalDelete =
+    withShell "a conditional delete deletes one key only if its condition holds, and its dry run fails alike" (fun shell ->
+        task {
+            do! shell.Do [ "kv put a 1"; "kv put a 2"; "kv put b 1" ]
+
+            for mode in [ ""; " --dry-run" ] do
+                do! shell.Run $"kv del a --if-revision 1{mode}" |> expectExit ExitCode.Failed "last changed at revision 2, not 1"
+                do! shell.Run $"kv del d --if-revision 1{mode}" |> expectExit ExitCode.Failed "d does not exist"
+
+                for range in [ "--prefix a"; "a z" ] do
+                    do! shell.Run $"kv del {range} --if-revision 2 --yes{mode}" |> expectExit ExitCode.Usage "applies to one key"
+
+            do! shell.Run "kv del a --if-revision 2 --dry-run" |> expectExit ExitCode.Ok ""
+            do! shell.Run "kv get --all" |> expectPrints [ "a\t2"; "b\t1" ]
+            let! deleted = rows (shell.Run "kv del a --if-revision 2 --prev-kv")
+            Expect.equal deleted.Tail [ [ "deleted 1" ]; [ "a"; "2" ] ] "the deleted pair"
+            do! shell.Run "kv get --all" |> expectPrints [ "b\t1" ]
+        })
+
+let private stagedDelete =
+    Workspace.oneSite "a conditional delete works in a draft, and a staged table refuses it whatever the revision" (fun shell ->
+        shell.Write [ "plan.yaml", "rings: [{name: canary, sites: [default]}, {name: world}]" ]
+        List.iter shell.Do [ "kv put a 1"; "release init default --plan ~/plan.yaml" ]
+
+        for options in [ "1"; "9"; "1 --dry-run"; "9 --dry-run" ] do
+            shell.ExpectFailure(ExitCode.Failed, $"kv del a --if-revision {options}", "default@draft")
+
+        let written = shell.Output(ExitCode.Ok, "kv put a 2 -t default@draft").Trim()
+        shell.Do $"kv del a -t default@draft --if-{written}"
+        shell.ExpectFailure(ExitCode.NotFound, "kv get a -t default@draft", "is not in table")
+        Expect.equal shell.Keys "a=1" "the staged table")
 
 let private editing =
     withShell "edit saves a change, and keeps the text in a file if someone else wrote first" (fun shell ->
@@ -124,4 +156,4 @@ let private listing =
                 do! shell.Complete "regatta table rm do" |> expectPrints [ "docks" ]
             }))
 
-let all = testList "editing keys" [ conditions; editing; reverting; listing ]
+let all = testList "editing keys" [ conditions; conditionalDelete; stagedDelete; editing; reverting; listing ]
