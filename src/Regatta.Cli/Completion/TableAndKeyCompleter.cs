@@ -4,6 +4,7 @@ using System.Globalization;
 using Google.Protobuf;
 using Regatta.Cli.Commands;
 using Regatta.Cli.Commands.Kv;
+using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Client;
 
@@ -46,13 +47,45 @@ internal sealed class TableAndKeyCompleter(RootCommand root, ParserConfiguration
         IEnumerable<string> names = IsTableArgument(symbol)
             ? (await client.Tables.ListAsync(token)).Tables.Select(static table => table.Name)
                 .Where(name => offersDrafts || !name.Contains('@', StringComparison.Ordinal))
-            : await KvListCommand.ListChildrenAsync(
-                client, new() { Table = ByteString.CopyFromUtf8(tableName) }, ByteString.CopyFromUtf8(prefix), token)
-                .Take(MaxSuggestions).Select(static key => key.ToStringUtf8()).ToListAsync(token);
+            : await SuggestKeysAsync(client, tableName, ByteString.CopyFromUtf8(prefix), token);
         foreach (string name in names.Where(name => name.StartsWith(prefix, StringComparison.Ordinal) && IsSafeToSuggest(name)))
             await context.PrintLineAsync(name);
         return true;
     }
+
+    /// <summary>
+    /// Lists the first keys and folders with a prefix. A shell inserts the text that all suggestions begin with. So if the list is cut
+    /// short, this adds later names until that text is also common to the names that are left out.
+    /// </summary>
+    private static async Task<IEnumerable<string>> SuggestKeysAsync(
+        RegattaClient client, string table, ByteString prefix, CancellationToken token)
+    {
+        List<ByteString> names = await ListFrom(prefix).Take(MaxSuggestions).ToListAsync(token);
+        bool isCutShort = names.Count == MaxSuggestions;
+        names.RemoveAll(static name => !IsSafeToSuggest(name));
+        while (isCutShort && names.Count > 0)
+        {
+            int commonLength = names[0].Span.CommonPrefixLength(names[^1].Span);
+            if (commonLength == prefix.Length)
+                break;
+            ByteString afterCommon = KeySelection.Prefix(ByteString.CopyFrom(names[0].Span[..commonLength])).RangeEnd;
+            ByteString? later = await ListFrom(afterCommon)
+                .SkipWhile(static (name, index) => index < MaxSuggestions && !IsSafeToSuggest(name)).FirstOrDefaultAsync(token);
+            if (later is null)
+                break;
+            // Too many binary keys hide what follows them, so the common prefix is unknown.
+            if (!IsSafeToSuggest(later))
+                return [];
+            names.Add(later);
+        }
+
+        return names.Select(static name => name.ToStringUtf8());
+
+        IAsyncEnumerable<ByteString> ListFrom(ByteString from) =>
+            KvListCommand.ListChildrenAsync(client, new() { Table = ByteString.CopyFromUtf8(table) }, prefix, from, token);
+    }
+
+    private static bool IsSafeToSuggest(ByteString name) => IsSafeToSuggest(name.ToStringUtf8());
 
     /// <summary>
     /// Rejects names that look like options or could control the terminal. Other users choose the names, so they are untrusted.

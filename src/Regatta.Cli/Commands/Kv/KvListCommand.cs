@@ -30,8 +30,8 @@ internal static class KvListCommand
             ByteString prefix = BytesArgument.Parse(run.Get(folder) ?? "", "FOLDER", run.Get(escaped));
             if (prefix.Span is [.., not FolderSeparator])
                 prefix = Append(prefix.Span, FolderSeparator);
-            List<ByteString> names =
-                await ListChildrenAsync(run.Client, readOptions.CreateRequest(run, Consistency.Local), prefix, token).ToListAsync(token);
+            RangeRequest read = readOptions.CreateRequest(run, Consistency.Local);
+            List<ByteString> names = await ListChildrenAsync(run.Client, read, prefix, from: prefix, token).ToListAsync(token);
             if (names.Count == 0 && !prefix.IsEmpty)
                 throw new CommandException(
                     ExitCode.NotFound, $"table {run.Table} has no keys that start with {ByteEscaping.Escape(prefix.Span)}");
@@ -43,11 +43,13 @@ internal static class KvListCommand
     /// Lists the keys and subfolders directly under a prefix, in order. Uses several requests to skip over large folders, so the result is
     /// not a snapshot of one revision.
     /// </summary>
+    /// <param name="from">Where to start: the prefix itself, or a later key that begins with it.</param>
     public static async IAsyncEnumerable<ByteString> ListChildrenAsync(
-        RegattaClient client, RangeRequest read, ByteString prefix, [EnumeratorCancellation] CancellationToken token)
+        RegattaClient client, RangeRequest read, ByteString prefix, ByteString from, [EnumeratorCancellation] CancellationToken token)
     {
         KeySelection keys = KeySelection.Prefix(prefix);
-        RangeRequest request = new(read) { Key = keys.Key, RangeEnd = keys.RangeEnd, KeysOnly = true, Limit = PageSize };
+        ByteString start = from.IsEmpty ? keys.Key : from;
+        RangeRequest request = new(read) { Key = start, RangeEnd = keys.RangeEnd, KeysOnly = true, Limit = PageSize };
         ByteString last = ByteString.Empty;
         for (bool hasMore = true; hasMore;)
         {

@@ -156,4 +156,23 @@ let private listing =
                 do! shell.Complete "regatta table rm do" |> expectPrints [ "docks" ]
             }))
 
-let all = testList "editing keys" [ conditions; conditionalDelete; stagedDelete; editing; reverting; listing ]
+let private commonPrefix =
+    Workspace.oneSite "completion of more keys than it lists has the common prefix of all of them" (fun shell ->
+        let numbered (folder: string) count = [ for i in 0 .. count - 1 -> $"{folder}/%06d{i}" ]
+        let binary = [ for i in 0..1000 -> $"hidden/1\\u001b{i}" ]
+        let keys = numbered "near" 1001 @ numbered "far" 1100 @ numbered "exact" 1000 @ numbered "hidden" 1000 @ binary
+        let records = [ for key in "far/1\\u001b" :: "far/2" :: "hidden/2" :: keys -> $$"""{"key":"{{key}}","value":""}""" ]
+        shell.Write [ "feed", String.concat "\n" records ]
+        shell.Do "import ~/feed"
+
+        let complete (typed: string) =
+            let line = $"regatta kv get {typed}"
+            let output = Workspace.wait (outputOf (Run.withSetup shell.Setup [ $"[suggest:{line.Length}]"; line ]))
+            List.ofArray (output.Split('\n', StringSplitOptions.RemoveEmptyEntries))
+
+        Expect.equal (complete "exact/") (numbered "exact" 1000) "no key is left out"
+        Expect.equal (complete "near/") (numbered "near" 1001) "the last key shortens the common prefix"
+        Expect.equal (complete "far/") (numbered "far" 1001 @ [ "far/2" ]) "it shrinks in two steps"
+        Expect.isEmpty (complete "hidden/") "the common prefix is unknown")
+
+let all = testList "editing keys" [ conditions; conditionalDelete; stagedDelete; editing; reverting; listing; commonPrefix ]
