@@ -34,7 +34,7 @@ internal sealed class ImportDiffPlan : IDisposable
     /// <summary>The number of keys with a lease. They belong to running programs, so the plan neither writes nor deletes them.</summary>
     public long SkippedLeasedKeyCount { get; private set; }
 
-    /// <summary>The table's size, as its quota counts it.</summary>
+    /// <summary>The size of the compared keys, as a quota counts it.</summary>
     public long StoredBytes { get; private set; }
 
     /// <summary>The most that the puts add to <see cref="StoredBytes"/> at any point, if they are written in order.</summary>

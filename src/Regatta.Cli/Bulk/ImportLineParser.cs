@@ -1,6 +1,8 @@
 using System.Buffers;
 using System.Buffers.Text;
 using System.Text.Json;
+using System.Text.Unicode;
+using Google.Protobuf;
 using Regatta.Cli.Output;
 using Regatta.Protocol;
 
@@ -10,17 +12,19 @@ namespace Regatta.Cli.Bulk;
 /// Parses one input line of <c>import</c>: a JSON object with a key ("key" or "key_b64") and a value ("value" or "value_b64"). Ignores the
 /// revision fields that <c>kv get -o jsonl</c> prints, and rejects any other field to catch typos. Reuses its buffer for each line.
 /// </summary>
-internal sealed class ImportLineParser
+/// <param name="keyPrefix">Is put before each key. Can be empty.</param>
+internal sealed class ImportLineParser(ByteString keyPrefix)
 {
     private const string SyntaxHint = "a record is an object with key (or key_b64) and value (or value_b64)";
 
+    private readonly ArrayBufferWriter<byte> _fullKey = new();
     private byte[] _decodeBuffer = [];
     private int _usedBytes;
     private Range? _keyBufferRange;
     private Range? _valueBufferRange;
 
-    /// <summary>The key of the last valid line. The next line overwrites it.</summary>
-    public ReadOnlyMemory<byte> Key => _decodeBuffer.AsMemory(_keyBufferRange.GetValueOrDefault());
+    /// <summary>The key of the last valid line, with the prefix. The next line overwrites it.</summary>
+    public ReadOnlyMemory<byte> Key => _fullKey.WrittenMemory;
 
     /// <summary>The value of the last valid line. The next line overwrites it.</summary>
     public ReadOnlyMemory<byte> Value => _decodeBuffer.AsMemory(_valueBufferRange.GetValueOrDefault());
@@ -30,40 +34,55 @@ internal sealed class ImportLineParser
         (_keyBufferRange, _valueBufferRange, _usedBytes) = (null, null, 0);
         if (_decodeBuffer.Length < line.Length)
             _decodeBuffer = new byte[line.Length + line.Length / 4];
-        string? error;
         try
         {
-            Utf8JsonReader reader = new(line);
-            error = ReadObject(ref reader);
+            return ReadObject(line) ?? CompleteRecord();
         }
         catch (JsonException e)
         {
-            error = $"this is not JSON: {JsonErrorFormatter.GetReason(e)} at column {e.BytePositionInLine + 1}";
+            return $"this is not JSON: {JsonErrorFormatter.GetReason(e)} at column {e.BytePositionInLine + 1}";
         }
-        return error ?? (_keyBufferRange is null || _valueBufferRange is null
-            ? $"{(_keyBufferRange is null ? "key" : "value")} is missing; {SyntaxHint}"
-            : null);
     }
 
-    private string? ReadObject(ref Utf8JsonReader reader)
+    private string? ReadObject(ReadOnlySpan<byte> line)
     {
+        Utf8JsonReader reader = new(line);
         if (!reader.Read() || reader.TokenType != JsonTokenType.StartObject)
             return SyntaxHint;
         string? error = null;
         while (error is null && reader.Read() && reader.TokenType == JsonTokenType.PropertyName)
-            error = ReadField(ref reader);
+            error = ReadField(ref reader, line);
         // Read on to check that nothing follows the JSON object.
         while (error is null && reader.Read())
             error = SyntaxHint;
         return error;
     }
 
-    private string? ReadField(ref Utf8JsonReader reader)
+    private string? CompleteRecord()
+    {
+        if (_keyBufferRange is null)
+            return $"key is missing; {SyntaxHint}";
+        if (_valueBufferRange is null)
+            return $"value is missing; {SyntaxHint}";
+        ReadOnlySpan<byte> key = _decodeBuffer.AsSpan(_keyBufferRange.Value);
+        if (!keyPrefix.IsEmpty && key.IsEmpty)
+            return "the key is empty";
+        // `export --prefix` writes whole keys. If they got the prefix twice, --prune would delete every key that was exported.
+        if (!keyPrefix.IsEmpty && key.StartsWith(keyPrefix.Span))
+            return $"the key already begins with {ByteEscaping.Escape(keyPrefix.Span)}, and --prefix would add that again; "
+                + "remove it from the keys, or import without --prefix and --prune";
+        _fullKey.ResetWrittenCount();
+        _fullKey.Write(keyPrefix.Span);
+        _fullKey.Write(key);
+        return null;
+    }
+
+    private string? ReadField(ref Utf8JsonReader reader, ReadOnlySpan<byte> line)
     {
         if (reader.ValueTextEquals("key"u8))
-            return ReadText(ref reader, "key", ref _keyBufferRange);
+            return ReadKey(ref reader);
         if (reader.ValueTextEquals("value"u8))
-            return ReadText(ref reader, "value", ref _valueBufferRange);
+            return ReadValue(ref reader, line);
         if (reader.ValueTextEquals("key_b64"u8))
             return ReadBase64(ref reader, "key", ref _keyBufferRange);
         if (reader.ValueTextEquals("value_b64"u8))
@@ -73,10 +92,36 @@ internal sealed class ImportLineParser
         return $"{ByteEscaping.EscapeAndTruncate(reader.ValueSpan, 40)} is not a field of a record; {SyntaxHint}";
     }
 
-    private string? ReadText(ref Utf8JsonReader reader, string field, ref Range? target)
+    private string? ReadKey(ref Utf8JsonReader reader)
     {
-        if (!reader.Read() || reader.TokenType != JsonTokenType.String)
-            return $"{field} is not a string; {SyntaxHint}";
+        reader.Read();
+        return reader.TokenType == JsonTokenType.String
+            ? CopyText(ref reader, "key", ref _keyBufferRange)
+            : $"key is not a string; {SyntaxHint}";
+    }
+
+    /// <summary>A string stands for its content. Any other JSON is stored exactly as the line has it, so no number is rounded.</summary>
+    private string? ReadValue(ref Utf8JsonReader reader, ReadOnlySpan<byte> line)
+    {
+        reader.Read();
+        if (reader.TokenType == JsonTokenType.String)
+            return CopyText(ref reader, "value", ref _valueBufferRange);
+        if (reader.TokenType == JsonTokenType.Null)
+            return "value is null; remove the record, or write \"\" for an empty value";
+        if (_valueBufferRange is not null)
+            return "value is given twice";
+        int start = (int)reader.TokenStartIndex;
+        reader.Skip();
+        ReadOnlySpan<byte> json = line[start..(int)reader.BytesConsumed];
+        if (!Utf8.IsValid(json))
+            return "value is not UTF-8; give its bytes as value_b64";
+        json.CopyTo(_decodeBuffer.AsSpan(_usedBytes));
+        _valueBufferRange = ClaimBufferRange(json.Length);
+        return null;
+    }
+
+    private string? CopyText(ref Utf8JsonReader reader, string field, ref Range? target)
+    {
         if (target is not null)
             return $"{field} is given twice";
         if (!TryUnescape(ref reader, out int length))

@@ -10,7 +10,8 @@ namespace Regatta.Cli.Bulk;
 /// <see cref="LinesRead"/> are safe to read from any thread.
 /// </summary>
 /// <param name="fromLine">The first line to parse, counted from 1; earlier lines are skipped.</param>
-internal sealed class ImportRecordReader(Stream input, long fromLine, bool skipMalformed)
+/// <param name="keyPrefix">Is put before each key. Can be empty.</param>
+internal sealed class ImportRecordReader(Stream input, ByteString keyPrefix, long fromLine, bool skipMalformed)
 {
     // Limits the line length, so that a file without line breaks cannot exhaust memory. The largest value still fits easily, even with
     // every byte escaped as \u00NN.
@@ -41,7 +42,7 @@ internal sealed class ImportRecordReader(Stream input, long fromLine, bool skipM
 
     public long MalformedCount { get; private set; }
 
-    public ImportLineParser Current { get; } = new();
+    public ImportLineParser Current { get; } = new(keyPrefix);
 
     private bool IsStoppedByMalformedLine => MalformedCount > 0 && !skipMalformed;
 

@@ -14,7 +14,7 @@ open Regatta.Protocol.Mvcc
 open Regatta.Testing
 
 let private parse (line: byte array) =
-    let record = ImportLineParser()
+    let record = ImportLineParser ByteString.Empty
 
     match record.ParseOrGetError(ReadOnlySpan line) with
     | null -> Ok(record.Key.ToArray(), record.Value.ToArray())
@@ -59,13 +59,25 @@ let private lines =
                   (Ok(Bytes.ofText "A\u00e9\U0001F600", [||]))
                   "escapes")
 
+          testCase "whose value is JSON other than a string keeps that text exactly, unless it is not UTF-8" (fun () ->
+              for json in [ """{ "price" : 9007199254740993, "key":["\u00e9 é}", null] }"""; "{}"; "[1,[2]]"; "1.50"; "true" ] do
+                  for line in [ $$"""{"key":"a","value":{{json}}}"""; $$"""{"value": {{json}} ,"key":"a"}""" ] do
+                      Expect.equal (parse (Bytes.ofText line)) (Ok(Bytes.ofText "a", Bytes.ofText json)) line
+
+              let binary = Array.concat [ "{\"key\":\"a\",\"value\":[\""B; [| 0xFFuy |]; "\"]}"B ]
+              Expect.equal (parse binary) (Error "value is not UTF-8; give its bytes as value_b64") "binary")
+
           testCase "that is invalid is refused with the reason" (fun () ->
               expectError "value is missing" """{"key":"a"}"""
               expectError "key is missing" """{"value":"a"}"""
               expectError "key is given twice" """{"key":"a","key":"b","value":""}"""
               expectError "key is given twice" """{"key":"a","key_b64":"Yg==","value":""}"""
               expectError "vlaue is not a field" """{"key":"a","vlaue":"b"}"""
-              expectError "value is not a string" """{"key":"a","value":1}"""
+              expectError "key is not a string" """{"key":1,"value":"a"}"""
+              expectError "value is null" """{"key":"a","value":null}"""
+              expectError "value is given twice" """{"key":"a","value":"b","value":{}}"""
+              expectError "not JSON" """{"key":"a","value":{"b":}}"""
+              expectError "not JSON" """{"key":"a","value":[1"""
               expectError "key_b64 is not" """{"key_b64":"?","value":""}"""
               expectError "key_b64 is not" """{"key_b64":7,"value":""}"""
               expectError "half a surrogate" """{"key":"\ud800","value":""}"""
@@ -116,7 +128,7 @@ let private files =
                   let text = String.concat "\n" [ "\uFEFF" + record "a"; ""; record "b" + "\r"; "  "; record "c" ]
 
                   for piece in [ 1; 7; 1000 ] do
-                      let reader = ImportRecordReader(new ShortReadStream(Bytes.ofText text, piece), 1L, false)
+                      let reader = ImportRecordReader(new ShortReadStream(Bytes.ofText text, piece), ByteString.Empty, 1L, false)
                       let! parsedRecords = readAll reader
                       Expect.equal parsedRecords [ 1L, "a", "v"; 3L, "b", "v"; 5L, "c", "v" ] $"in pieces of {piece}"
                       Expect.equal reader.BytesRead (int64 (Bytes.ofText text).Length) "all bytes count as read"
@@ -125,7 +137,12 @@ let private files =
           testCaseTask "ends at the first line that is not a record, and reports it" (fun () ->
               task {
                   let reader =
-                      ImportRecordReader(new MemoryStream(Bytes.ofText (String.concat "\n" [ record "a"; "x"; record "b" ])), 1L, false)
+                      ImportRecordReader(
+                          new MemoryStream(Bytes.ofText (String.concat "\n" [ record "a"; "x"; record "b" ])),
+                          ByteString.Empty,
+                          1L,
+                          false
+                      )
 
                   let! parsedRecords = readAll reader
                   Expect.equal parsedRecords [ 1L, "a", "v" ] "what comes before"
@@ -137,6 +154,7 @@ let private files =
                   let reader =
                       ImportRecordReader(
                           new MemoryStream(Bytes.ofText (String.concat "\n" [ "x"; record "a"; "y"; record "b" ])),
+                          ByteString.Empty,
                           1L,
                           true
                       )
@@ -151,6 +169,7 @@ let private files =
                   let reader =
                       ImportRecordReader(
                           new MemoryStream(Bytes.ofText (String.concat "\n" [ "not read"; record "a"; record "b" ])),
+                          ByteString.Empty,
                           2L,
                           false
                       )
@@ -161,7 +180,14 @@ let private files =
 
 let private sort directory maxBytes (lines: byte array seq) =
     let input = new MemoryStream(lines |> Seq.collect (fun line -> [ line; [| 10uy |] ]) |> Array.concat)
-    SortedImportRecords.ReadAndSortAsync(ImportRecordReader(input, 1L, false), "feed", directory, maxBytes, CancellationToken.None)
+
+    SortedImportRecords.ReadAndSortAsync(
+        ImportRecordReader(input, ByteString.Empty, 1L, false),
+        "feed",
+        directory,
+        maxBytes,
+        CancellationToken.None
+    )
 
 let private expectSorted maxBytes (pairs: (byte array * byte array) list) =
     task {

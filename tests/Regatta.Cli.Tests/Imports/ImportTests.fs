@@ -28,7 +28,7 @@ let private prune = "import ~/feed --prune"
 let private expectCounts (shell: Shell) options (expected: string) =
     Expect.equal (shell.Output(ExitCode.Ok, prune + options).Trim().Replace("\n", ", ")) expected "the counts"
 
-/// Gives alice the rights, and returns the option with her token.
+/// Gives alice the rights, and returns the options with root's token and with hers.
 let private grantAlice (shell: Shell) (grants: string list) =
     let token (name: string) (options: string) = "--token " + shell.Output(ExitCode.Ok, $"access token create {name}{options}").Trim()
     let root = token "root" ""
@@ -36,7 +36,7 @@ let private grantAlice (shell: Shell) (grants: string list) =
     for grant in "root * admin" :: List.map ((+) "alice default ") grants do
         shell.Do $"access grant {grant} {root}"
 
-    token "alice" $" {root}"
+    root, token "alice" $" {root}"
 
 let private batches =
     [ twoSites "shares revisions between records, but writes each record of a key in order" (fun leader follower _ ->
@@ -70,7 +70,7 @@ let private batches =
           shell.ExpectFailure(ExitCode.Failed, "import ~/feed --retry-for 1ms --continue", "write rate limit"))
 
       oneSite "skips only the records that the caller may not write, and --prune must read all keys" (fun shell ->
-          let token = grantAlice shell [ "read,write --prefix k" ]
+          let _, token = grantAlice shell [ "read,write --prefix k" ]
           writeFeed shell (numberedPairs 1 5 "v" @ [ "other", "v" ] @ numberedPairs 6 9 "v")
           shell.ExpectFailure(ExitCode.Failed, $"{prune} --yes {token}", "read these keys")
           let result = shell.Run $"import ~/feed --continue {token}"
@@ -169,4 +169,46 @@ let private pruning =
               Expect.stringContains errors "was recreated, restored or recovered" "the error"
               Expect.equal (code, leader.Output(ExitCode.Ok, $"export -t {table}")) (ExitCode.Failed, "") "the code and the table") ]
 
-let tests = testList "regatta import" [ yield! batches; testList "--prune" pruning ]
+let private prefixes =
+    [ oneSite "goes before each key, and the export of JSON values imports as the same bytes" (fun shell ->
+          shell.Write [ "feed", """{"key":"tea","value":{"price": 1.50}}""" + "\n" + """{"key_b64":"/w==","value":"b"}""" ]
+          List.iter shell.Do [ "import ~/feed --prefix shop/"; "export ~/dump"; "table create copy"; "import ~/dump -t copy" ]
+          Expect.equal shell.Keys """shop/tea={"price": 1.50} shop/\xff=b""" "the table"
+          shell.Do "diff --to-table copy")
+
+      oneSite "limits what --prune compares, counts and deletes, and needs rights only under the prefix" (fun shell ->
+          load shell (numberedPairs 1 100 "v" @ [ for key in "shop shop/a shop/b shop/c shop0 shopping/a".Split ' ' -> key, "old" ])
+          let root, alice = grantAlice shell [ "read,write --prefix shop/" ]
+          writeFeed shell [ "a", "old"; "b", "new"; "d", "new" ]
+          let options = $" --prefix shop/ {alice}"
+          shell.ExpectFailure(ExitCode.Failed, $"{prune}{options} --yes", "would delete 1 of 3 keys in shop/ in table default")
+          let plan = shell.Output(ExitCode.Ok, $"{prune}{options} --dry-run --max-delete-percent 34")
+          Expect.stringContains plan "shop/ in table default: 1 to create, 1 to update, 1 to delete, 1 unchanged" "the plan"
+          expectCounts shell $"{options} --yes --max-delete-percent 34" "created 1, updated 1, deleted 1, unchanged 1, skipped 0"
+          let shop = [ "shop", "old"; "shop/a", "old"; "shop/b", "new"; "shop/d", "new"; "shop0", "old"; "shopping/a", "old" ]
+          Expect.equal (shell.Output(ExitCode.Ok, $"export {root}")) (lines (numberedPairs 1 100 "v" @ shop)) "the table")
+
+      oneSite "is refused without a slash, with --replace, and for keys that are empty or already have it" (fun shell ->
+          let before = [ "other", "v"; "shop/a", "v" ]
+          load shell before
+          let force = "--yes --max-delete-percent 100"
+          shell.ExpectFailure(ExitCode.Usage, $"{prune} --prefix shop {force}", "must end with a slash")
+          shell.ExpectFailure(ExitCode.Usage, $"{prune} --prefix  {force}", "--prefix is empty")
+          shell.ExpectFailure(ExitCode.Usage, $"import ~/feed --replace --prefix shop/ {force}", "outside the prefix")
+          shell.Do "export ~/feed --prefix shop/"
+
+          for line in [ "import ~/feed --prefix shop/"; $"{prune} --prefix shop/ {force}" ] do
+              shell.ExpectFailure(ExitCode.Failed, line, "line 1: the key already begins with shop/")
+
+          writeFeed shell [ "", "v" ]
+          shell.ExpectFailure(ExitCode.Failed, "import ~/feed --prefix shop/", "line 1: the key is empty")
+          expectTable shell before)
+
+      oneSite "does not hide the other keys from the quota check of --prune" (fun shell ->
+          let large = String.replicate 40_000 "x"
+          load shell [ "other", large ]
+          shell.Do "limit set table-size default 64KiB"
+          writeFeed shell [ "a", large ]
+          shell.ExpectFailure(ExitCode.Failed, $"{prune} --prefix shop/ --yes", "the import does not fit")) ]
+
+let tests = testList "regatta import" [ yield! batches; testList "--prune" pruning; testList "--prefix" prefixes ]

@@ -1,5 +1,6 @@
 using System.CommandLine;
 using Regatta.Cli.Bulk;
+using Regatta.Cli.Files;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Client;
@@ -8,8 +9,9 @@ namespace Regatta.Cli.Commands.Files;
 
 internal sealed class ImportCommand
 {
-    private readonly Positional<string> _fileArgument = new(
-        "FILE", "JSON lines of the form {\"key\": ..., \"value\": ...}; use key_b64 and value_b64 for base64. - is standard input.");
+    private readonly Positional<string> _fileArgument = new("FILE",
+        "JSON lines of the form {\"key\": ..., \"value\": ...}. A value is a string, or other JSON such as an object. "
+            + "Use key_b64 and value_b64 for base64. - is standard input.");
     private readonly ValueOption<int> _concurrencyOption = new("--concurrency", "N",
         "Maximum number of concurrent batches, from 1 to 1000. At most 4 MiB are in flight.", defaultValue: 64);
     private readonly Flag _continueOnErrorFlag =
@@ -37,20 +39,27 @@ internal sealed class ImportCommand
                 + "Records with the same key are written in order.")
         {
             _fileArgument, _concurrencyOption, _continueOnErrorFlag, _fromLineOption, _retryForOption, _replaceFlag, _pruneFlag,
-            _maxDeletePercentOption, common.WriteMessageOption, common.Table,
+            _maxDeletePercentOption, common.WriteMessageOption,
         };
         ConfirmationPrompt confirmation = new(command);
-        return common.SetAction(common.WithClientOptions(command), async (run, token) =>
+        KeyPrefixOptions prefixOptions = new(command, common,
+            "Put this prefix before each key of the file. It must end with a slash. --prune then changes only the keys under it.");
+        return common.SetAction(command, async (run, token) =>
         {
             Flag[] selectedModes = [.. new[] { _replaceFlag, _pruneFlag }.Where(mode => run.Get(mode))];
             if (FindUsageError(run, selectedModes, confirmation) is { } error)
                 throw CommandException.UsageError(error);
+            KeyFolder folder = prefixOptions.GetFolder(run);
+            if (run.Get(_replaceFlag) && !folder.Prefix.IsEmpty)
+                throw CommandException.UsageError(
+                    "--replace cannot be used with --prefix, because it would also delete all keys outside the prefix",
+                    "use --prune to change only the keys under the prefix");
             string path = run.Get(_fileArgument);
             string source = path == "-" ? "standard input" : path;
             await using Stream input = path == "-" ? run.Context.Input : FileArgumentReader.OpenRead(path);
             if (selectedModes is [])
-                return await ImportWithPutsAsync(run, input, source, token);
-            WholeTableImport import = new(run, input, source, confirmation, run.Get(_maxDeletePercentOption));
+                return await ImportWithPutsAsync(run, folder, input, source, token);
+            WholeTableImport import = new(run, folder, input, source, confirmation, run.Get(_maxDeletePercentOption));
             await (run.Get(_replaceFlag)
                 ? ImportWithReplace.RunAsync(import, token)
                 : ImportWithPrune.RunAsync(import, run.Get(_concurrencyOption), GetRetryTimeout(run), token));
@@ -74,9 +83,10 @@ internal sealed class ImportCommand
 
     private TimeSpan GetRetryTimeout(CommandInvocation run) => DurationArgument.Parse(run.Get(_retryForOption), _retryForOption.Name);
 
-    private async Task<int> ImportWithPutsAsync(CommandInvocation run, Stream input, string source, CancellationToken token)
+    private async Task<int> ImportWithPutsAsync(
+        CommandInvocation run, KeyFolder folder, Stream input, string source, CancellationToken token)
     {
-        ImportRecordReader reader = new(input, run.Get(_fromLineOption), run.Get(_continueOnErrorFlag));
+        ImportRecordReader reader = new(input, folder.Prefix, run.Get(_fromLineOption), run.Get(_continueOnErrorFlag));
         (PutPipelineResult result, int unknownOutcomeCount) = await WriteAsync(run, reader, input.CanSeek ? input.Length : null, token);
         if (!result.Cancelled && run.Get(_fromLineOption) > Math.Max(reader.LinesRead, 1))
             throw CommandException.UsageError($"--from-line is too high: the input ends at line {reader.LinesRead}; nothing was written");

@@ -14,7 +14,8 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Cli.Commands.Files;
 
 /// <summary>
-/// <c>regatta import --prune</c>: makes a table equal to the input, and writes only the differences. See docs/design/decisions/0088.
+/// <c>regatta import --prune</c>: makes a table, or its keys under a prefix, equal to the input. Writes only the differences. See
+/// docs/design/decisions/0088.
 /// </summary>
 internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient client, BulkWritePolicy policy)
 {
@@ -75,24 +76,30 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
     /// <summary>A node sees one batch at a time, so it would refuse only when the table is half imported and full.</summary>
     private async Task ThrowIfOverQuotaAsync(ImportDiffPlan plan, CancellationToken token)
     {
-        long bytes = plan.StoredBytes + plan.PeakGrowthBytes;
-        if (plan.PeakGrowthBytes > 0 && await FindQuotaAsync(token) is { } maxBytes && bytes > maxBytes)
+        SizeQuota? quota = plan.PeakGrowthBytes > 0 ? await FindQuotaAsync(token) : null;
+        if (quota is null)
+            return;
+        // The plan has not seen the keys outside a prefix. UsedBytes includes them, but is 0 if the node has not measured the table.
+        long storedBytes = import.Folder.Prefix.IsEmpty ? plan.StoredBytes : Math.Max(plan.StoredBytes, quota.UsedBytes);
+        long bytes = storedBytes + plan.PeakGrowthBytes;
+        if (bytes > quota.MaxBytes)
         {
             throw new CommandException(
                 ExitCode.Failed,
-                $"the import does not fit into the quota of table '{_invocation.Table}' ({maxBytes} bytes): "
+                $"the import does not fit into the quota of table '{_invocation.Table}' ({quota.MaxBytes} bytes): "
                     + $"it needs {bytes} bytes, because keys are written in order, and deleted last",
-                $"use --replace, or raise the quota with `regatta limit set table-size {_invocation.Table} SIZE`");
+                (import.Folder.Prefix.IsEmpty ? "use --replace, or " : "")
+                    + $"raise the quota with `regatta limit set table-size {_invocation.Table} SIZE`");
         }
     }
 
-    private async Task<long?> FindQuotaAsync(CancellationToken token)
+    private async Task<SizeQuota?> FindQuotaAsync(CancellationToken token)
     {
         try
         {
             IEnumerable<SizeQuota> quotas = [];
             await RetryAsync(async () => quotas = (await client.Quotas.ListAsync(token)).Sizes, token);
-            return quotas.FirstOrDefault(quota => quota.Table == _invocation.Table)?.MaxBytes;
+            return quotas.FirstOrDefault(quota => quota.Table == _invocation.Table);
         }
         catch (RegattaException e) when (e.Kind == FailureKind.Refused)
         {
@@ -108,8 +115,11 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
 
     private Task RetryAsync(Func<Task> read, CancellationToken token) => policy.RetryAsync(read, _ => !token.IsCancellationRequested);
 
-    private RangeRequest CreateRangeRequest(ByteString? startKey) =>
-        new() { Table = _invocation.TableNameUtf8, Key = startKey ?? KeySelection.All.Key, RangeEnd = KeySelection.All.RangeEnd };
+    private RangeRequest CreateRangeRequest(ByteString? startKey)
+    {
+        KeySelection keys = import.Folder.KeyRange;
+        return new() { Table = _invocation.TableNameUtf8, Key = startKey ?? keys.Key, RangeEnd = keys.RangeEnd };
+    }
 
     /// <summary>
     /// Advances the session to the leader site's revision. A local read is then up to date, and the table need not cross between sites.
@@ -155,7 +165,7 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
         bool hasChanges = plan.Puts.Count + plan.Deletes.Count > 0;
         string counts =
             $"{plan.CreateCount} to create, {plan.UpdateCount} to update, {plan.Deletes.Count} to delete, {plan.UnchangedCount} unchanged";
-        List<string> lines = [$"table {_invocation.Table}: {(hasChanges ? counts : "no changes")}"];
+        List<string> lines = [$"{import.Folder}: {(hasChanges ? counts : "no changes")}"];
         if (plan.SkippedLeasedKeyCount > 0)
             lines.Add($"ignoring {AffectedKeyCount.Format(plan.SkippedLeasedKeyCount)} with a lease");
         if (hasChanges)
@@ -172,7 +182,9 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
     {
         if (line == 0)
             return;
-        Compare compare = new() { Key = ByteString.CopyFrom(new byte[keyBytes]), Value = ByteString.CopyFrom(new byte[valueBytes]) };
+        // The caller's rights may cover only the prefix.
+        ByteString key = import.Folder.FullKey(ByteString.CopyFrom(new byte[Math.Max(0, keyBytes - import.Folder.Prefix.Length)]));
+        Compare compare = new() { Key = key, Value = ByteString.CopyFrom(new byte[valueBytes]) };
         TxnRequest probe = new() { Table = _invocation.TableNameUtf8, Consistency = Consistency.Global, Compare = { compare } };
         try
         {

@@ -8,21 +8,31 @@ namespace Regatta.Cli.Commands.Files;
 
 internal sealed class KeyPrefixOptions
 {
-    private readonly ValueOption<string?> _prefixOption = new(
-        "--prefix", "PREFIX", "Select the keys that begin with this prefix. If keys stand for files, it must end with a slash.");
+    private readonly ValueOption<string?> _prefixOption;
 
+    /// <summary>For a command whose first argument can be a directory.</summary>
     public KeyPrefixOptions(Command command, CommonCliOptions common)
+        : this(command, common, "Select the keys that begin with this prefix. If keys stand for files, it must end with a slash.")
     {
+        // Otherwise, an unset shell variable would select the working directory.
+        command.Validators.Add(result =>
+        {
+            if (result.GetResult(command.Arguments[0])?.Tokens is [{ Value: "" }])
+                result.AddError("the path is empty");
+        });
+    }
+
+    public KeyPrefixOptions(Command command, CommonCliOptions common, string description)
+    {
+        _prefixOption = new("--prefix", "PREFIX", description);
         command.Add(_prefixOption);
         command.Add(common.Table);
         common.WithClientOptions(command);
-        // Reject an empty prefix or path. Otherwise, an unset shell variable would select the whole table or the working directory.
+        // Otherwise, an unset shell variable would select the whole table.
         command.Validators.Add(result =>
         {
             if (result.GetResult(_prefixOption)?.Tokens is [{ Value: "" }])
                 result.AddError("--prefix is empty; omit it to use the whole table");
-            if (result.GetResult(command.Arguments[0])?.Tokens is [{ Value: "" }])
-                result.AddError("the path is empty");
         });
     }
 

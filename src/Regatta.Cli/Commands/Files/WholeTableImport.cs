@@ -1,13 +1,15 @@
 using Regatta.Cli.Bulk;
+using Regatta.Cli.Files;
 using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Commands.Files;
 
-/// <summary>What <c>import --prune</c> and <c>import --replace</c> share. Both treat the input as the table's whole content.</summary>
+/// <summary>What <c>import --prune</c> and <c>import --replace</c> share. Both treat the input as the whole content.</summary>
+/// <param name="Folder">The keys that the input stands for: the whole table, or with <c>--prune</c> those under a prefix.</param>
 /// <param name="InputName">The input's name, for messages.</param>
-/// <param name="MaxDeletePercent">The share of the table's keys that the import may remove.</param>
+/// <param name="MaxDeletePercent">The share of those keys that the import may remove.</param>
 internal sealed record WholeTableImport(
-    CommandInvocation Invocation, Stream Input, string InputName, ConfirmationPrompt Confirmation, int MaxDeletePercent)
+    CommandInvocation Invocation, KeyFolder Folder, Stream Input, string InputName, ConfirmationPrompt Confirmation, int MaxDeletePercent)
 {
     public const string MaxDeleteOptionName = "--max-delete-percent";
 
@@ -25,7 +27,7 @@ internal sealed record WholeTableImport(
                 $"cannot prune or replace table {Invocation.Table}, because it uses staged releases; nothing was changed",
                 "use `regatta apply --prune --release`, or a plain import into the draft");
         }
-        ImportRecordReader reader = new(Input, fromLine: 1, skipMalformed: false);
+        ImportRecordReader reader = new(Input, Folder.Prefix, fromLine: 1, skipMalformed: false);
         return await ProgressDisplay.RunAsync(
             Invocation.Context,
             Input.CanSeek ? Input.Length : null,
@@ -41,7 +43,7 @@ internal sealed record WholeTableImport(
         {
             throw new CommandException(
                 ExitCode.Failed,
-                $"the import would delete {deleteCount} of {AffectedKeyCount.Format(keyCount)} in table {Invocation.Table}, "
+                $"the import would delete {deleteCount} of {AffectedKeyCount.Format(keyCount)} in {Folder}, "
                     + $"which is more than {MaxDeletePercent} %; nothing was changed",
                 $"check that {InputName} is complete; if it is, add {MaxDeleteOptionName} {(deleteCount * 100 + keyCount - 1) / keyCount}");
         }
