@@ -7,27 +7,52 @@ import { count } from './text.js'
 
 /** @typedef {{ view: 'folder' | 'key', path: Bytes }} Entry */
 
+/**
+ * @typedef {object} Cursor A place in a scan of the keys with a prefix.
+ * @property {Bytes} prefix
+ * @property {Bytes} from
+ * @property {(key: Bytes) => boolean} [matches] Set for a search, which also lists the keys in subfolders.
+ * @property {Cursor} [rest] The scan that follows this one.
+ */
+
 const pageSize = 200
 const maxRequests = 50
 
 /**
- * Reads one page of entries. It skips over the content of subfolders, so their size does not matter.
- * @param {TableClient} table
+ * A search first reads the keys that begin with the text, which is quick in a table of any size. Then it scans the folder for keys that
+ * contain the text. The text may be a whole key, or start after the folder's path.
  * @param {Bytes} folder
- * @param {string} query
- * @param {Bytes} from
- * @param {AbortSignal} signal
- * @returns {Promise<{ entries: Entry[], next?: Bytes }>} The entries, and the key at which the next page starts, if there is one.
+ * @param {string} text
+ * @returns {Cursor}
  */
-async function scan(table, folder, query, from, signal) {
+function firstCursor(folder, text) {
+  if (!text) return { prefix: folder, from: folder }
+  const typed = encode(text)
+  const prefix = typed.startsWith(folder) ? typed : folder + typed
+  const query = text.toLowerCase()
+  /** @param {Bytes} key */
+  const matchesElsewhere = key => !key.startsWith(prefix) && printable(key).toLowerCase().includes(query)
+  return { prefix, from: prefix, matches: () => true, rest: { prefix: folder, from: folder, matches: matchesElsewhere } }
+}
+
+/**
+ * Reads one page of entries. A folder's list skips over the content of subfolders, so their size does not matter.
+ * @param {TableClient} table
+ * @param {Cursor} cursor
+ * @param {AbortSignal} signal
+ * @returns {Promise<{ entries: Entry[], next?: Cursor }>} The entries, and where the next page starts, if there is one.
+ */
+async function scan(table, cursor, signal) {
+  const { prefix, matches } = cursor
+  let { from } = cursor
   /** @type {Entry[]} */ const entries = []
   for (let request = 0; request < maxRequests; request++) {
-    const { keys, more } = await table.keys(folder, from, query ? 2000 : pageSize, signal)
+    const { keys, more } = await table.keys(prefix, from, matches ? 2000 : pageSize, signal)
     for (const key of keys) {
       if (key < from) continue
-      if (entries.length === pageSize) return { entries, next: key }
-      const subfolder = query ? '' : key.slice(0, key.indexOf('/', folder.length) + 1)
-      if (printable(key).toLowerCase().includes(query)) entries.push({ view: subfolder ? 'folder' : 'key', path: subfolder || key })
+      if (entries.length === pageSize) return { entries, next: { ...cursor, from: key } }
+      const subfolder = matches ? '' : key.slice(0, key.indexOf('/', prefix.length) + 1)
+      if (!matches || matches(key)) entries.push({ view: subfolder ? 'folder' : 'key', path: subfolder || key })
       // Not key + '\0', which may exceed the limit on the length of keys.
       from = subfolder ? prefixEnd(subfolder) : key
     }
@@ -35,7 +60,13 @@ async function scan(table, folder, query, from, signal) {
     // The next request returns this key again.
     if (entries.at(-1)?.path === from) entries.pop()
   }
-  return { entries, next: from }
+  return { entries, next: { ...cursor, from } }
+}
+
+/** @param {number} found @param {Cursor} cursor @param {boolean} hasMore */
+function summarize(found, { matches }, hasMore) {
+  if (matches && hasMore && !found) return 'No key begins with this text. Load more to keep looking for it inside names.'
+  return (matches ? count(found, 'match', 'matches') : count(found, 'item')) + (hasMore ? ' so far' : '')
 }
 
 /** @param {TableClient} table */
@@ -47,7 +78,7 @@ export function listing(table) {
   /** @type {Entry[]} */ let entries = []
   /** @type {Bytes} */ let folder
   /** @type {Bytes} */ let selected
-  /** @type {Bytes} */ let next
+  /** @type {Cursor} */ let next
   /** @type {AbortController} */ let loading
   /** @type {Int64 | 0} */ let revision
   let isFirstPage = true
@@ -69,21 +100,42 @@ export function listing(table) {
     more.hidden = next === undefined
   }
 
-  /** @param {Bytes} [from] */
-  async function load(from) {
+  /** @param {Cursor} [cursor] */
+  async function load(cursor) {
     loading?.abort()
     const { signal } = loading = new AbortController()
-    const query = search.input.value.toLowerCase()
-    isFirstPage = from === undefined
+    isFirstPage = cursor === undefined
+    if (search.input.value) setText(summary, 'Searching…')
+    if (cursor) return read(cursor, entries, signal)
+    // The button would continue the previous search.
+    if (search.input.value) more.hidden = true
+    return read(firstCursor(folder, search.input.value), [], signal)
+  }
+
+  /**
+   * Shows one more page after the entries `before`. It returns as soon as there is something to show, while a search may go on.
+   * @param {Cursor} cursor
+   * @param {Entry[]} before
+   * @param {AbortSignal} signal
+   * @returns {Promise<void>}
+   */
+  async function read(cursor, before, signal) {
     try {
-      const page = await scan(table, folder, query, from ?? folder, signal)
-      entries = isFirstPage ? page.entries : [...entries, ...page.entries]
+      const page = await scan(table, cursor, signal)
+      const found = [...before, ...page.entries]
+      const rest = page.next ? undefined : cursor.rest
+      if (rest && !found.length) return read(rest, found, signal)
+      entries = found
       next = page.next
-      setText(summary, (query ? count(entries.length, 'match', 'matches') : count(entries.length, 'item')) + (next ? ' so far' : ''))
+      setText(summary, summarize(found.length, cursor, Boolean(next ?? rest)))
+      show()
+      if (rest) read(rest, found, signal)
     } catch (error) {
-      if (!signal.aborted) fail(error)
+      if (signal.aborted) return
+      const hasOnlyPrefixRights = error.code === 'permission_denied' && cursor.matches && before.length > 0
+      if (hasOnlyPrefixRights) setText(summary, `${summarize(before.length, cursor, false)}. You may not search the rest of this folder.`)
+      else fail(error)
     }
-    show()
   }
 
   /** @param {import('./api.js').ApiError} error */
@@ -99,10 +151,11 @@ export function listing(table) {
 
   /** Opens the first match. A path that ends with a slash, or matches nothing, is opened as typed. */
   async function openTyped() {
-    const typed = encode(search.input.value)
-    if (typed.endsWith('/')) return location.assign(linkTo(table.name, 'folder', folder + typed))
+    const typed = search.input.value
+    const { prefix } = firstCursor(folder, typed)
+    if (typed.endsWith('/')) return location.assign(linkTo(table.name, 'folder', prefix))
     await load()
-    if (typed) location.assign(linkTo(table.name, 'key', entries[0]?.path ?? folder + typed))
+    if (typed) location.assign(linkTo(table.name, 'key', entries[0]?.path ?? prefix))
   }
 
   /** @param {KeyboardEvent} event */

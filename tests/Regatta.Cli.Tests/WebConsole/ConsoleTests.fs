@@ -39,7 +39,7 @@ let all =
                       uses [ "releases"; "fleet" ] leader.Rest
                       // Under a sub-path.
                       use nginx = new Proxy.Nginx(follower.Rest)
-                      uses [ "browse"; "edit"; "formats"; "log"; "overview" ] nginx.GuideUrl
+                      uses [ "browse"; "search"; "edit"; "formats"; "log"; "overview" ] nginx.GuideUrl
                       uses [ "releaseDialogs" ] nginx.GuideUrl
                       do! leader.Stop()
 

@@ -50,6 +50,35 @@ const steps = {
     await see('17 bytes')
   },
 
+  /** After the step `browse`. */
+  async search() {
+    const box = page.getByRole('searchbox')
+    await put('menu/x-menu/hot/', '1')
+    await page.goto(`${url}#/tables/default`)
+    await link('menu/').waitFor()
+    await box.fill('menu/hot/')
+    await see(/^3 matches$/)
+    assert.deepEqual(await listed(), ['menu/hot/Tea', 'menu/hot/teapot', 'menu/x-menu/hot/'], 'keys with the prefix come first, and once')
+    await box.fill('many/1')
+    await see('200 matches so far')
+    await click('Load more')
+    await see(/^250 matches$/)
+
+    // As in a huge table, a scan of the whole table or folder does not end.
+    const isScan = ({ key, limit }) => limit > 200 && ['\0', 'menu/'].includes(atob(key))
+    await page.route('**/Range', route => isScan(route.request().postDataJSON()) || route.continue())
+    await box.fill('menu/hot/')
+    await see('2 matches so far')
+    await page.goto(`${url}#/tables/default/folder/menu/`)
+    await link('cake').waitFor()
+    await box.fill('menu/hot/Tea')
+    await see('1 match so far')
+    await box.fill('hot/teap')
+    await box.press('Enter')
+    await see('15 bytes')
+    await page.unrouteAll()
+  },
+
   async edit() {
     await page.goto(`${url}#/tables/default/folder/shop/`)
     await link('New key').click()
@@ -279,7 +308,9 @@ const steps = {
     await page.getByLabel('Token').fill((await api('v1ext.Access/CreateToken', { who: 'alice' })).token)
     await confirm('Continue')
     await see('You may not list this folder')
-    await page.getByRole('searchbox').pressSequentially('ours/\n')
+    await page.getByRole('searchbox').fill('ours/')
+    await see('1 match. You may not search the rest')
+    await page.getByRole('searchbox').press('Enter')
     await link('key').click()
     await append('2')
     await click('Review and save')
