@@ -28,7 +28,8 @@ let private tests =
       ReportLimitTests.tests
       LeaseTimerTests.tests
       QuotaRuleTests.tests
-      RecoveryStepTests.tests ]
+      RecoveryStepTests.tests
+      ReleaseTimelineTests.tests ]
 
 [<EntryPoint>]
 let main argv = TestEntry.run (testList "server" tests) argv

@@ -59,7 +59,7 @@ internal sealed class ReleaseQueries(
             IsApproved = decision.IsApproved,
             Releases = { decision.Releases },
             Hotfixes = { decision.Hotfixes },
-            Log = { decision.Log },
+            Log = { ReleaseTimeline.GetEvents(decision) },
             Webhook = WebhookQueue.GetStatus(decision),
         };
     }

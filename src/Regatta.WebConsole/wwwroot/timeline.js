@@ -27,8 +27,9 @@ const promotionCells = ({ site, isForced }) =>
 /** @param {string} name @param {v1ext.ReleaseEvent} event @param {v1ext.TimelineEvent[]} all */
 function releaseCells(name, { kind = 'PLANNED', release, rollbackTo, ring, author = 'automatic', message }, all) {
   const log = all.filter(event => event.table === name).map(event => event.release)
+  const where = ring ? ` ${kind === 'APPROVED' ? 'for' : 'in'} ring ${ring}` : ''
   const step = tableEventLabels[kind]
-    ?? `${rollbackTo ? 'rollback' : 'release'} ${releaseName({ log }, release)} ${kind.toLowerCase()}${ring ? ` in ring ${ring}` : ''}`
+    ?? `${rollbackTo ? 'rollback' : 'release'} ${releaseName({ log }, release)} ${kind.toLowerCase()}${where}`
   return [badge(releaseColors[kind] ?? 'good', 'Release'),
     twoLines(element('span', {}, element('a', { href: linkToReleases(name) }, name), `: ${step}`),
       [author, message].filter(Boolean).join(' · '))]

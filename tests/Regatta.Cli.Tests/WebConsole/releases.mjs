@@ -115,6 +115,12 @@ export const releaseSteps = {
     await shows('thirty')
     await confirm('Approve')
     await see(`id ${id}) is complete`)
+    await row(/Approved .* world/)
+    assert.equal(await page.getByRole('row', { name: /(Passed|Promoted) .* canary/ }).count(), 1, 'the passes in the log')
+    await link('Timeline').click()
+    await row(/approved for ring world/)
+    assert.equal(await page.getByRole('row', { name: /(passed|promoted) in ring canary/ }).count(), 1, 'the passes in the timeline')
+    await page.goBack()
 
     // The rollback must not abort a release that its dialog has not shown.
     await click('Roll back…')

@@ -44,8 +44,8 @@ internal sealed class ReleaseProgressPoller(CommandInvocation run, TableReleaseC
                 + (outcome == State.Aborted ? "" : "a forced promotion can cause this; ") + $"see `{table.FormatCommand("status")}`");
 
         // The parts of the status that trigger a reprint when they change. Used only with --output.
-        static (long?, ReleaseVerdict?) GetProgressKey(ReleaseStatus? snapshot) =>
-            (snapshot?.Log[^1].Sequence, snapshot?.Judgement?.Verdict);
+        static (long?, string?, ReleaseVerdict?) GetProgressKey(ReleaseStatus? snapshot) =>
+            (snapshot?.Log[^1].Sequence, snapshot?.Ring, snapshot?.Judgement?.Verdict);
 
         async Task ShowAsync()
         {

@@ -1,10 +1,12 @@
 using Regatta.Core.Queries;
+using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.History;
 using Regatta.Server.Options;
+using Regatta.Server.Releases.Steps;
 
 namespace Regatta.Server.Operations.Health;
 
@@ -43,8 +45,12 @@ internal sealed class ClusterEventTimeline(
     private static bool IsReadable(ServedTable table) =>
         table is { Group: { Fault: null, UnavailableReason: null }, IsInitialSyncDone: true };
 
-    private IEnumerable<TimelineEvent> GetReleaseEvents(ServedTable table) => staged.GetDecision(table)?.Log.Reverse()
-        .Select(step => new TimelineEvent { TimeMs = step.TimeMs, Table = table.Name, Release = step }) ?? [];
+    private IEnumerable<TimelineEvent> GetReleaseEvents(ServedTable table)
+    {
+        Decision? decision = staged.GetDecision(table);
+        IEnumerable<ReleaseEvent> steps = decision is null ? [] : ReleaseTimeline.GetEvents(decision);
+        return steps.Reverse().Select(step => new TimelineEvent { TimeMs = step.TimeMs, Table = table.Name, Release = step });
+    }
 
     /// <summary>Scans the catalogue's changelog for new epochs.</summary>
     private async Task<(List<TimelineEvent> Events, bool LacksOlder)> ReadPromotionsAsync(Call call)
