@@ -14,7 +14,7 @@ builder.Configuration.AddRegatta(options =>
 {
     options.Client = ClientOptions.Of(builder.Configuration["site"] ?? "127.0.0.1:8443");
     options.Prefix = "shop/";
-    options.CopyFile = builder.Configuration["copy"] ?? "settings-copy.json";
+    options.SnapshotFile = builder.Configuration["snapshot"] ?? "settings.snapshot";
 });
 WebApplication application = builder.Build();
 application.MapGet("/", (IConfiguration settings) => settings["Greeting"] ?? "no greeting yet");

@@ -15,8 +15,7 @@ using Regatta.Client;
 using Regatta.Client.Hosting;
 
 WebApplicationBuilder builder = WebApplication.CreateBuilder(args);
-builder.Services.AddRegatta(ClientOptions.Of(builder.Configuration.GetConnectionString("regatta") ?? "127.0.0.1:8443"));
-builder.Services.AddHealthChecks().AddRegatta();
+builder.Services.AddRegatta(builder.Configuration.GetSection("ConnectionStrings:regatta")).AddHealthCheck();
 builder.Services.AddOpenTelemetry()
     .WithTracing(traces => traces.AddSource("Microsoft.AspNetCore", "Regatta.Client"))
     .WithMetrics(metrics => metrics.AddMeter("Regatta.Client"))
@@ -27,7 +26,7 @@ application.MapGet("/{product}", async (string product, IKeyValueTable prices, C
     await prices.GetAsync($"price/{product}", token) is { } price ? Results.Text(price.Text) : Results.NotFound());
 application.MapPut("/{product}/{price}", async (string product, string price, IKeyValueTable prices, CancellationToken token) =>
 {
-    await prices.PutAsync($"price/{product}", price, token);
+    await prices.PutAsync($"price/{product}", price, token: token);
     return Results.NoContent();
 });
 application.Run();

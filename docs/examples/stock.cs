@@ -21,8 +21,9 @@ while (true)
         return;
     }
 
-    // False if another client got there first. In that case, read the stock again and retry.
-    if (await table.TryPutAsync(key, $"{left - 1}", before: stock))
+    // This fails if another client got there first. In that case, read the stock again and retry.
+    WriteResult result = await table.TryPutAsync(key, $"{left - 1}", before: stock);
+    if (result.Succeeded)
     {
         Console.WriteLine($"sold, {left - 1} left");
         return;

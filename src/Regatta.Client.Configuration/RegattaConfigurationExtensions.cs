@@ -1,4 +1,6 @@
 using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.Options;
+using Regatta.Client.Caching;
 
 namespace Regatta.Client.Configuration;
 
@@ -6,11 +8,11 @@ namespace Regatta.Client.Configuration;
 public static class RegattaConfigurationExtensions
 {
     /// <summary>
-    /// Adds a table's values to the configuration, and reloads them whenever they change. If a cache file from an earlier run exists, the
-    /// application starts with the cached values while the table is read in the background.
+    /// Adds a table's values to the configuration, and reloads them whenever they change. If an earlier run has left a snapshot file, the
+    /// application starts with its values while the table is read in the background.
     /// </summary>
     /// <exception cref="InvalidOperationException">
-    /// There is no cache file and no site answers in time. This is thrown when the configuration is built.
+    /// There is no snapshot file, and no valid settings arrive in time. This is thrown when the configuration is built.
     /// </exception>
     public static IConfigurationBuilder AddRegatta(this IConfigurationBuilder builder, Action<RegattaConfigurationOptions> configure)
     {
@@ -25,10 +27,22 @@ public static class RegattaConfigurationExtensions
     /// Returns the status of each Regatta table in the configuration, including how fresh its values are. Tables are listed in the order in
     /// which they were added.
     /// </summary>
-    public static IReadOnlyList<RegattaConfigurationStatus> GetRegattaStatus(this IConfigurationRoot configuration)
+    public static IReadOnlyList<CacheStatus> GetRegattaStatus(this IConfigurationRoot configuration)
     {
         ArgumentNullException.ThrowIfNull(configuration);
         return [.. configuration.Providers.OfType<RegattaConfigurationProvider>().Select(static provider => provider.Status)];
+    }
+
+    /// <summary>Reads the options of a client from a section of the configuration, and validates them.</summary>
+    /// <param name="section">
+    /// Either a comma-separated list of endpoints, such as a connection string, or a section with <c>Endpoints</c> and other options. See
+    /// docs/how-to/dotnet.md.
+    /// </param>
+    /// <exception cref="OptionsValidationException">An option is missing, unknown or invalid. The message quotes no secret.</exception>
+    public static ClientOptions GetClientOptions(this IConfiguration section)
+    {
+        ArgumentNullException.ThrowIfNull(section);
+        return ClientOptionsBinder.Bind(section);
     }
 
     private sealed class RegattaConfigurationSource(RegattaConfigurationOptions options) : IConfigurationSource
@@ -37,14 +51,3 @@ public static class RegattaConfigurationExtensions
             new RegattaConfigurationProvider(options, builder as IConfigurationRoot);
     }
 }
-
-/// <summary>The status of the configuration loaded from one table: how fresh it is, and whether there is an error.</summary>
-/// <param name="Revision">The table revision that the values reflect; 0 if no values have been loaded yet.</param>
-/// <param name="CurrentAt">
-/// The time at which the values were last known to be up to date, or null if unknown. They include all writes that any site acknowledged
-/// before then. The time advances every ten seconds while the node is reachable and its site is up to date.
-/// </param>
-/// <param name="Problem">
-/// An error message if the table cannot be read, the cache file cannot be written, or newer settings were rejected; otherwise null.
-/// </param>
-public sealed record RegattaConfigurationStatus(string Table, long Revision, DateTimeOffset? CurrentAt, string? Problem);

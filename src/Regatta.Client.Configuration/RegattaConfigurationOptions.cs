@@ -1,6 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.Options;
+using Regatta.Client.Caching;
 
 namespace Regatta.Client.Configuration;
 
@@ -9,7 +10,7 @@ namespace Regatta.Client.Configuration;
 /// </summary>
 public sealed class RegattaConfigurationOptions
 {
-    /// <summary>The nodes to read from, ideally those of the nearest site.</summary>
+    /// <summary>The nodes to read from, ideally those of the nearest site. Required.</summary>
     public ClientOptions Client { get; set; } = new();
 
     public string Table { get; set; } = "default";
@@ -23,26 +24,23 @@ public sealed class RegattaConfigurationOptions
     /// The path of a file that caches the latest values, so that the application can start when no site is reachable. Only the file's owner
     /// can read it. If null, the application waits for a site at every start.
     /// </summary>
-    public string? CopyFile { get; set; }
+    public string? SnapshotFile { get; set; }
 
-    /// <summary>How long startup waits for a site if there is no cache file.</summary>
+    /// <summary>How long startup waits for a site if there is no snapshot file.</summary>
     public TimeSpan StartTimeout { get; set; } = TimeSpan.FromSeconds(10);
 
     /// <summary>
-    /// Whether to start without values if there is no cache file and no site answers in time. The values are loaded later.
+    /// Whether to start without values if there is no snapshot file and no site answers in time. The values are loaded later.
     /// </summary>
     public bool IsOptional { get; set; }
 
     /// <summary>
     /// The name that identifies this application instance when it accepts or rejects a staged release. The default is <c>PROGRAM@HOST</c>.
     /// </summary>
-    public string Application { get; set; } = $"{AppDomain.CurrentDomain.FriendlyName}@{Environment.MachineName}";
+    public string Application { get; set; } = new CacheOptions<KeySettings>().Application;
 
-    /// <summary>
-    /// Called when an error in loading, validating or caching the settings occurs, changes or clears. The callback runs on a background
-    /// thread, and any exception that it throws is ignored.
-    /// </summary>
-    public Action<RegattaConfigurationStatus>? ProblemChanged { get; set; }
+    /// <inheritdoc cref="CacheOptions{T}.StatusChanged"/>
+    public Action<CacheStatus>? StatusChanged { get; set; }
 
     /// <summary>The checks to run on new settings. A check rejects the settings by throwing.</summary>
     internal List<Func<IConfiguration, Task>> Validators { get; } = [];
@@ -77,7 +75,7 @@ public sealed class RegattaConfigurationOptions
         {
             // If the whole section is stored in one key, its value must be a JSON object or array. The configuration binder would silently
             // ignore any other text and use the defaults.
-            if (configuration[section] is { } text && SettingsParser.ParseJson(text, out string error) is null)
+            if (configuration[section] is { } text && SettingsParser.FindJsonError(text) is { } error)
                 throw new FormatException($"the value of the configuration section {section} is not valid JSON: {error}");
             TOptions instance = new();
             (section.Length == 0 ? configuration : configuration.GetSection(section)).Bind(instance);

@@ -1,100 +1,121 @@
-using System.Globalization;
+using System.Text;
 using System.Text.Json;
 using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.Configuration.Json;
 using Regatta.Protocol;
 
 namespace Regatta.Client.Configuration;
 
+/// <summary>The settings that one key defines.</summary>
+internal sealed record KeySettings(SettingsLayer Layer, IDictionary<string, string?> Values);
+
+/// <summary>If several keys define a setting, the later layer wins.</summary>
+internal enum SettingsLayer
+{
+    /// <summary>A JSON document for the whole configuration.</summary>
+    RootDocument,
+
+    /// <summary>A JSON document for one section.</summary>
+    SectionDocument,
+
+    SingleValue,
+}
+
 /// <summary>
-/// Converts a table's keys and values to .NET configuration settings. JSON documents are expanded into sections. Has no side effects.
+/// Converts a table's keys and values to .NET settings. The framework's own provider expands JSON documents, so a value configures exactly
+/// what the same file would. Has no side effects.
 /// </summary>
 internal static class SettingsParser
 {
     private const string JsonExtension = ".json";
     private const string RootDocumentName = "appsettings";
 
-    // Allow comments and trailing commas, as .NET does in appsettings.json.
+    // As in the framework's provider.
     private static readonly JsonDocumentOptions LenientOptions =
         new() { AllowTrailingCommas = true, CommentHandling = JsonCommentHandling.Skip };
 
-    /// <summary>
-    /// Converts a table's key-value pairs to settings with case-insensitive names. If a setting is defined both by its own key and inside a
-    /// JSON document, its own key wins. In other conflicts, the last key in sort order wins.
-    /// </summary>
-    /// <param name="pairs">The table's keys and values. Every key must start with the prefix.</param>
+    /// <param name="entry">Its key must start with the prefix.</param>
     /// <exception cref="FormatException">
-    /// A value is not valid JSON, although it starts like a JSON object or its key ends in <c>.json</c>.
+    /// The value is not a valid JSON document, although it starts like a JSON object or its key ends in <c>.json</c> or <c>.jsonc</c>.
     /// </exception>
-    public static Dictionary<string, string?> FromPairs(SortedDictionary<string, string> pairs, string prefix)
+    public static KeySettings Parse(TableEntry entry, string prefix)
     {
-        Dictionary<string, string?> settings = new(StringComparer.OrdinalIgnoreCase);
-        foreach ((string key, string value) in pairs.OrderBy(pair => !IsRootDocument(ToSettingName(pair.Key))))
+        string name = entry.Key[prefix.Length..].Trim('/').Replace("/", ConfigurationPath.KeyDelimiter, StringComparison.Ordinal);
+        string? fileStem = GetFileStem(name);
+        string text = ReadText(entry);
+        if (FindJsonError(text) is { } error)
         {
-            string name = ToSettingName(key);
-            if (ParseJson(value, out string error) is { } document)
-            {
-                Flatten(IsRootDocument(name) ? "" : FileStem(name) ?? name, document, settings);
-            }
-            else if (name.EndsWith(JsonExtension, StringComparison.OrdinalIgnoreCase) || LooksLikeObject(value))
-            {
-                throw new FormatException($"the value of the key {key} is not valid JSON: {error}");
-            }
+            if (fileStem is not null || LooksLikeObject(text))
+                throw new FormatException($"the value is not valid JSON: {error}");
+            return new KeySettings(SettingsLayer.SingleValue, new Dictionary<string, string?> { [name] = text });
         }
 
-        foreach ((string key, string value) in pairs)
-            settings[ToSettingName(key)] = value;
-        return settings;
+        string section = fileStem ?? name;
+        if (section.Length == 0 || RootDocumentName.Equals(fileStem, StringComparison.OrdinalIgnoreCase))
+            return new KeySettings(SettingsLayer.RootDocument, JsonTextProvider.Load(text));
 
-        string ToSettingName(string key) =>
-            key[prefix.Length..].Trim('/').Replace("/", ConfigurationPath.KeyDelimiter, StringComparison.Ordinal);
+        // The line break ends a comment on the document's last line.
+        string document = $"{{\"{JsonEncodedText.Encode(section)}\": {text}\n}}";
+        return new KeySettings(SettingsLayer.SectionDocument, JsonTextProvider.Load(document));
     }
 
-    private static bool IsRootDocument(string name) => RootDocumentName.Equals(FileStem(name), StringComparison.OrdinalIgnoreCase);
+    /// <summary>Combines the settings of all keys. Names ignore case. Within a layer, the last key in sort order wins.</summary>
+    public static Dictionary<string, string?> Merge(IEnumerable<KeyValuePair<string, KeySettings>> keys)
+    {
+        Dictionary<string, string?> settings = new(StringComparer.OrdinalIgnoreCase);
+        foreach ((_, KeySettings key) in keys.OrderBy(static key => key.Value.Layer).ThenBy(static key => key.Key, StringComparer.Ordinal))
+        {
+            foreach ((string name, string? value) in key.Values)
+                settings[name] = value;
+        }
+
+        return settings;
+    }
+
+    /// <summary>Returns why a text is not a JSON object or array, or null if it is one.</summary>
+    public static string? FindJsonError(string text)
+    {
+        const string NotADocument = "expected an object or an array";
+        // Most values are plain text, and an exception for each would be slow.
+        if (text.AsSpan().TrimStart() is not ['{' or '[' or '/', ..])
+            return NotADocument;
+        try
+        {
+            using JsonDocument document = JsonDocument.Parse(text, LenientOptions);
+            return document.RootElement.ValueKind is JsonValueKind.Object or JsonValueKind.Array ? null : NotADocument;
+        }
+        catch (JsonException e)
+        {
+            return JsonErrorFormatter.Describe(e);
+        }
+    }
+
+    /// <summary>Decodes a value like a file: as UTF-8, unless a byte order mark says otherwise.</summary>
+    private static string ReadText(TableEntry entry)
+    {
+        using StreamReader reader = new(new MemoryStream(entry.Value.ToArray()));
+        return reader.ReadToEnd();
+    }
 
     /// <summary>The name without its extension, or null if that is neither .json nor .jsonc.</summary>
-    private static string? FileStem(string name) =>
-        name.EndsWith(JsonExtension, StringComparison.OrdinalIgnoreCase) || StrictJson.IsLenientName(name)
-            ? name[..name.LastIndexOf('.')]
-            : null;
+    private static string? GetFileStem(string name)
+    {
+        bool isJsonFile = name.EndsWith(JsonExtension, StringComparison.OrdinalIgnoreCase) || StrictJson.IsLenientName(name);
+        return isJsonFile ? name[..name.LastIndexOf('.')] : null;
+    }
 
     /// <summary>Whether a value starts like a JSON object, as opposed to a template such as <c>{Level} {Message}</c>.</summary>
     private static bool LooksLikeObject(string value) => value.AsSpan().TrimStart() is ['{', .. var rest] && rest.TrimStart() is ['"', ..];
 
-    /// <summary>Parses a value as a JSON object or array. Returns null and an error message if it is neither.</summary>
-    public static JsonElement? ParseJson(string value, out string error)
+    /// <summary>Gives access to the settings that the framework's provider reads from a document.</summary>
+    private sealed class JsonTextProvider() : JsonStreamConfigurationProvider(new JsonStreamConfigurationSource())
     {
-        error = "expected an object or an array";
-        ReadOnlySpan<char> text = value.AsSpan().TrimStart('\uFEFF');
-        try
+        /// <exception cref="FormatException">The document is not an object, or defines a setting twice.</exception>
+        public static IDictionary<string, string?> Load(string document)
         {
-            return text.TrimStart() is ['{' or '[', ..] or ['/', '/' or '*', ..]
-                && JsonElement.Parse(text, LenientOptions) is { ValueKind: JsonValueKind.Object or JsonValueKind.Array } document
-                ? document
-                : null;
-        }
-        catch (JsonException e)
-        {
-            error = JsonErrorFormatter.Describe(e);
-            return null;
-        }
-    }
-
-    private static void Flatten(string name, JsonElement value, Dictionary<string, string?> settings)
-    {
-        string section = name.Length == 0 ? "" : name + ConfigurationPath.KeyDelimiter;
-        switch (value.ValueKind)
-        {
-            case JsonValueKind.Object:
-                foreach (JsonProperty property in value.EnumerateObject())
-                    Flatten(section + property.Name, property.Value, settings);
-                break;
-            case JsonValueKind.Array:
-                foreach ((int index, JsonElement item) in value.EnumerateArray().Index())
-                    Flatten(section + index.ToString(CultureInfo.InvariantCulture), item, settings);
-                break;
-            default:
-                settings[name] = value.ValueKind == JsonValueKind.Null ? null : value.ToString();
-                break;
+            JsonTextProvider provider = new();
+            provider.Load(new MemoryStream(Encoding.UTF8.GetBytes(document)));
+            return provider.Data;
         }
     }
 }

@@ -1,6 +1,8 @@
+using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
+using Regatta.Client.Caching;
 using Regatta.Client.Configuration;
 
 namespace Regatta.Client.Hosting;
@@ -10,25 +12,30 @@ public static class RegattaHostExtensions
 {
     /// <summary>
     /// Adds a table to the configuration, like <see cref="RegattaConfigurationExtensions.AddRegatta"/>, and also monitors it. If settings
-    /// are rejected or cannot be read, a warning is logged and the health check <c>regatta-settings:TABLE/PREFIX</c> reports Degraded.
+    /// are rejected or stale, or no node answers, a warning is logged and the health check <c>regatta-settings:TABLE/PREFIX</c> reports
+    /// Degraded.
     /// </summary>
     /// <exception cref="InvalidOperationException">
-    /// There is no cache file from an earlier run, and no valid settings arrived in time.
+    /// There is no snapshot file from an earlier run, and no valid settings arrived in time.
     /// </exception>
     public static IHostApplicationBuilder AddRegattaSettings(
         this IHostApplicationBuilder builder, Action<RegattaConfigurationOptions> configure)
     {
         ArgumentNullException.ThrowIfNull(builder);
         ArgumentNullException.ThrowIfNull(configure);
-        SettingsHealthMonitor monitor = new();
+        CacheStatusLogger logger = new();
         builder.Configuration.AddRegatta(options =>
         {
             configure(options);
-            options.ProblemChanged += monitor.Report;
-            builder.Services.AddHealthChecks().AddCheck($"regatta-settings:{options.Table}/{options.Prefix}", monitor);
+            options.StatusChanged += logger.Report;
         });
-        builder.Services.AddSingleton<IHostedService>(
-            services => monitor.AttachLogger(services.GetRequiredService<ILogger<SettingsHealthMonitor>>()));
+        // The manager creates a new provider for each source when its list of sources changes.
+        IConfigurationRoot root = (IConfigurationRoot)builder.Configuration;
+        int index = root.GetRegattaStatus().Count - 1;
+        CacheStatus first = root.GetRegattaStatus()[index];
+        builder.Services.AddHealthChecks()
+            .AddCheck($"regatta-settings:{first.Table}/{first.Prefix}", new CacheHealthCheck(() => root.GetRegattaStatus()[index]));
+        builder.Services.AddSingleton<IHostedService>(services => logger.Attach(services.GetRequiredService<ILoggerFactory>()));
         return builder;
     }
 }

@@ -8,11 +8,14 @@ namespace Regatta.Client;
 /// <summary>The connection settings of a <see cref="RegattaClient"/>. Immutable.</summary>
 public sealed record ClientOptions
 {
+    // Timers accept about 49 days.
+    private static readonly TimeSpan MaxTimeout = TimeSpan.FromDays(49);
+
     /// <summary>
     /// The nodes to connect to, all from the same site. At least one is required. The client uses the first node until it stops answering,
     /// and then fails over to the next.
     /// </summary>
-    public IReadOnlyList<Endpoint> Endpoints { get; init; } = [new("127.0.0.1", 8443)];
+    public IReadOnlyList<Endpoint> Endpoints { get; init; } = [];
 
     /// <summary>The total timeout of a call, including retries at other endpoints. For a stream, it applies to each message.</summary>
     public TimeSpan Timeout { get; init; } = TimeSpan.FromSeconds(5);
@@ -108,5 +111,43 @@ public sealed record ClientOptions
                 Endpoint.TryParse(text, out Endpoint? endpoint, out string? error) ? endpoint : throw new FormatException(error));
         return parsedEndpoints.Count > 0 ? new ClientOptions { Endpoints = parsedEndpoints } : throw new FormatException(
             "the list of endpoints is empty; give the address (HOST:PORT) of at least one node");
+    }
+
+    /// <summary>Describes the options without any secret.</summary>
+    public override string ToString()
+    {
+        string token = TokenSource is null && string.IsNullOrEmpty(Token) ? "none" : "***";
+        return $"ClientOptions {{ Endpoints = {string.Join(',', Endpoints)}, Timeout = {Timeout}, Token = {token} }}";
+    }
+
+    /// <exception cref="ArgumentException">An option is invalid. The message lists every problem, and quotes no secret.</exception>
+    internal void ThrowIfInvalid()
+    {
+        string[] problems = [.. FindProblems()];
+        if (problems.Length > 0)
+            throw new ArgumentException($"The options of the Regatta client are invalid: {string.Join("; ", problems)}.");
+    }
+
+    /// <summary>Returns a message for each invalid option.</summary>
+    internal IEnumerable<string> FindProblems()
+    {
+        if (Endpoints is not { Count: > 0 })
+            yield return "Endpoints is empty; give the address (HOST:PORT) of at least one node";
+        foreach (Endpoint endpoint in Endpoints ?? [])
+        {
+            if (Uri.CheckHostName(endpoint.Host) == UriHostNameType.Unknown || endpoint.Port is < 1 or > ushort.MaxValue)
+                yield return "Endpoints has an entry without a valid host and port";
+        }
+
+        if (Timeout <= TimeSpan.Zero || Timeout > MaxTimeout)
+            yield return $"Timeout must be more than zero, and at most {MaxTimeout.Days} days";
+        if (ConnectTimeout <= TimeSpan.Zero)
+            yield return "ConnectTimeout must be more than zero";
+        if (MaxReceiveBytes <= 0)
+            yield return "MaxReceiveBytes must be more than zero";
+        if (Token.AsSpan().ContainsAnyExceptInRange(' ', '~'))
+            yield return "Token has a line break or another character that is not printable ASCII";
+        if (Token is null || WriteMessage is null || Application is null)
+            yield return "Token, WriteMessage and Application must not be null; leave them empty instead";
     }
 }

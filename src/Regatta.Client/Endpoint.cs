@@ -33,7 +33,10 @@ public sealed record Endpoint(string Host, int Port)
         rest = rest[(usesTls switch { true => HttpsPrefix.Length, false => HttpPrefix.Length, null => 0 })..];
         error = null;
         int colon = rest.LastIndexOf(':');
-        if (colon <= 0 || !int.TryParse(rest[(colon + 1)..], NumberStyles.None, CultureInfo.InvariantCulture, out int port)
+        // The text might have a password, so do not quote it.
+        if (rest.Contains('@'))
+            error = $"an endpoint cannot have a user name or password; write {SyntaxHint}";
+        else if (colon <= 0 || !int.TryParse(rest[(colon + 1)..], NumberStyles.None, CultureInfo.InvariantCulture, out int port)
             || port is 0 or > 65535
             || ParseHost(rest[..colon]) is not { } host)
             error = $"\"{text}\" is not an endpoint; write {SyntaxHint}";

@@ -123,9 +123,9 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
     }
 
     /// <summary>Runs a watch that fails over to other endpoints; see <see cref="ResumingWatch"/>.</summary>
-    public IAsyncEnumerable<WatchResponse> WatchAsync(CreateWatch request, CancellationToken token) =>
+    public IAsyncEnumerable<WatchResponse> WatchAsync(CreateWatch request, AsyncSignal? progressRequests, CancellationToken token) =>
         new ResumingWatch(_channels, HealthChecker, options, GetSession(request.Table), () => GetHeaders(sessionToken: null), request)
-            .RunAsync(token);
+            .RunAsync(progressRequests, token);
 
     public void Dispose() => _channels.Dispose();
 

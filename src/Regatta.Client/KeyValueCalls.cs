@@ -1,3 +1,4 @@
+using Grpc.Core;
 using Regatta.Protocol.Mvcc;
 using Regatta.Protocol.V1;
 
@@ -36,7 +37,8 @@ public sealed class KeyValueCalls
     /// message holds the events of one or more revisions, or part of one revision. If progress messages are requested, a message without
     /// events reports the revision up to which all changes were delivered.
     /// </summary>
-    public IAsyncEnumerable<WatchResponse> WatchAsync(CreateWatch request, CancellationToken token) => _runner.WatchAsync(request, token);
+    public IAsyncEnumerable<WatchResponse> WatchAsync(CreateWatch request, CancellationToken token) =>
+        WatchAsync(request, progressRequests: null, token);
 
     /// <summary>Executes a transaction. If it is read-only, it is retried on another node like any other read.</summary>
     public Task<TxnResponse> TxnAsync(TxnRequest request, CancellationToken token)
@@ -46,4 +48,21 @@ public sealed class KeyValueCalls
             ? _runner.ReadKeysAsync(request.Table, call, token)
             : _runner.WriteAsync(_runner.GetSession(request.Table), call, token);
     }
+
+    /// <param name="progressRequests">Each signal asks the node for a progress notification now.</param>
+    internal IAsyncEnumerable<WatchResponse> WatchAsync(CreateWatch request, AsyncSignal? progressRequests, CancellationToken token) =>
+        _runner.WatchAsync(request, progressRequests, token);
+
+    /// <returns>The response, and an upper bound on its staleness if the node knows one.</returns>
+    internal async Task<(RangeResponse Response, TimeSpan? Staleness)> RangeWithStalenessAsync(
+        RangeRequest request, CancellationToken token)
+    {
+        AsyncUnaryCall<RangeResponse>? lastAttempt = null;
+        RangeResponse response = await _runner.ReadKeysAsync(
+            request.Table, (invoker, options) => lastAttempt = new KV.KVClient(invoker).RangeAsync(request, options), token);
+        return (response, Provenance.FromTrailers(lastAttempt!.GetTrailers())?.Staleness);
+    }
+
+    internal Task<RangeResponse> RangeWithoutSessionAsync(RangeRequest request, CancellationToken token) =>
+        _runner.ReadAsync((invoker, options) => new KV.KVClient(invoker).RangeAsync(request, options), token);
 }

@@ -6,65 +6,130 @@ using Regatta.Protocol.V1;
 namespace Regatta.Client;
 
 /// <summary>Implements <c>IKeyValueTable</c> with the KV calls of a <c>RegattaClient</c>.</summary>
-internal sealed class KeyValueTable(RegattaClient client, string name) : IKeyValueTable
+internal sealed class KeyValueTable(KeyValueCalls calls, string name) : IKeyValueTable
 {
+    private static readonly TimeSpan MinTtl = TimeSpan.FromSeconds(2);
+
     private readonly ByteString _tableName = ByteString.CopyFromUtf8(name);
 
     public string Name => name;
 
     public async Task<TableEntry?> GetAsync(string key, CancellationToken token)
     {
-        RangeResponse response = await client.Kv.RangeAsync(new RangeRequest { Table = _tableName, Key = EncodeKey(key) }, token);
-        return response.Kvs is [var pair] ? ToEntry(pair) : null;
+        RangeResponse response = await calls.RangeAsync(new RangeRequest { Table = _tableName, Key = KeyEncoding.Encode(key) }, token);
+        return response.Kvs is [var pair] ? TableEntry.From(pair) : null;
     }
 
-    public async IAsyncEnumerable<TableEntry> ListAsync(string prefix, [EnumeratorCancellation] CancellationToken token)
+    public Task<TableListing> ListAsync(string prefix, CancellationToken token) => ListAsync(prefix, onPage: null, token);
+
+    /// <param name="onPage">Called with each page before it is stored. It can throw to end the call.</param>
+    public async Task<TableListing> ListAsync(string prefix, Action<RangeResponse>? onPage, CancellationToken token)
     {
+        ArgumentNullException.ThrowIfNull(prefix);
         (ByteString start, ByteString rangeEnd) = KeyRanges.OfPrefix(prefix);
-        await foreach (RangeResponse page in client.Kv.IterateAsync(
-            new RangeRequest { Table = _tableName, Key = start, RangeEnd = rangeEnd }, token))
+        RangeRequest request = new() { Table = _tableName, Key = start, RangeEnd = rangeEnd };
+        List<TableEntry> entries = [];
+        TablePosition position = default;
+        await foreach (RangeResponse page in calls.IterateAsync(request, token))
         {
-            foreach (KeyValue pair in page.Kvs)
-                yield return ToEntry(pair);
+            onPage?.Invoke(page);
+            position = new TablePosition((long)page.Header.Revision, (long)page.Header.Epoch);
+            entries.AddRange(page.Kvs.Select(TableEntry.From));
         }
+
+        return new TableListing(position, entries);
     }
 
-    public async Task<long> PutAsync(string key, ReadOnlyMemory<byte> value, CancellationToken token) =>
-        (long)(await client.Kv.PutAsync(
-            new PutRequest { Table = _tableName, Key = EncodeKey(key), Value = ByteString.CopyFrom(value.Span) }, token)).Header.Revision;
-
-    public async Task<bool> TryPutAsync(string key, ReadOnlyMemory<byte> value, TableEntry? before, CancellationToken token)
+    public async Task<long> PutAsync(string key, ReadOnlyMemory<byte> value, TimeSpan? ttl, CancellationToken token)
     {
-        // If the key did not exist before, compare with 0, which is the mod revision of a missing key.
-        Compare unchanged = new()
+        PutRequest request = new() { Table = _tableName, Key = KeyEncoding.Encode(key), Value = ByteString.CopyFrom(value.Span) };
+        if (ttl is { } lifetime)
         {
-            Key = EncodeKey(key),
-            Target = Compare.Types.CompareTarget.Mod,
-            Result = Compare.Types.CompareResult.Equal,
-            ModRevision = before?.Revision ?? 0,
+            ArgumentOutOfRangeException.ThrowIfLessThan(lifetime, MinTtl, nameof(ttl));
+            request.TtlSeconds = (long)Math.Ceiling(lifetime.TotalSeconds);
+        }
+
+        PutResponse response = await calls.PutAsync(request, token);
+        return (long)response.Header.Revision;
+    }
+
+    public Task<WriteResult> TryPutAsync(string key, ReadOnlyMemory<byte> value, TableEntry? before, CancellationToken token) =>
+        TryCommitAsync(new TableTransaction().IfUnchanged(key, before).Put(key, value), token);
+
+    public async Task<WriteResult> DeleteAsync(string key, CancellationToken token)
+    {
+        DeleteRangeRequest request = new() { Table = _tableName, Key = KeyEncoding.Encode(key), Count = true };
+        DeleteRangeResponse response = await calls.DeleteRangeAsync(request, token);
+        return new WriteResult(response.Deleted > 0, (long)response.Header.Revision);
+    }
+
+    public Task<WriteResult> TryDeleteAsync(TableEntry before, CancellationToken token)
+    {
+        ArgumentNullException.ThrowIfNull(before);
+        return TryCommitAsync(new TableTransaction().IfUnchanged(before.Key, before).Delete(before.Key), token);
+    }
+
+    public async Task<WriteResult> TryCommitAsync(TableTransaction transaction, CancellationToken token)
+    {
+        ArgumentNullException.ThrowIfNull(transaction);
+        TxnRequest request = new()
+        {
+            Table = _tableName,
+            Compare = { transaction.Conditions.Select(ToCompare) },
+            Success = { transaction.Writes.Select(ToOperation) },
         };
-        RequestOp put = new() { RequestPut = new RequestOp.Types.Put { Key = EncodeKey(key), Value = ByteString.CopyFrom(value.Span) } };
-        return (await client.Kv.TxnAsync(
-            new TxnRequest { Table = _tableName, Compare = { unchanged }, Success = { put } }, token)).Succeeded;
+        TxnResponse response = await calls.TxnAsync(request, token);
+        return new WriteResult(response.Succeeded, (long)response.Header.Revision);
     }
 
-    public async Task<bool> DeleteAsync(string key, CancellationToken token) =>
-        (await client.Kv.DeleteRangeAsync(new DeleteRangeRequest { Table = _tableName, Key = EncodeKey(key), Count = true }, token)).Deleted
-        > 0;
-
-    public async IAsyncEnumerable<TableChange> WatchAsync(string prefix, long from, [EnumeratorCancellation] CancellationToken token)
+    public async IAsyncEnumerable<ChangeSet> WatchAsync(
+        string prefix, TablePosition? after, [EnumeratorCancellation] CancellationToken token)
     {
-        (ByteString start, ByteString rangeEnd) = KeyRanges.OfPrefix(prefix);
-        await foreach (WatchResponse message in client.Kv.WatchAsync(
-            new CreateWatch { Table = _tableName, Key = start, RangeEnd = rangeEnd, StartRevision = (ulong)from }, token))
+        await foreach (ChangeSet changeSet in WatchWithProgressAsync(prefix, after, progressRequests: null, token))
         {
-            foreach (WatchEvent change in message.Events)
-                yield return new TableChange(change.Kv.Key.ToStringUtf8(),
-                    change.Type == WatchEvent.Types.Type.Delete ? null : ToEntry(change.Kv), change.Kv.ModRevision);
+            if (changeSet.Changes.Count > 0)
+                yield return changeSet;
         }
     }
 
-    private static ByteString EncodeKey(string key) => ByteString.CopyFromUtf8(key);
+    /// <summary>Like <c>WatchAsync</c>, but an empty change set reports that all changes up to its revision were delivered.</summary>
+    /// <param name="progressRequests">Each signal asks the node for such a report now.</param>
+    public async IAsyncEnumerable<ChangeSet> WatchWithProgressAsync(
+        string prefix, TablePosition? after, AsyncSignal? progressRequests, [EnumeratorCancellation] CancellationToken token)
+    {
+        ArgumentNullException.ThrowIfNull(prefix);
+        (ByteString start, ByteString rangeEnd) = KeyRanges.OfPrefix(prefix);
+        // The end of a large revision can come as a progress notification.
+        CreateWatch request = new() { Table = _tableName, Key = start, RangeEnd = rangeEnd, Progress = true };
+        if (after is { } position)
+        {
+            ArgumentOutOfRangeException.ThrowIfNegative(position.Revision, nameof(after));
+            request.StartRevision = (ulong)position.Revision + 1;
+            if (position.Epoch is { } epoch)
+                request.Epoch = (ulong)epoch;
+        }
 
-    private static TableEntry ToEntry(KeyValue pair) => new(pair.Key.ToStringUtf8(), pair.Value.Memory, pair.ModRevision);
+        ChangeSetAssembler assembler = new();
+        await foreach (WatchResponse message in calls.WatchAsync(request, progressRequests, token))
+        {
+            foreach (ChangeSet changeSet in assembler.Add(message))
+                yield return changeSet;
+        }
+    }
+
+    private static Compare ToCompare(KeyValuePair<string, long> condition) => new()
+    {
+        Key = KeyEncoding.Encode(condition.Key),
+        Target = Compare.Types.CompareTarget.Mod,
+        Result = Compare.Types.CompareResult.Equal,
+        ModRevision = condition.Value,
+    };
+
+    private static RequestOp ToOperation(KeyValuePair<string, byte[]?> write)
+    {
+        ByteString key = KeyEncoding.Encode(write.Key);
+        if (write.Value is null)
+            return new RequestOp { RequestDeleteRange = new() { Key = key } };
+        return new RequestOp { RequestPut = new() { Key = key, Value = UnsafeByteOperations.UnsafeWrap(write.Value) } };
+    }
 }

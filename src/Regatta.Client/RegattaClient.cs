@@ -1,19 +1,24 @@
+using Google.Protobuf;
+
 namespace Regatta.Client;
 
 /// <summary>
-/// A client for all of a site's services, such as KV, Tables, Leases, Backup, History and Releases. Its methods take and return the
-/// protobuf messages of the gRPC API. On top of plain gRPC, it provides failover, deadlines, a single exception type and bulk writes.
+/// A client of one site. <see cref="Table"/> returns the everyday API, and <c>CacheJsonAsync</c> keeps keys in memory. The properties give
+/// all of the site's services, with the protobuf messages of the gRPC API. All calls have failover, deadlines and one exception type.
 /// Connections are opened on demand. Thread-safe.
 /// </summary>
 public sealed class RegattaClient : IDisposable
 {
     private readonly FailoverCallRunner _runner;
 
+    /// <exception cref="ArgumentException">An option is invalid.</exception>
     /// <exception cref="Security.CertificateException">A certificate file cannot be used.</exception>
     public RegattaClient(ClientOptions options)
     {
+        ArgumentNullException.ThrowIfNull(options);
+        options.ThrowIfInvalid();
         _runner = new FailoverCallRunner(options);
-        Clock = options.Clock;
+        Options = options;
         Kv = new KeyValueCalls(_runner);
         Tables = new TableCalls(_runner);
         Cluster = new ClusterCalls(_runner);
@@ -49,10 +54,19 @@ public sealed class RegattaClient : IDisposable
 
     public LeaseCalls Leases { get; }
 
-    internal TimeProvider Clock { get; }
+    internal ClientOptions Options { get; }
 
-    /// <summary>Returns a simplified API for one table, with string keys.</summary>
-    public IKeyValueTable Table(string name) => new KeyValueTable(this, name);
+    internal TimeProvider Clock => Options.Clock;
+
+    /// <summary>Returns the everyday API of one table. This makes no call, so it does not check that the table exists.</summary>
+    public IKeyValueTable Table(string name)
+    {
+        ArgumentException.ThrowIfNullOrEmpty(name);
+        return new KeyValueTable(Kv, name);
+    }
 
     public void Dispose() => _runner.Dispose();
+
+    /// <summary>Returns the session of a table's calls, or null if sessions are turned off.</summary>
+    internal Session? GetSession(string table) => _runner.GetSession(ByteString.CopyFromUtf8(table));
 }

@@ -35,11 +35,12 @@ internal sealed class ResumingWatch(
     private bool HasStarted => _lastCreatedResponse is not null;
 
     /// <summary>Streams the watch's messages until cancelled, reconnecting as needed.</summary>
+    /// <param name="progressRequests">Each signal asks the node for a progress notification now.</param>
     /// <exception cref="RegattaException">
     /// The watch was refused, the revisions that it needs have been compacted, or no endpoint could be reached to start it. Or it has seen
     /// a forced promotion that no reachable site knows of.
     /// </exception>
-    public async IAsyncEnumerable<WatchResponse> RunAsync([EnumeratorCancellation] CancellationToken token)
+    public async IAsyncEnumerable<WatchResponse> RunAsync(AsyncSignal? progressRequests, [EnumeratorCancellation] CancellationToken token)
     {
         ClientTelemetry.AddActiveWatches(1);
         try
@@ -53,7 +54,9 @@ internal sealed class ResumingWatch(
                     _failoverCancellation = monitor.CallCancellation;
                     using AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call =
                         new KV.KVClient(route.Invoker).Watch(new CallOptions(getHeaders(), cancellationToken: _failoverCancellation));
-                    await OpenAsync(call, token);
+                    await WatchRequestWriter.WriteAsync(call.RequestStream, new WatchRequest { Create = _resumeRequest }, token);
+                    await using WatchRequestWriter? progressWriter =
+                        progressRequests is null ? null : new(call.RequestStream, _resumeRequest.WatchId, progressRequests);
                     while (await ReadNextAsync(call, route, token) is { } message)
                     {
                         RecordProgress(message);
@@ -68,19 +71,6 @@ internal sealed class ResumingWatch(
         finally
         {
             ClientTelemetry.AddActiveWatches(-1);
-        }
-    }
-
-    private async Task OpenAsync(AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call, CancellationToken token)
-    {
-        try
-        {
-            await call.RequestStream.WriteAsync(new WatchRequest { Create = _resumeRequest }, token);
-        }
-        catch (Exception e) when (e is RpcException or IOException or HttpRequestException or InvalidOperationException)
-        {
-            // Ignore the failure to send, because the next read reports the real cause: the call was refused, or the connection closed.
-            // gRPC does not always wrap these errors in an RpcException.
         }
     }
 
@@ -166,7 +156,11 @@ internal sealed class ResumingWatch(
             _lastCreatedResponse = message;
         // Save the table's identity (history ID and incarnation), so that a reconnect can detect that the table was recreated. Skip this
         // until the node has reached the start revision, because a lagging node might still have an older table of the same name.
-        if (message.Created ? request.StartRevision == 0 || !message.ChainHash.IsEmpty : revision >= request.StartRevision)
+        // A progress notification never names a revision that the node lacks.
+        bool hasReachedStart = message.Created
+            ? request.StartRevision == 0 || !message.ChainHash.IsEmpty
+            : revision + 1 >= request.StartRevision;
+        if (hasReachedStart)
         {
             (_resumeRequest.HistoryId, _resumeRequest.Incarnation) = (_lastCreatedResponse!.HistoryId, _lastCreatedResponse.Incarnation);
             // A 1.0.0-rc.2 node sends no epoch.

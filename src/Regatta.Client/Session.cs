@@ -91,6 +91,40 @@ public sealed class Session
         }
     }
 
+    /// <summary>
+    /// Starts a session that has seen what this one has seen of a table. Whatever the new session sees later, this one has then seen too.
+    /// </summary>
+    internal Session Fork(ByteString table)
+    {
+        lock (_gate)
+            return new Session(_parsedToken.Only(table.Span), changed: Join);
+    }
+
+    /// <summary>Adds what an earlier run of this session has seen, without reporting a change. Ignores an invalid token.</summary>
+    internal void Restore(string token)
+    {
+        lock (_gate)
+        {
+            _parsedToken = GetJoined(token);
+            _encodedToken = _parsedToken.ToString();
+        }
+    }
+
+    private void Join(string token)
+    {
+        lock (_gate)
+            SetState(GetJoined(token));
+    }
+
+    /// <summary>Returns the session's own state if the token is invalid, or if there is no room for it.</summary>
+    private SessionToken GetJoined(string token)
+    {
+        if (!SessionToken.TryParse(token, out SessionToken? other, out _))
+            return _parsedToken;
+        SessionToken joined = _parsedToken.Join(other);
+        return joined.ToString().Length <= SessionToken.MaxLength ? joined : _parsedToken;
+    }
+
     private void SetState(SessionToken state)
     {
         string oldToken = _encodedToken;

@@ -2,6 +2,7 @@ using System.Text;
 using System.Text.Json;
 using System.Text.Json.Serialization;
 using System.Text.Json.Serialization.Metadata;
+using Regatta.Protocol.Mvcc;
 
 namespace Regatta.Client;
 
@@ -9,47 +10,22 @@ namespace Regatta.Client;
 /// <param name="Revision">The table revision at which the key was last written (etcd's mod revision).</param>
 public sealed record TableEntry(string Key, ReadOnlyMemory<byte> Value, long Revision)
 {
+    /// <summary>The value, decoded as UTF-8.</summary>
     public string Text => Encoding.UTF8.GetString(Value.Span);
 
-    /// <summary>Deserializes the value from JSON.</summary>
-    /// <param name="type">
-    /// Type metadata from a <see cref="JsonSerializerContext"/>. If null, reflection and camelCase names are used.
-    /// </param>
-    /// <exception cref="JsonException">The value is not valid JSON for the requested type.</exception>
-    public T? Json<T>(JsonTypeInfo<T>? type = null) =>
-        JsonSerializer.Deserialize(Value.Span, type ?? KeyValueTableExtensions.GetReflectionTypeInfo<T>());
-}
-
-/// <summary>A watch event of an <c>IKeyValueTable</c>: one key was written or deleted.</summary>
-/// <param name="Entry">The key with its new value; null if the key was deleted.</param>
-public sealed record TableChange(string Key, TableEntry? Entry, long Revision);
-
-/// <summary>Extension methods that write text and JSON values to an <c>IKeyValueTable</c>.</summary>
-public static class KeyValueTableExtensions
-{
-    /// <inheritdoc cref="IKeyValueTable.PutAsync"/>
-    public static Task<long> PutAsync(this IKeyValueTable table, string key, string value, CancellationToken token = default)
+    /// <summary>Deserializes the value from JSON. A byte order mark is ignored.</summary>
+    /// <param name="type">Type metadata from a <see cref="JsonSerializerContext"/>.</param>
+    /// <exception cref="JsonException">The value is not valid JSON for the requested type, or is <c>null</c>.</exception>
+    public T Json<T>(JsonTypeInfo<T> type)
     {
-        ArgumentNullException.ThrowIfNull(table);
-        return table.PutAsync(key, Encoding.UTF8.GetBytes(value), token);
+        ReadOnlySpan<byte> json = Value.Span;
+        if (json.StartsWith(Encoding.UTF8.Preamble))
+            json = json[Encoding.UTF8.Preamble.Length..];
+        return JsonSerializer.Deserialize(json, type) ?? throw new JsonException("The JSON value is null.");
     }
 
-    /// <inheritdoc cref="IKeyValueTable.TryPutAsync"/>
-    public static Task<bool> TryPutAsync(
-        this IKeyValueTable table, string key, string value, TableEntry? before, CancellationToken token = default)
-    {
-        ArgumentNullException.ThrowIfNull(table);
-        return table.TryPutAsync(key, Encoding.UTF8.GetBytes(value), before, token);
-    }
+    /// <summary>Describes the entry without its value, which can be a secret.</summary>
+    public override string ToString() => $"TableEntry {{ Key = {Key}, Revision = {Revision}, Value = {Value.Length} bytes }}";
 
-    /// <inheritdoc cref="IKeyValueTable.PutAsync"/>
-    /// <param name="type">Optional JSON type metadata; see <see cref="TableEntry.Json{T}"/>.</param>
-    public static Task<long> PutJsonAsync<T>(
-        this IKeyValueTable table, string key, T value, JsonTypeInfo<T>? type = null, CancellationToken token = default)
-    {
-        ArgumentNullException.ThrowIfNull(table);
-        return table.PutAsync(key, JsonSerializer.SerializeToUtf8Bytes(value, type ?? GetReflectionTypeInfo<T>()), token);
-    }
-
-    internal static JsonTypeInfo<T> GetReflectionTypeInfo<T>() => (JsonTypeInfo<T>)JsonSerializerOptions.Web.GetTypeInfo(typeof(T));
+    internal static TableEntry From(KeyValue pair) => new(KeyEncoding.Decode(pair.Key.Span), pair.Value.Memory, pair.ModRevision);
 }

@@ -20,8 +20,8 @@ let private sell (stock: IKeyValueTable) (product: string) =
             | null -> sold <- Some false
             | remaining when remaining.Text = "0" -> sold <- Some false
             | remaining ->
-                let! isWritten = stock.TryPutAsync(product, string (int remaining.Text - 1), remaining)
-                if isWritten then sold <- Some true
+                let! result = stock.TryPutAsync(product, string (int remaining.Text - 1), remaining)
+                if result.Succeeded then sold <- Some true
 
         return sold.Value
     }
@@ -45,9 +45,11 @@ type private FakeTable(interfere: FakeTable -> unit) =
             interfere table
             let isUnchanged = Object.Equals(entries.GetValueOrDefault key, before)
             if isUnchanged then table.Set(key, Text.Encoding.UTF8.GetString(value.Span))
-            Task.FromResult isUnchanged
+            Task.FromResult(WriteResult(isUnchanged, revision))
 
-        member _.PutAsync(_, _, _) = raise (NotSupportedException())
+        member _.PutAsync(_, _, _, _) = raise (NotSupportedException())
+        member _.TryDeleteAsync(_, _) = raise (NotSupportedException())
+        member _.TryCommitAsync(_, _) = raise (NotSupportedException())
         member _.DeleteAsync(_, _) = raise (NotSupportedException())
         member _.ListAsync(_, _) = raise (NotSupportedException())
         member _.WatchAsync(_, _, _) = raise (NotSupportedException())

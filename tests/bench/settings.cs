@@ -46,5 +46,5 @@ static void AddRegatta(ConfigurationManager settings) => settings.AddRegatta(opt
 {
     options.Client = ClientOptions.Of(settings["site"]!);
     options.Prefix = "shop/";
-    options.CopyFile = settings["copy"];
+    options.SnapshotFile = settings["copy"];
 });

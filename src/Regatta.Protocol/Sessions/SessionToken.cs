@@ -239,6 +239,20 @@ public sealed class SessionToken
         return Base64Url.EncodeToString(bytes.AsSpan(0, offset));
     }
 
+    /// <summary>Returns a token with only this token's entries for one table.</summary>
+    internal SessionToken Only(ReadOnlySpan<byte> table)
+    {
+        ulong nameHash = HashName(table);
+        SortedList<TableKey, SeenTable> entries = [];
+        foreach ((TableKey key, SeenTable entry) in _tables)
+        {
+            if (key.NameHash == nameHash || key.NameHash == ~nameHash)
+                entries.Add(key, entry);
+        }
+
+        return new SessionToken(entries);
+    }
+
     private static ulong HashName(ReadOnlySpan<byte> table) => XxHash3.HashToUInt64(table);
 
     /// <summary>Returns 0, which precedes every break, if the older entry has the higher revision: its history was then lost.</summary>

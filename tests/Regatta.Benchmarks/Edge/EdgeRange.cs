@@ -42,8 +42,8 @@ internal sealed class EdgeRange(string table, string prefix, int keys)
 
     public async Task WatchAsync(RegattaClient follower, long from, CancellationToken token)
     {
-        await foreach (TableChange change in follower.Table(table).WatchAsync(prefix, from, token))
-            _watchedRevisions.Enqueue(change.Revision);
+        await foreach (ChangeSet changes in follower.Table(table).WatchAsync(prefix, new TablePosition(from - 1), token))
+            _watchedRevisions.Enqueue(changes.Revision);
     }
 
     public async Task PutAsync(RegattaClient leader) =>

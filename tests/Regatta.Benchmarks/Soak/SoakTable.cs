@@ -34,13 +34,13 @@ internal sealed class SoakTable(string name)
         using PeriodicTimer timer = new(Interval);
         await leader.Leases.GrantAsync(name, LeaseSeconds, token);
         await using HeldLock held = await follower.Leases.LockAsync(name, ByteString.CopyFromUtf8("lock"), LeaseSeconds, token);
-        await using IAsyncEnumerator<TableChange> events =
-            followerTable.WatchAsync("key/", held.CreateRevision, token).GetAsyncEnumerator(token);
+        await using IAsyncEnumerator<ChangeSet> events =
+            followerTable.WatchAsync("key/", new TablePosition(held.CreateRevision), token).GetAsyncEnumerator(token);
         while (Puts.Count < PutsPerRound && await timer.WaitForNextTickAsync(token))
         {
             string key = $"key/{_puts++ % Keys}";
             Random.Shared.NextBytes(_value);
-            long revision = await TimedAsync(Puts, () => leaderTable.PutAsync(key, _value, token));
+            long revision = await TimedAsync(Puts, () => leaderTable.PutAsync(key, _value, token: token));
             if (!await events.MoveNextAsync() || events.Current.Revision != revision)
                 throw new IOException($"the watch of {name} did not get revision {revision} next");
             if (await TimedAsync(Gets, () => followerTable.GetAsync(key, token)) is not { } record

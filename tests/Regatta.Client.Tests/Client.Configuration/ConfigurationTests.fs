@@ -27,7 +27,7 @@ let private load (ports: Ports) (copy: string | null) (configure: RegattaConfigu
         .AddRegatta(fun options ->
             options.Client <- ClientOptions.Of $"127.0.0.1:{ports.Clients}"
             options.Prefix <- "shop/"
-            options.CopyFile <- copy
+            options.SnapshotFile <- copy
             options.StartTimeout <- timeout
             configure options)
         .Build()
@@ -53,7 +53,7 @@ let private waitForProblem configuration =
 let private follows =
     onProcesses "settings follow the table at another site, and start from their copy when no site can be reached" (fun fleet ->
         task {
-            let copy = fleet.Path "copy.json"
+            let copy = fleet.Path "snapshot"
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
             use client = client leader.Ports
@@ -87,18 +87,20 @@ let private follows =
 
             // The follower site still answers, but cannot know what was written since.
             do! leader.Process.Kill()
-            let cutOffAt = TimeProvider.System.GetUtcNow()
+            let sinceCutOff = Stopwatch.StartNew()
             File.Delete copy
             let cutOff = load follower.Ports copy ignore
+            let cutOffFor = sinceCutOff.Elapsed
             let before = status cutOff
-            Expect.isLessThanOrEqual before.CurrentAt.Value cutOffAt "the settings are as old as the site"
+            Expect.isGreaterThanOrEqual before.Staleness.Value cutOffFor "the settings are as old as the site"
             (cutOff :?> IDisposable).Dispose()
 
             do! follower.Process.Kill()
             let alone = load follower.Ports copy ignore
             Expect.equal alone["Greeting"] "good evening" "the last values"
             let now = status alone
-            Expect.equal (now.Revision, now.CurrentAt) (before.Revision, before.CurrentAt) "it says how old they are"
+            Expect.equal now.Revision before.Revision "the same revision"
+            Expect.isGreaterThanOrEqual now.Staleness.Value before.Staleness.Value "it says how old they are"
             (alone :?> IDisposable).Dispose()
 
             // Another table's copy is none.
@@ -161,7 +163,7 @@ let private starts =
         task {
             let node = fleet.LeaderSite(1, []).Head
             let ports = node.Ports
-            let copy = fleet.Path "copy.json"
+            let copy = fleet.Path "snapshot"
             File.WriteAllText(copy, "{\"Table\":\"default\"")
             let short (options: RegattaConfigurationOptions) = options.StartTimeout <- TimeSpan.FromSeconds 1.
 
@@ -172,7 +174,7 @@ let private starts =
                 with :? InvalidOperationException as error ->
                     error.Message
 
-            Expect.stringStarts refused "table default could not be read within 1 s" "the damaged copy is none"
+            Expect.stringStarts refused "the cache of 'shop/' in table default cannot start" "the damaged copy is none"
 
             let configuration =
                 load ports copy (fun options ->
@@ -203,12 +205,12 @@ let private sample =
             let run (changes: bool) =
                 task {
                     let file = Path.Combine(Build.repository, "docs/examples/settings.cs")
-                    let copy = fleet.Path "copy.json"
+                    let copy = fleet.Path "snapshot"
 
                     let start =
                         ProcessStartInfo(
                             "dotnet",
-                            [ "run"; "-c"; "Release"; file; "--"; "--site"; follower.Endpoint; "--copy"; copy; "--urls"; url ],
+                            [ "run"; "-c"; "Release"; file; "--"; "--site"; follower.Endpoint; "--snapshot"; copy; "--urls"; url ],
                             RedirectStandardOutput = true
                         )
 
@@ -232,7 +234,7 @@ let private sample =
 
                                 answer <- text
                                 let! age = http.GetStringAsync $"{url}/age"
-                                Expect.stringContains age "Table = default, Revision = " "how old the settings are"
+                                Expect.stringContains age "Table = default, Prefix = shop/, State = " "how old the settings are"
                             with :? HttpRequestException as error when not error.StatusCode.HasValue ->
                                 do! Task.Delay(100, CancellationToken.None)
                     finally

@@ -67,7 +67,7 @@ let private start (ports: Ports) (copy: string) (log: Log) =
     builder.AddRegattaSettings(fun options ->
         options.Client <- ClientOptions(Endpoints = [ Endpoint("127.0.0.1", ports.Clients) ], Timeout = timeout)
         options.Prefix <- "shop/"
-        options.CopyFile <- copy
+        options.SnapshotFile <- copy
         options.StartTimeout <- timeout
         options.ValidateWith refuseFourteen
         options.Validate<Checkout>("Checkout", fun checkout -> if checkout.Limits.Items = 13 then "unlucky" else null))
@@ -112,7 +112,7 @@ let tests =
                 (options host).OnChange(fun (checkout: Checkout) -> seen.Enqueue checkout.Limits.Items) |> ignore
 
                 for value, reason in
-                    [ """{"Limits": """, "shop/Checkout is not valid JSON"
+                    [ """{"Limits": """, "key shop/Checkout: the value is not valid JSON"
                       "", "Checkout is not valid JSON: expected an object"
                       """{"Limits": {"Items": "many"}}""", "Checkout:Limits:Items"
                       """{"Limits": {"Items": 0}}""", "between 1 and 100"
@@ -127,6 +127,6 @@ let tests =
                 restarted.Dispose()
 
                 let! _ = client.Put("shop/Checkout", """{"Limits": {"Items": 7}}""")
-                do! expectState host log "Settings recovered" HealthStatus.Healthy 7
+                do! expectState host log "Cache recovered" HealthStatus.Healthy 7
                 Expect.sequenceEqual seen [ 7 ] "what the application saw"
             }))

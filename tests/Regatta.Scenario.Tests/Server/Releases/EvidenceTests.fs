@@ -118,7 +118,7 @@ let private applications =
             |> ignore
 
             do! leader.Release("a", "many")
-            do! leader |> expectAborted "1 rejected (till: invalid settings"
+            do! leader |> expectAborted "1 rejected (till: invalid data"
             Expect.equal (string settings["a"]) "1" "the setting"
             do! lab.WaitForContent("default", "a=1")
             let! history = output (lab.Run "kv history a -o json")

@@ -1,0 +1,77 @@
+namespace Regatta.Client.Caching;
+
+/// <summary>
+/// Keeps a cache's snapshot file current. A write takes time in proportion to the whole snapshot, so it runs in the background, and
+/// changes share it. Thread-safe.
+/// </summary>
+internal sealed class SnapshotFileLoop<T>(SnapshotFile file, CacheMonitor monitor, TimeProvider time)
+{
+    // A write starts at most this often, and writes take at most a tenth of the time.
+    private const int PausePerWriteTime = 9;
+    private static readonly TimeSpan MinPause = TimeSpan.FromSeconds(1);
+
+    // Unchanged content is written again to record that it is still fresh, but this many times less often.
+    private const int PausesPerRefresh = 60;
+
+    private readonly Lock _fileGate = new();
+    private readonly AsyncSignal _changed = new();
+    private volatile Candidate? _latest;
+
+    // The last snapshot that was written. Guarded by _fileGate.
+    private volatile CacheSnapshot<T>? _written;
+
+    /// <summary>Remembers the snapshot for the next write.</summary>
+    /// <param name="sessionToken">The cache's session, which has seen the snapshot's revision.</param>
+    /// <param name="staleness">The snapshot's staleness now, or null if unknown.</param>
+    public void Offer(CacheSnapshot<T> snapshot, string sessionToken, TimeSpan? staleness)
+    {
+        _latest = new Candidate(snapshot, sessionToken, time.GetUtcNow() - staleness);
+        if (HasUnwrittenContent)
+            _changed.Set();
+    }
+
+    /// <summary>Runs until cancelled, and throws nothing else.</summary>
+    public async Task RunAsync(CancellationToken token)
+    {
+        TimeSpan pause = MinPause;
+        while (true)
+        {
+            await _changed.WaitAsync(PausesPerRefresh * pause, time, token);
+            long startedAt = time.GetTimestamp();
+            if (!TryWrite(onlyNewContent: false))
+                _changed.Set();
+            TimeSpan proportionalPause = PausePerWriteTime * time.GetElapsedTime(startedAt);
+            pause = proportionalPause > MinPause ? proportionalPause : MinPause;
+            await Task.Delay(pause, time, token);
+        }
+    }
+
+    /// <summary>Writes the latest snapshot now, unless the file has its content.</summary>
+    public void Flush() => TryWrite(onlyNewContent: true);
+
+    private bool HasUnwrittenContent => _latest?.Snapshot.Items != _written?.Items;
+
+    private bool TryWrite(bool onlyNewContent)
+    {
+        lock (_fileGate)
+        {
+            if (_latest is not { } latest || (onlyNewContent && !HasUnwrittenContent))
+                return true;
+            try
+            {
+                TableEntry[] entries = [.. latest.Snapshot.Items.Values.Select(static item => item.Entry)];
+                file.Write(new SavedSnapshot(latest.Snapshot.Revision, latest.SessionToken, latest.FreshAsOf, entries));
+                _written = latest.Snapshot;
+                monitor.Record(CacheStep.WriteFile, error: null);
+                return true;
+            }
+            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+            {
+                monitor.Record(CacheStep.WriteFile, $"the snapshot file cannot be written: {e.Message}");
+                return false;
+            }
+        }
+    }
+
+    private sealed record Candidate(CacheSnapshot<T> Snapshot, string SessionToken, DateTimeOffset? FreshAsOf);
+}
