@@ -33,6 +33,9 @@ internal sealed class CacheMonitor(string table, string prefix, TimeSpan maxStal
     // The newest watermark that the snapshot has reached.
     private Watermark? _reached;
 
+    // Whether the next snapshot comes from a list. That can be of a ring or a history that is older, so _reached does not apply to it.
+    private bool _awaitsList = true;
+
     // Keeping only the newest would never let a watch that lags reach one.
     private Watermark? _oldestUnreached;
     private Watermark? _newestUnreached;
@@ -86,7 +89,7 @@ internal sealed class CacheMonitor(string table, string prefix, TimeSpan maxStal
             _errors.Remove(CacheStep.CheckSize);
             _isFollowing = position.Rejection is null;
             if (_isFollowing)
-                _snapshotRevision = position.Revision;
+                RecordSnapshot(position.Revision);
             AdvanceWatermark();
         }
 
@@ -109,9 +112,18 @@ internal sealed class CacheMonitor(string table, string prefix, TimeSpan maxStal
         lock (_gate)
         {
             _isFollowing = false;
+            _awaitsList = true;
             _oldestUnreached = null;
             _newestUnreached = null;
         }
+    }
+
+    private void RecordSnapshot(long revision)
+    {
+        _snapshotRevision = revision;
+        if (_awaitsList)
+            _reached = null;
+        _awaitsList = false;
     }
 
     private void AdvanceWatermark()
