@@ -40,6 +40,10 @@ type Event =
     | Cached of table: string * Listing
     /// A cache and the leader site's table, after all writes and faults.
     | CacheAtEnd of table: string * cache: Listing option * actual: Listing
+    /// An update that a subscriber has got from a cache of the .NET client library.
+    | Published of table: string * Listing * changedKeys: Set<string>
+    /// Such a cache does not have the state Current, after all writes and faults.
+    | NotCurrentAtEnd of problem: string
     | Locked of table: string * fence: int64
     /// A session has read the key that it wrote at `written`, and was not told meanwhile that it has ended.
     | SessionRead of table: string * written: int64 * isFound: bool

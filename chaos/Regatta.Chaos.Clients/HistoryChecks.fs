@@ -6,10 +6,17 @@ let describe (entry: Entry) = $"{entry.Actor} at {seconds entry.During.Began}"
 let overlap (a: Period) (b: Period) = a.Began <= b.Ended && b.Began <= a.Ended
 
 /// The first key in which two contents differ.
-let private firstDifference (a: Map<string, string>) (b: Map<string, string>) =
+let firstDifference (a: Map<string, string>) (b: Map<string, string>) =
     let valueOf key content = Map.tryFind key content |> Option.defaultValue "missing"
     let key = Seq.append a.Keys b.Keys |> Seq.find (fun key -> a.TryFind key <> b.TryFind key)
     $"{key} is {valueOf key a} and {valueOf key b}"
+
+/// The keys in which two contents differ, and that an update does not name.
+let unnamedChanges (before: Map<string, string>) (after: Map<string, string>) (changedKeys: Set<string>) =
+    Seq.append before.Keys after.Keys
+    |> Seq.filter (fun key -> before.TryFind key <> after.TryFind key && not (changedKeys.Contains key))
+    |> Seq.distinct
+    |> List.ofSeq
 
 /// Whether two sites may have led at once during a period: from a split until the sites meet.
 let isSplit (history: Entry list) =
@@ -33,16 +40,17 @@ let private firstLists (history: Entry list) =
               | Listed(table, listing) -> (table, listing.Revision), (entry, listing.Content)
               | _ -> () ]
 
+/// The first write of each revision of each table.
+let private firstWrites (history: Entry list) =
+    Map
+        [ for entry in List.rev history do
+              match entry.Event with
+              | Written(table, revision, key, value) -> (table, revision), (entry, key, value)
+              | _ -> () ]
+
 /// R1: no revision has two contents, at any sites and times.
 let revisions (history: Entry list) =
-    let lists = firstLists history
-
-    let writes =
-        Map
-            [ for entry in List.rev history do
-                  match entry.Event with
-                  | Written(table, revision, _, value) -> (table, revision), (entry, value)
-                  | _ -> () ]
+    let lists, writes = firstLists history, firstWrites history
 
     [ for entry in history do
           match entry.Event with
@@ -53,7 +61,7 @@ let revisions (history: Entry list) =
                   $"revision {listing.Revision} of {table} has two contents, for {describe first} and {describe entry}: "
                   + firstDifference content listing.Content
           | Written(table, revision, key, value) ->
-              let first, firstValue = writes[(table, revision)]
+              let first, _, firstValue = writes[(table, revision)]
 
               if firstValue <> value then
                   $"revision {revision} of {table} was given to two writes: {describe first} and {describe entry}"
@@ -66,19 +74,41 @@ let revisions (history: Entry list) =
 
 /// R1: a cache has the content of its revision, and in the end that of the table.
 let caches (history: Entry list) =
-    let lists = firstLists history
+    let lists, writes = firstLists history, firstWrites history
 
     [ for entry in history do
           match entry.Event with
-          | Cached(table, cache) ->
+          | Cached(table, cache)
+          | Published(table, cache, _) ->
+              match writes.TryFind(table, cache.Revision) with
+              | Some(write, key, value) when cache.Content.TryFind key <> Some value ->
+                  $"revision {cache.Revision} of {table} is the write of {key} by {describe write}, but {describe entry} lacks it"
+              | _ -> ()
+
               match lists.TryFind(table, cache.Revision) with
               | Some(list, content) when content <> cache.Content ->
                   $"{describe entry} and {describe list} differ at revision {cache.Revision} of {table}: {firstDifference cache.Content content}"
               | _ -> ()
+          | NotCurrentAtEnd problem -> $"{entry.Actor} does not follow its table in the end: {problem}"
           | CacheAtEnd(table, None, _) -> $"{entry.Actor} could not list {table} in the end"
           | CacheAtEnd(table, Some cache, actual) when cache.Content <> actual.Content ->
               $"{entry.Actor} at revision {cache.Revision} and {table} at {actual.Revision} differ in the end: "
               + firstDifference cache.Content actual.Content
+          | _ -> () ]
+
+/// Each update of a library cache names the keys that differ from its previous one.
+let cacheUpdates (history: Entry list) =
+    let previous = System.Collections.Generic.Dictionary<string, Map<string, string>>()
+
+    [ for entry in history do
+          match entry.Event with
+          | Published(table, cache, changedKeys) ->
+              previous.TryAdd(entry.Actor, Map.empty) |> ignore
+
+              for key in unnamedChanges previous[entry.Actor] cache.Content changedKeys do
+                  $"{describe entry} does not name {key} as changed at revision {cache.Revision} of {table}"
+
+              previous[entry.Actor] <- cache.Content
           | _ -> () ]
 
 /// R1: a lock has a higher fencing number than all that were granted before it was asked for. Locks that are taken while two sites lead
@@ -120,6 +150,7 @@ let emptyResponses (history: Entry list) =
     [ for entry in history do
           match entry.Event with
           | Listed(table, listing)
+          | Published(table, listing, _)
           | Cached(table, listing) when table = Layout.permanentTable && not (listing.Content.ContainsKey Layout.anchorKey) ->
               $"{describe entry} got {listing.Content.Count} keys of {table} at revision {listing.Revision}, without {Layout.anchorKey}"
           | _ -> () ]
@@ -200,6 +231,7 @@ let oneLeaderSite (rankOf: string -> int64 -> 'rank option when 'rank :> System.
 let private all =
     [ "revisions", revisions
       "caches", caches
+      "cache updates", cacheUpdates
       "fences", fences
       "sessions", sessions
       "empty answers", emptyResponses
@@ -215,6 +247,7 @@ let coverageGaps (history: Entry list) =
         [ "acknowledged writes", 20, _.IsWritten
           "lists", 20, _.IsListed
           "messages of watches", 20, _.IsCached
+          "updates of library caches", 20, _.IsPublished
           "caches compared in the end", 1, _.IsCacheAtEnd
           "locks", 4, _.IsLocked
           "reads of sessions", 4, _.IsSessionRead

@@ -163,6 +163,7 @@ module Run =
           check
               "watches"
               $"{sum (fun tableRun -> int64 tableRun.Events)} events; {sum (fun tableRun -> int64 tableRun.MissedEvents)} that a node did not have any more"
+          check CacheChecks.name $"{sum (fun tableRun -> int64 tableRun.CacheUpdates)} updates"
           { Name = "nodes"
             Verdict = verdictOf journal.Findings
             Looked = $"{journal.InjectedCount} faults, {tableRuns.Length} times agreement of all nodes"
@@ -182,6 +183,7 @@ module Run =
         [ if tableRuns.IsEmpty then "no table that was checked"
           yield! missingResponses options recorder
           if tableRuns |> List.forall (fun tableRun -> tableRun.Events = 0) then "no event that a watcher saw"
+          if tableRuns |> List.forall (fun tableRun -> tableRun.CacheUpdates = 0) then "no update of a cache"
           if journal.InjectedCount = 0 then "no fault"
           if Option.map eventCount traced = Some 0L then "no trace of what the nodes did" ]
 

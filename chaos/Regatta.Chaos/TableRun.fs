@@ -32,6 +32,7 @@ type TableResult =
         Events: int
         /// Events that watchers were allowed to miss, see Checks.missedEventCount.
         MissedEvents: int
+        CacheUpdates: int
         StalenessBounds: int
         Findings: Finding list
     }
@@ -162,11 +163,41 @@ module TableRun =
                         $"{watcher.Name} had events up to revision {watcher.LastRevision} only, of {last}, after two minutes without faults"
         }
 
+    /// One cache has the whole table from the last site, and one has the accounts from any site.
+    let private createCaches (ctx: RunContext) (table: string) (rng: Random) =
+        let topology = ctx.Fleet.Topology
+
+        [ CacheRecorder("the cache of the table", "", List.randomShuffleWith rng (topology.NodesOf(topology.Sites - 1)), ctx.Fleet, table)
+          CacheRecorder("the cache of the accounts", "bank/", List.randomShuffleWith rng topology.AllNodes, ctx.Fleet, table) ]
+
+    /// Waits until the caches have converged, and adds their findings. A cache can need five seconds to notice that faults have ended, so
+    /// this comes after the other checks.
+    let private checkCaches (ctx: RunContext) (caches: CacheRecorder list) (observations: Observations) (result: TableResult) =
+        task {
+            let revision = observations.FinalState.Revision
+            do! waitUntil ctx (fun () -> caches |> List.forall (fun cache -> (cache.FindProblem revision).IsNone))
+
+            let unconverged =
+                [ for cache in caches do
+                      for problem in Option.toList (cache.FindProblem revision) do
+                          { Check = CacheChecks.name
+                            Why = $"{cache.Name} has not converged to revision {revision}: {problem}"
+                            Core = [] } ]
+
+            let histories = caches |> List.map _.History
+
+            return
+                { result with
+                    CacheUpdates = histories |> List.sumBy _.Updates.Length
+                    Findings = result.Findings @ unconverged @ CacheChecks.check observations histories }
+        }
+
     let private check (observations: Observations) =
         { Calls = observations.Calls.Length
           Revisions = observations.FinalState.Revision
           Events = observations.Watches |> List.sumBy _.Received.Length
           MissedEvents = Checks.missedEventCount observations
+          CacheUpdates = 0
           StalenessBounds = observations.Calls |> List.filter _.Staleness.IsSome |> List.length
           Findings =
             Checks.serializability observations
@@ -213,6 +244,8 @@ module TableRun =
                     Watcher($"watcher {i + 1}", ctx.Seed + 1000 * number + i, ctx.NodeConnections, table, ctx.Recorder.Clock))
 
             let watches = watchers |> List.map (fun watcher -> watcher.Run background.StopWatchers.Token)
+            let caches = createCaches ctx table (Random(ctx.Seed + number))
+            let caching = caches |> List.map (fun cache -> cache.Run background.StopWatchers.Token)
             let sampling = sampleLag ctx direct lags background.StopClients.Token
             ctx.Recorder.LoadTime.Start()
             let calls = startClients { ctx with Seed = ctx.Seed + 1000 * number } table background.StopClients.Token
@@ -249,14 +282,16 @@ module TableRun =
                             do! Agreement.checkContent direct journal observations.FinalState
                             do! Agreement.checkTables ctx.Fleet direct journal ctx.TemporaryTables
                             let watched = watchers |> List.map _.History
-                            return Some(check { observations with Watches = watched; Promises = ctx.Recorder.TakePromises() })
+                            let others = check { observations with Watches = watched; Promises = ctx.Recorder.TakePromises() }
+                            let! all = checkCaches ctx caches observations others
+                            return Some all
                         else
                             return None
                     | None -> return None
                 }
 
             do! background.StopWatchers.CancelAsync()
-            do! Task.WhenAll watches
+            do! Task.WhenAll(watches @ caching)
 
             if result.IsSome then
                 let! _ =

@@ -186,10 +186,34 @@ let private leases =
           Expect.isEmpty (findings [ 3; 3; 7; 10 ]) "in order"
           Expect.equal (findings [ 3; 7; 3; 10 ]).Length 1 "one too late") ]
 
+let private caches =
+    let first, second = (key "a#1.7", 2L), (key "b#2.8", 5L)
+    let update revision value = { Revision = revision; KeyCount = Option.count value; Changed = [ key "reg/01", value ] }
+    let listed, deleted, rewritten = update 3L (Some first), update 4L None, update 5L (Some second)
+
+    let correct: CacheHistory =
+        { Name = "cache"
+          Prefix = "reg/"
+          Updates = [ listed; deleted; rewritten ]
+          Last = Map [ key "reg/01", second ] }
+
+    [ for name, cache, expected in
+          [ "that equals the table at each revision", correct, 0
+            "that merges two revisions", { correct with Updates = [ listed; rewritten ] }, 0
+            "with the value of another revision", { correct with Updates = [ update 3L (Some second); rewritten ] }, 1
+            "that keeps a deleted key", { correct with Updates = [ listed; update 4L (Some first); rewritten ] }, 1
+            "that does not name a changed key", { correct with Updates = [ listed; { rewritten with Changed = [] } ] }, 1
+            "with one key too many", { correct with Updates = [ { listed with KeyCount = 2 }; rewritten ] }, 1
+            "that repeats an update", { correct with Updates = [ listed; listed; rewritten ] }, 1
+            "that ends before the last change", { correct with Updates = [ listed; deleted ]; Last = Map.empty }, 1 ] do
+          testCase $"a cache {name}: {expected} findings" (fun () ->
+              Expect.hasLength (CacheChecks.check (observations [] []) [ cache ]) expected "findings") ]
+
 let tests =
     testList
         "checks"
         [ yield! leases
+          yield! caches
           for name, calls, watched, expected in cases do
               testCase name (fun () -> Expect.equal (checksOf calls watched) expected "the checks that find something")
           testCase "an acknowledged write that is missing from the history" (fun () ->

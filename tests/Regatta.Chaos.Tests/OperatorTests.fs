@@ -19,6 +19,7 @@ let private listing revision pairs : Listing = { Revision = revision; Content = 
 let private empty: Listing = { Revision = 0L; Content = Map.empty }
 let private listed revision value = Listed(table, listing revision [ "k/a", value ])
 let private written revision value = Written(table, revision, "k/a", value)
+let private published revision value = Published(table, listing revision [ "k/a", value ], set [ Layout.anchorKey; "k/a" ])
 let private locked fence = Locked(table, fence)
 let private used isAccepted = TokenUsed(1, "guest", isAccepted)
 let private undid since value = Verified(Undid(table, since, Some(listing 9L [ "k/a", value ])))
@@ -42,6 +43,15 @@ let private checks =
       fails "caches" "a cache that differs from a list of its revision" [ Cached(table, listing 3L []); listed 3L "x" ]
       fails "caches" "a cache that lacks a key in the end" [ CacheAtEnd(table, Some(listing 3L []), listing 4L [ "k/a", "x" ]) ]
       fails "caches" "a cache without a list in the end" [ CacheAtEnd(table, None, listing 4L []) ]
+      fails "caches" "a library cache that differs from a list of its revision" [ published 3L "y"; listed 3L "x" ]
+      fails "caches" "a library cache that lacks the write of its revision" [ published 3L "y"; written 3L "x" ]
+      fails "caches" "a library cache that is not current in the end" [ NotCurrentAtEnd "it is Disconnected" ]
+      passes "a library cache that equals the write and the list of its revision" [ written 3L "x"; published 3L "x"; listed 3L "x" ]
+      testCase "an update of a library cache must name each key that differs from its previous update" (fun () ->
+          let after update = failedChecks [ for entry in history [ published 3L "x"; update ] -> { entry with Actor = "cache" } ]
+          Expect.isEmpty (after (Published(table, listing 4L [ "k/a", "y" ], set [ "k/a" ]))) "a named write"
+          Expect.equal (after (Published(table, listing 4L [ "k/a", "y" ], Set.empty))) [ "cache updates" ] "an unnamed write"
+          Expect.equal (after (Published(table, listing 4L [], Set.empty))) [ "cache updates" ] "an unnamed deletion")
 
       passes "fencing numbers that grow in each table" [ locked 4L; locked 9L; Locked(Layout.recreatedTable, 2L) ]
       passes "a fencing number that falls while two sites lead" [ locked 9L; Split; locked 4L; Met; locked 10L ]
@@ -85,6 +95,7 @@ let private runs =
               [ written 1L "x"
                 listed 1L "x"
                 Cached(table, empty)
+                published 1L "x"
                 CacheAtEnd(table, None, empty)
                 locked 1L
                 SessionRead(table, 0L, true)

@@ -34,7 +34,12 @@ let private completed = [ start; acknowledged 2 (Completed(release 1)) ]
 
 let private case name expected actions readings =
     testCase name (fun () ->
-        let run = { Bake = TimeSpan.FromMicroseconds 100.0; Actions = actions; Readings = readings }
+        let run =
+            { Bake = TimeSpan.FromMicroseconds 100.0
+              Actions = actions
+              Readings = readings
+              Published = [] }
+
         Expect.equal (ReleaseChecks.findings run |> List.map fst |> List.distinct) expected "the checks that fail")
 
 let private finds what check = case $"the check '%s{check}' finds %s{what}" [ check ]
@@ -72,12 +77,32 @@ let private withinRing =
       finds "a bound that is too low" "staleness" [] [ local 1 0 2 0; { local 3 0 1 0 with Staleness = Some 5L } ]
       finds "a session that changes rings" "sessions" [ start ] (List.map inSession [ local 2 0 2 1; local 3 1 2 0 ])
       finds "a skipped revision" "watches" [ start ] [ local 2 0 2 1; read (Watched(listing 0 1 0)) 3 0 3 0 ]
-      finds "a wrong cache" "caches" [ start ] [ local 2 0 2 1; read (Watched(listing 0 1 0)) 3 0 2 0 ] ]
+      finds "a wrong cache" "caches" [ start ] [ local 2 0 2 1; read (Watched(listing 0 1 0)) 3 0 2 0 ]
+      testCase "the check 'caches' finds a library cache with the content of another revision" (fun () ->
+          let failedChecks version =
+              let copy = listing 0 2 version
+
+              let update =
+                  { Actor = "cache"
+                    During = at 3
+                    Event = Published(Flags.table, copy, set copy.Content.Keys) }
+
+              let run =
+                  { Bake = TimeSpan.Zero
+                    Actions = [ start ]
+                    Readings = [ local 2 0 2 1 ]
+                    Published = [ update ] }
+
+              ReleaseChecks.findings run |> List.map fst
+
+          Expect.equal (failedChecks 1, failedChecks 0) ([], [ "caches" ]) "the checks that fail") ]
 
 let private runs =
     [ testCase "90 consecutive seeds cover every step, fault and timing" (fun () ->
           Expect.hasLength ([ 7..96 ] |> List.collect Scenario.ofSeed |> List.distinct) (10 * 6 * 3) "episodes")
       testCase "a run without readers is void" (fun () ->
-          Expect.isNonEmpty (ReleaseChecks.coverageGaps { Bake = TimeSpan.Zero; Actions = [ start; abort ]; Readings = [] }) "gaps") ]
+          Expect.isNonEmpty
+              (ReleaseChecks.coverageGaps { Bake = TimeSpan.Zero; Actions = [ start; abort ]; Readings = []; Published = [] })
+              "gaps") ]
 
 let tests = testList "releases" (confined @ inOrder @ contained @ withinRing @ runs)

@@ -180,6 +180,7 @@ type Fleet
     /// None without TLS.
     member _.Certificates = certificates
     member _.ClientCertificates = certificates |> Option.map _.Client
+    member _.ClientCertificateFiles = certificates |> Option.map _.ClientFiles
     member _.Clocks = clocks
     member _.Hosts = hosts
     member _.Host(node: NodeId) = hosts |> List.find (fun host -> host.NodeId = node)

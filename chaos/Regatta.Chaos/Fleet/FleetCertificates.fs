@@ -29,6 +29,7 @@ type FleetCertificates(directory: string, nodes: NodeId list) =
     do issueAll ()
 
     member _.AuthorityFile = file "ca.crt"
+    member _.ClientFiles = filesOf "client"
     member val Client = CertificateStore(filesOf "client", TimeProvider.System, NullLogger.Instance)
 
     /// The options that turn on TLS at a node.

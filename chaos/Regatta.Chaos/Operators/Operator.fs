@@ -361,7 +361,7 @@ type Operator(sites: Deployment, tokens: Tokens, backupLocation: string, history
         }
 
     /// Records the final state of caches, tokens and backups. All sites must agree, and only the caches may still run.
-    member _.RecordFinalState(leader: int, caches: Cache list) =
+    member _.RecordFinalState(leader: int, caches: Cache list, libraryCaches: RecordedCache list) =
         task {
             let deadline = journal.Clock.Seconds + effectTimeout
 
@@ -380,14 +380,22 @@ type Operator(sites: Deployment, tokens: Tokens, backupLocation: string, history
                     | None -> journal.AddFinding $"{actor}: no answer in the end"
                 }
 
+            let compareCache (name: string) (readCopy: unit -> Listing option) =
+                task {
+                    let! actual = (table leader name).List V1.Consistency.Global
+                    let copy = readCopy ()
+                    return CacheAtEnd(name, copy, actual), copy |> Option.exists (fun copy -> copy.Content = actual.Content)
+                }
+
             for cache in caches do
+                do! recordFinal cache.Name (fun () -> compareCache cache.Table (fun () -> cache.Copy))
+
+            for cache in libraryCaches do
                 do!
                     recordFinal cache.Name (fun () ->
-                        task {
-                            let! actual = (table leader cache.Table).List V1.Consistency.Global
-                            let copy = cache.Copy
-                            return CacheAtEnd(cache.Table, copy, actual), copy |> Option.exists (fun copy -> copy.Content = actual.Content)
-                        })
+                        match cache.Problem with
+                        | Some problem -> Task.FromResult((NotCurrentAtEnd problem, false))
+                        | None -> compareCache cache.Table (fun () -> cache.Copy))
 
             for site in sites.Endpoints do
                 for owner, token in tokens.Guests do

@@ -46,6 +46,14 @@ let private fill (leader: Endpoint) (token: string) (rng: Random) =
         do! put Layout.anchorKey "always"B
     }
 
+/// For each table, a library cache at each site, and one that has the endpoints of all sites.
+let private cachesOf (sites: Deployment) (rng: Random) =
+    [ for table in Layout.tables do
+          for site in sites.Endpoints do
+              $"library cache of {table} at {site.Name}", table, [ site.Port ]
+
+          $"roaming library cache of {table}", table, sites.Endpoints |> List.map _.Port |> List.randomShuffleWith rng ]
+
 let private perform kind (sites: Deployment) (seed: int) (history: History) (journal: Journal) =
     task {
         use scratch = new TempDirectory()
@@ -60,6 +68,7 @@ let private perform kind (sites: Deployment) (seed: int) (history: History) (jou
         use applications =
             new Applications(sites.Endpoints, tokens, history, seed, slowdown = 1, readsGlobally = (kind = Witnesses))
 
+        use libraryCaches = new RecordedCaches(cachesOf sites (Random seed), tokens.Admin, history)
         let episodes = episodesOf kind seed
 
         for number in 1 .. episodes.Length do
@@ -72,7 +81,7 @@ let private perform kind (sites: Deployment) (seed: int) (history: History) (jou
 
         if leader.IsSome then
             do! applications.StopWork()
-            do! operator.RecordFinalState(leader.Value, applications.Caches)
+            do! operator.RecordFinalState(leader.Value, applications.Caches, libraryCaches.All)
     }
 
 /// For people: all commands with their output, and the last lines of each node.

@@ -161,10 +161,16 @@ let coverageGaps (run: Timeline) =
           "read in a session", _.Session.IsSome
           "staleness bound", _.Staleness.IsSome ]
 
+    let showsRelease (entry: Entry) =
+        match entry.Event with
+        | Published(_, listing, _) -> Flags.number Flags.versionKey listing > 0
+        | _ -> false
+
     [ for (what, matches), (ring, name) in List.allPairs requirements (List.indexed Flags.rings) do
           if not (run.Readings |> List.exists (fun reading -> reading.Ring = ring && matches reading)) then
               $"no {what} in ring {name}"
       if not (run.Readings |> List.exists (fun reading -> reading.Source.IsWatched && reading.Version > 0)) then
           "no watch delivered a release"
+      if not (List.exists showsRelease run.Published) then "no library cache showed a release"
       if not (run.Actions |> List.exists (fun action -> action.Act.IsAborted && action.IsAcknowledged)) then
           "no abort was acknowledged" ]

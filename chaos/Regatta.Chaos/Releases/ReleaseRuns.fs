@@ -54,6 +54,31 @@ let private visitAllSites (context: ReleaseContext) (cache: AliasCache) : Task =
             do! context.Sites.WaitFor($"the content of site {site} in the {cache.Name}", visit (context.Sites.NodesOf site).Head)
     }
 
+/// The sites of each library cache. The last one moves to another ring when its node fails.
+let private librarySites = [ [ 0 ]; [ 1 ]; [ 2 ]; [ 1; 2; 0 ] ]
+
+let private startLibraryCaches (context: ReleaseContext) =
+    let describe (sites: int list) =
+        let ports = [ for node in List.collect context.Sites.NodesOf sites -> context.Sites.Endpoint(node).Port ]
+        $"""library cache at {sites |> List.map NodeId.siteName |> String.concat "+"}""", Flags.table, ports
+
+    new RecordedCaches(List.map describe librarySites, "", context.Recorder.Published)
+
+/// Each library cache must arrive at the content of the ring of one of its sites, and say that it is current.
+let private awaitLibraryCaches (context: ReleaseContext) (caches: RecordedCaches) : Task =
+    let hasArrived (sites: int list) (cache: RecordedCache) () =
+        task {
+            let! rings = StagedTable.rings context context.Sites.LeaderNodes.Head
+            let contents = [ for site in sites -> rings[context.Rings[site]].Content ]
+            let isCorrect = cache.Copy |> Option.exists (fun copy -> List.contains copy.Content contents)
+            return if isCorrect && cache.Problem.IsNone then Some() else None
+        }
+
+    task {
+        for sites, cache in List.zip librarySites caches.All do
+            do! context.Sites.WaitFor($"the content of its ring and the state Current in the {cache.Name}", hasArrived sites cache)
+    }
+
 let private perform (context: ReleaseContext) (rng: Random) (episodes: Episode list) (onCovered: Episode -> unit) =
     task {
         let sites = context.Sites
@@ -61,6 +86,7 @@ let private perform (context: ReleaseContext) (rng: Random) (episodes: Episode l
         if sites.LeaderSite <> 0 then do! Disruptions.promote sites 0 false
         do! StagedTable.recreate sites
         use readers = new Readers(context, rng)
+        use libraryCaches = startLibraryCaches context
         let operator = ReleaseOperator(context, Random(rng.Next()))
         // After a violation the nodes may never converge, so the run does not wait for that.
         let isClean () = (ReleaseChecks.findings context.Recorder.Timeline).IsEmpty
@@ -76,8 +102,10 @@ let private perform (context: ReleaseContext) (rng: Random) (episodes: Episode l
             do! operator.Perform ReleaseStep.Start
             do! readers.Stop()
             do! Task.WhenAll(List.map (visitAllSites context) readers.Roaming)
+            do! awaitLibraryCaches context libraryCaches
             do! operator.Perform ReleaseStep.Abort
             if isClean () then do! StagedTable.converge context
+            if isClean () then do! awaitLibraryCaches context libraryCaches
     }
 
 type RunResult =
@@ -181,6 +209,7 @@ let private totals (runs: Timeline list) =
     let baked = runs |> List.filter ReleaseChecks.hasAutomaticPass
 
     $"{reads} reads, {cached} cache updates ({count isCompared} compared with a read at their revision), "
+    + $"{runs |> List.sumBy _.Published.Length} updates of library caches, "
     + $"{unknown.Length} steps with an unknown outcome, {baked.Length} runs in which a ring passed by itself"
 
 /// Plays runs from a seed on, and prints what they covered. Void runs do not count.

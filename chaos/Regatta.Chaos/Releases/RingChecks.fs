@@ -112,4 +112,4 @@ let private entries (run: Timeline) : Entry list =
 /// G0 and G7: a revision has one content, across all rings, sites and promotions.
 let revisions (run: Timeline) = HistoryChecks.revisions (entries run)
 
-let caches (run: Timeline) = HistoryChecks.caches (entries run)
+let caches (run: Timeline) = HistoryChecks.caches (entries run @ run.Published) @ HistoryChecks.cacheUpdates run.Published

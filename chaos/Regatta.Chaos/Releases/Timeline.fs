@@ -88,16 +88,26 @@ type Timeline =
         Bake: TimeSpan
         Actions: Action list
         Readings: Reading list
+        /// The updates of the library's caches. They do not say from which node they come.
+        Published: Entry list
     }
 
 /// Thread-safe.
 type TimelineRecorder(clock: RunClock, bake: TimeSpan) =
     let actions = ConcurrentQueue<Action>()
     let readings = ConcurrentQueue<Reading>()
+    let published = History(fun () -> clock.Now)
 
     member _.Now = clock.Now
     member _.Bake = bake
-    member _.Timeline = { Bake = bake; Actions = List.ofSeq actions; Readings = List.ofSeq readings }
+    member _.Published = published
+
+    member _.Timeline =
+        { Bake = bake
+          Actions = List.ofSeq actions
+          Readings = List.ofSeq readings
+          Published = published.Entries }
+
     member _.RecordReading(reading: Reading) = readings.Enqueue reading
 
     member _.RecordAction(act: Act, startedAt: int64, isAcknowledged: bool) =
