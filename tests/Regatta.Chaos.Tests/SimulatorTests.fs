@@ -51,6 +51,19 @@ let private repairsTables () =
     for source in [ "a peer"; "the upstream" ] do
         Expect.isTrue (output.Contains $"REPAIRED from {source}") $"a repair from {source}"
 
+let private cachesCrossBreaks () =
+    let output = seeds 1 4 [ "--plans"; Path.Combine(scenarios, "caches") ]
+
+    for obstacle in
+        [ "a forced promotion"
+          "a restore"
+          "an import"
+          "a recreation"
+          "a site recovery"
+          "a start from copied disks"
+          "a ring move" ] do
+        Expect.stringContains output $"cache crossed {obstacle}" "the states reached"
+
 let private citesKnownLimits () =
     let page = Regex.Replace(File.ReadAllText(Path.Combine(Build.repository, "docs/reference/known-limits.md")), @"\s+", " ")
     let quotes = (simulate [ "--limits" ]).Split('\n', StringSplitOptions.TrimEntries ||| StringSplitOptions.RemoveEmptyEntries)
@@ -118,6 +131,7 @@ let tests =
         [ testCase "random seeds have no findings, and the same traces in another process" repeats
           Tier.medium (testCase "plans that once broke a recovery have no findings" (passAll "recoveries"))
           Tier.medium (testCase "plans that lose a promotion or replace a table have no findings" (passAll "histories"))
+          Tier.medium (testCase "caches converge after each kind of break, and know how stale they are in another ring" cachesCrossBreaks)
           testCase "each kind of exemption cites an entry of the known limits" citesKnownLimits
           Tier.medium (testCase "the answers of a replaced leader site are exempt only without witnesses" exemptsOnlyWithoutWitnesses)
           Tier.medium (testCase "a batch that was killed continues with the next seed" resumes)

@@ -39,6 +39,18 @@ let private safetyStates =
           $"restored {kind}"
       for moment in [ InventoryAnswered; VoteRefused; LeaseReserved; EpochPromised; EpochBegun; TableMarked; SnapshotOpened ] do
           $"fault at {moment}"
+      for obstacle in
+          [ "a compaction"
+            "a forced promotion"
+            "a restore"
+            "an import"
+            "a recreation"
+            "a site recovery"
+            "a start from copied disks"
+            "a ring move"
+            "a release abort" ] do
+          $"cache crossed {obstacle}"
+      "cache showed an own write"
       "repaired from a peer"
       "repaired from the upstream"
       "snapshot"

@@ -32,6 +32,7 @@ type Oracle(fleet: Fleet, lineage: Lineage) =
     let sampled = Event<unit>()
     let concluded = Event<(Answer * Commit) list>()
     let lostEpochs = List<SiteEpoch>()
+    let outdatedAt = Dictionary<struct (Incarnation * ChainHash), float>()
     let mutable latest = SiteEpoch()
     let mutable leaders = [ fleet.Sites.Head ]
 
@@ -54,7 +55,7 @@ type Oracle(fleet: Fleet, lineage: Lineage) =
 
         sampled.Trigger()
 
-    let committed (_, _, commit: Commit) =
+    let committed (_, entry: Groups.AppliedEntry, commit: Commit) =
         if commit.Table = Catalogue.name && commit.Epoch <> commit.ParentEpoch then
             journal.Reach(if commit.Epoch.IsForced then "forced epoch" else "planned epoch")
 
@@ -65,6 +66,9 @@ type Oracle(fleet: Fleet, lineage: Lineage) =
             if commit.Epoch.CompareTo latest > 0 then
                 latest <- commit.Epoch
                 leaders <- List.distinct (sitesById[latest.Site] :: leaders)
+
+        if commit.Epoch = entry.Before.Epoch && commit.Epoch = latest && not entry.IsSnapshot then
+            outdatedAt[struct (entry.Before.Incarnation, entry.Before.Chain)] <- commit.At
 
     let commanded (command: Invocation) =
         if command.IsForcedPromotion then incidents.Add((command.Site, ForcedPromotion))
@@ -83,6 +87,10 @@ type Oracle(fleet: Fleet, lineage: Lineage) =
 
     member _.Leader = leaders.Head
     member _.LatestEpoch = latest
+
+    /// The seconds since the latest leader site wrote the revision after a state; negative if it has not.
+    member _.OutdatedFor(state: AppliedState) =
+        journal.Seconds - outdatedAt.GetValueOrDefault(struct (state.Incarnation, state.Chain), infinity)
 
     /// Forgets the promotions of a site that is lost for good, and of which no other site has heard.
     member _.RecordLoss(site: Site) =

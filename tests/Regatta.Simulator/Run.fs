@@ -29,11 +29,12 @@ let private scenario (specifications: Specification list) (world: World) (plan: 
         let operator = Operator(fleet.Sites |> List.map _.Name, shell, (fun () -> journal.Seconds), world.Scheduler.Random)
         let nemesis = Nemesis(fleet, oracle, operator, lostWrites, team)
         let moving = MovingClients(fleet, oracle)
+        let caches = Caches.CacheWorkload(fleet, oracle, team |> Option.map _.Ledger)
         let agrees = ref true
 
         let settle () =
             task {
-                let! hasSettled = Convergence.settle fleet oracle nemesis operator moving
+                let! hasSettled = Convergence.settle fleet oracle nemesis operator moving caches
                 agrees.Value <- hasSettled
             }
 
@@ -60,7 +61,7 @@ let private scenario (specifications: Specification list) (world: World) (plan: 
 
         let holdLeases ttl = fleet.Repeat(1.0, stop.Token, LeaseClient.holdLease ttl fleet lineage stop.Token)
         let leases = Task.WhenAll(holdLeases LeaseClient.shortTtl, holdLeases LeaseClient.longTtl)
-        let clients = Task.WhenAll(models.Start stop.Token, moving.Start stop.Token, leases)
+        let clients = Task.WhenAll(models.Start stop.Token, moving.Start stop.Token, caches.Start stop.Token, leases)
 
         let probes = if plan.Has Feature.Liveness then Some(Liveness.Probes(fleet, oracle)) else None
         if probes.IsSome then do! fleet.Sleep 1.0
@@ -81,6 +82,8 @@ let private scenario (specifications: Specification list) (world: World) (plan: 
         do! Task.WhenAll(applications.StopWork(), stop.CancelAsync(), clients)
         if agrees.Value then do! Convergence.conclude fleet oracle nemesis.Revocations applications.Caches
         if agrees.Value && team.IsSome then do! team.Value.Conclude()
+        if agrees.Value then do! caches.Conclude()
+        do! caches.Failures
         forks.GrantExemptions()
         lostWrites.GrantExemptions()
         journal.RunDeferred()

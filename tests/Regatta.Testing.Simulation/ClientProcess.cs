@@ -1,5 +1,6 @@
 using System.Text;
 using Grpc.Core;
+using Grpc.Core.Interceptors;
 using Regatta.Cli;
 using Regatta.Cli.Running;
 using Regatta.Client;
@@ -27,6 +28,13 @@ public sealed class ClientProcess : IDisposable
 
     public RegattaClient Connect(ClientOptions options) =>
         new(options with { Clock = _sockets.Machine, OpenChannel = _sockets.OpenChannel });
+
+    /// <param name="interceptor">Sees all calls, also those of the client's caches.</param>
+    public RegattaClient Connect(ClientOptions options, Interceptor interceptor) => new(options with
+    {
+        Clock = _sockets.Machine,
+        OpenChannel = (address, settings, activity) => new SimulatedChannel(_sockets, address, settings, activity, interceptor),
+    });
 
     public CallInvoker Dial(Node node, int port) => Dial($"http://{node.Machine.Address}:{port}", CertificateStore.OfSystem);
 

@@ -147,14 +147,19 @@ let private nameWitnesses (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) =
     }
 
 /// Ends all faults, and calls the operator for as long as something is wrong. Returns whether the sites then agree.
-let settle (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) (operator: Operator) (clients: MovingClients) =
+let settle (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) (operator: Operator) (clients: MovingClients) (caches: Caches.CacheWorkload) =
     let journal = fleet.Journal
     let healedAt = ref 0.0
 
     let findProblem () =
         task {
             let! problem = disagreement fleet oracle
-            let leftOver () = Fallbacks.findHalfDone fleet oracle |> Option.orElseWith (fun () -> clients.FindStranded healedAt.Value)
+
+            let leftOver () =
+                Fallbacks.findHalfDone fleet oracle
+                |> Option.orElseWith (fun () -> clients.FindStranded healedAt.Value)
+                |> Option.orElseWith caches.FindStranded
+
             return problem |> Option.orElseWith (fun () -> leftOver () |> Option.map (fun text -> oracle.Leader, text))
         }
 

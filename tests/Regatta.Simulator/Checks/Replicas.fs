@@ -4,28 +4,21 @@ module Regatta.Simulator.Replicas
 open System.Collections.Generic
 open Regatta.Core
 open Regatta.Testing.Simulation
-open Regatta.Testing.Simulation.Groups
 
 let monitor (fleet: Fleet) (oracle: Oracle) =
     let journal = fleet.Journal
     let revisions = HashSet<struct (Incarnation * SiteEpoch * int64)>()
 
-    /// When the latest leader site wrote the revision after a state.
-    let outdatedAt = Dictionary<struct (Incarnation * ChainHash), float>()
-
-    let committed (node: Node, entry: AppliedEntry, commit: Commit) =
+    let committed (node: Node, _, commit: Commit) =
         if not (revisions.Add(struct (commit.State.Incarnation, commit.Epoch, commit.Revision))) then
             let text =
                 $"revision {commit.Revision} of {commit.Table} has another history at {node.Name}, in epoch {commit.Epoch.Number}"
             // No client sees the catalogue's revisions, so older disks use them again. That fences the sites that have had them.
             journal.Judge("one history", [ if commit.Table = Catalogue.name then OlderDisks ], commit.AsAnswer, Some text)
 
-        if commit.Epoch = entry.Before.Epoch && commit.Epoch = oracle.LatestEpoch && not entry.IsSnapshot then
-            outdatedAt[struct (entry.Before.Incarnation, entry.Before.Chain)] <- commit.At
-
     let checkStaleness (node: Node) =
         for struct (table, store) in node.Tables do
-            let age = journal.Seconds - outdatedAt.GetValueOrDefault(struct (store.Applied.Incarnation, store.Applied.Chain), infinity)
+            let age = oracle.OutdatedFor store.Applied
 
             match Option.ofNullable (node.StalenessOf table) with
             | Some bound when age * fleet.MinClockRate > bound.TotalSeconds ->

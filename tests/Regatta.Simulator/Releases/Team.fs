@@ -116,6 +116,8 @@ type Team(fleet: Fleet, oracle: Oracle) =
         fleet.Sites |> List.iter (fun site -> site.Options["replication.max-send-message-size-bytes"] <- "64KiB")
         ledger.Decided.Add(PromiseChecks.check fleet ledger readers monitoring)
 
+    member _.Ledger = ledger
+
     /// Gives the table its first content, and people their rights. The leader site must run.
     member _.Begin() : Task =
         task {

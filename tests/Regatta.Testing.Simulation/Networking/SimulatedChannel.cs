@@ -1,10 +1,12 @@
 using Grpc.Core;
+using Grpc.Core.Interceptors;
 using Regatta.Protocol.Channels;
 
 namespace Regatta.Testing.Simulation.Networking;
 
 /// <summary>Takes the place of gRPC's channel: connects on demand, and again after the connection has ended.</summary>
-internal sealed class SimulatedChannel(Sockets sockets, Uri address, ChannelSettings settings, SocketReadCounter activity)
+internal sealed class SimulatedChannel(
+    Sockets sockets, Uri address, ChannelSettings settings, SocketReadCounter activity, params Interceptor[] interceptors)
     : ChannelBase(address.Authority), IDisposable
 {
     private Connection? _connection;
@@ -13,7 +15,7 @@ internal sealed class SimulatedChannel(Sockets sockets, Uri address, ChannelSett
     public override CallInvoker CreateCallInvoker()
     {
         ObjectDisposedException.ThrowIf(_isDisposed, this);
-        return new Invoker(this);
+        return new Invoker(this).Intercept(interceptors);
     }
 
     public void Dispose()
