@@ -56,12 +56,12 @@ public sealed class TableBulkLoader : IDisposable
     /// Finishes loading, and writes the table to a new directory in the same format as <see cref="TableStore.Checkpoint"/>.
     /// </summary>
     /// <param name="revision">The table's revision. Must be at least the mod revision of every record.</param>
-    public void Complete(long revision, SiteEpoch epoch, string directory)
+    public void Complete(long revision, SiteEpoch epoch, HistoryBreak historyBreak, string directory)
     {
         // The chain hash normally covers all earlier changes. They are unknown for a loaded table, so use a random hash that no other table
         // shares.
         ChainHash chain = ChainHash.Next(ChainHash.Seed(_incarnation), revision, Guid.NewGuid().ToByteArray());
-        AppliedState state = new(0, 0, revision, _incarnation, chain) { Epoch = epoch };
+        AppliedState state = new(0, 0, revision, _incarnation, chain) { Epoch = epoch, Break = historyBreak };
         Write(batch => AppliedStateStorage.Put(batch, state, hasHistory: false));
         using DatabasePin pin = _database.Pin();
         _sstWriter.Flush();

@@ -222,9 +222,9 @@ public sealed class GroupHost : IGroupHost
     public string? GetDiskRefusal(long groupId, TableCommand command) => Groups.Find(groupId)?.GetDiskRefusal(command);
 
     public Task<ISnapshotFileSet> BuildSnapshotAsync(
-        Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages,
-        CancellationToken cancellationToken) => BuiltSnapshot.BuildAsync(
-            _directory.ScratchPath, incarnation, revision, epoch,
+        Incarnation incarnation, long revision, SiteEpoch epoch, HistoryBreak historyBreak,
+        IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages, CancellationToken cancellationToken) => BuiltSnapshot.BuildAsync(
+            _directory.ScratchPath, incarnation, revision, epoch, historyBreak,
             pages.Select(page => DiskShortage is { } shortage
                 ? throw new IOException($"not enough disk space for the table's files: {shortage}")
                 : page),

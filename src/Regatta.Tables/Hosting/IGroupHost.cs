@@ -150,6 +150,7 @@ public interface IGroupHost : IAsyncDisposable
     /// The new table's revision: at least 1, and no lower than any record's. The table's history begins after this revision.
     /// </param>
     /// <param name="epoch">The leader site's epoch, which is recorded in the new table.</param>
+    /// <param name="historyBreak">The default if the records result from the earlier revisions. Otherwise, a break that skips them.</param>
     /// <param name="pages">
     /// The records, in any order. A key without a lease can appear more than once, in which case its last record wins.
     /// Ascending order is much faster.
@@ -157,8 +158,8 @@ public interface IGroupHost : IAsyncDisposable
     /// <exception cref="IOException">Disk space is low.</exception>
     /// <exception cref="StorageException">The disk cannot be written.</exception>
     Task<ISnapshotFileSet> BuildSnapshotAsync(
-        Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages,
-        CancellationToken cancellationToken);
+        Incarnation incarnation, long revision, SiteEpoch epoch, HistoryBreak historyBreak,
+        IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages, CancellationToken cancellationToken);
 
     /// <summary>
     /// Copies a table's files at its current revision. The copy uses hard links, so it takes no extra space until compaction replaces the

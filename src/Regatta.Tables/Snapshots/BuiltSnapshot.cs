@@ -41,8 +41,8 @@ internal sealed class BuiltSnapshot : ISnapshotFileSet
 
     /// <param name="scratchPath">The directory in which to build the files. The node empties it at startup.</param>
     internal static async Task<ISnapshotFileSet> BuildAsync(
-        string scratchPath, Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages,
-        StorageEnvironment environment, CancellationToken cancellationToken)
+        string scratchPath, Incarnation incarnation, long revision, SiteEpoch epoch, HistoryBreak historyBreak,
+        IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages, StorageEnvironment environment, CancellationToken cancellationToken)
     {
         Guid id = Guid.NewGuid();
         string root = Directory.CreateDirectory(Path.Combine(scratchPath, $"build{id:N}")).FullName;
@@ -52,7 +52,8 @@ internal sealed class BuiltSnapshot : ISnapshotFileSet
             {
                 await foreach (IReadOnlyList<ImportedRecord> page in pages.WithCancellation(cancellationToken).ConfigureAwait(false))
                     await Task.Run(() => loader.Add(page), cancellationToken).ConfigureAwait(false);
-                await Task.Run(() => loader.Complete(revision, epoch, GetFilesPath(root)), cancellationToken).ConfigureAwait(false);
+                await Task.Run(() => loader.Complete(revision, epoch, historyBreak, GetFilesPath(root)), cancellationToken)
+                    .ConfigureAwait(false);
             }
 
             return new BuiltSnapshot(root, await Task.Run(

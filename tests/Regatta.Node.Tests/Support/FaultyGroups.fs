@@ -267,8 +267,8 @@ type FaultyHost(inner: IGroupHost) =
         member _.GetDiskRefusal(groupId, command) = inner.GetDiskRefusal(groupId, command)
         member _.OpenReplacedCopy(replaced, table) = inner.OpenReplacedCopy(replaced, &table)
 
-        member _.BuildSnapshotAsync(incarnation, revision, epoch, pages, token) =
-            inner.BuildSnapshotAsync(incarnation, revision, epoch, pages, token)
+        member _.BuildSnapshotAsync(incarnation, revision, epoch, historyBreak, pages, token) =
+            inner.BuildSnapshotAsync(incarnation, revision, epoch, historyBreak, pages, token)
 
         member _.CheckpointTableAsync(groupId, minRevision, token) = inner.CheckpointTableAsync(groupId, minRevision, token)
 

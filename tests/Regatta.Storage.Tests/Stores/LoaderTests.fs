@@ -19,7 +19,7 @@ let private load (records: (string * byte array) list) =
         for page in List.chunkBySize 3 records do
             loader.Add [ for key, value in page -> ImportedRecord(KeyRecord(utf8 key, RecordHeader(2L, 3L, 1L), value), 0L) ]
 
-        loader.Complete(3L, SiteEpoch(), scratch.Path "table"))
+        loader.Complete(3L, SiteEpoch(), HistoryBreak(), scratch.Path "table"))
 
     use store = Store.openAt (scratch.Path "table") environment
     use view = (store :> ITableReader).OpenView()

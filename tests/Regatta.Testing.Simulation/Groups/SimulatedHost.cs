@@ -165,8 +165,8 @@ internal sealed partial class SimulatedHost(
     }
 
     public async Task<ISnapshotFileSet> BuildSnapshotAsync(
-        Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages,
-        CancellationToken cancellationToken)
+        Incarnation incarnation, long revision, SiteEpoch epoch, HistoryBreak historyBreak,
+        IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages, CancellationToken cancellationToken)
     {
         MemoryTableStore built = new(incarnation);
         ITableStore store = built;
@@ -177,7 +177,8 @@ internal sealed partial class SimulatedHost(
             if (header.LeaseId != 0)
                 batch.SetLease(header.LeaseId, ttl, grantIndex: 1);
         }
-        store.Write(batch, new AppliedState(1, 0, revision, incarnation, new((ulong)Scheduler.Random.NextInt64())) { Epoch = epoch });
+        ChainHash chain = new((ulong)Scheduler.Random.NextInt64());
+        store.Write(batch, new AppliedState(1, 0, revision, incarnation, chain) { Epoch = epoch, Break = historyBreak });
         built.CompactChangelog(0);
         return Snapshots.FilesOf(built.State);
     }

@@ -74,8 +74,8 @@ internal sealed partial class TableRestores(
         // A Go Regatta backup has no revisions, so give all its keys a revision above any that a table of this name has used.
         long revision = breaks.GetBreakRevision(HighestKnownRevision(name), bump: 0);
         await using ISnapshotFileSet files = await groups.BuildSnapshotAsync(
-            catalogue.Incarnation, revision, epoch: default, backup.ReadPages(revision, cancellationToken).ToAsyncEnumerable(),
-            cancellationToken);
+            catalogue.Incarnation, revision, epoch: default, historyBreak: default,
+            backup.ReadPages(revision, cancellationToken).ToAsyncEnumerable(), cancellationToken);
         await InstallAsync(new RestoreTable { Name = name, Replace = true }, files, reauthorize, cancellationToken);
     }
 

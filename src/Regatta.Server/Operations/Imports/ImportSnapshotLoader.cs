@@ -102,7 +102,7 @@ internal sealed partial class ImportSnapshotLoader(
         async Task<InstallCommand> StageAsync()
         {
             await using ISnapshotFileSet files =
-                await groups.BuildSnapshotAsync(incarnation, restore.FirstRevision, epoch, pages, cancellationToken);
+                await groups.BuildSnapshotAsync(incarnation, restore.FirstRevision, epoch, historyBreak: default, pages, cancellationToken);
             return await groups.StageFilesAsync(group.GroupId, files, restore.FirstRevision, sourceTable: null, cancellationToken);
         }
     }

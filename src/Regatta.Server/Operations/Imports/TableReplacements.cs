@@ -122,10 +122,12 @@ internal sealed class TableReplacements(
     private async Task<ISnapshotFileSet> BuildAsync(
         long revision, IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages, CancellationToken cancellationToken)
     {
+        // The new keys result from no earlier revision, so a read with such a min_revision must be refused.
+        HistoryBreak skipsAll = new(revision, RevisionBeforeBreak: 0, EarlierBreakRevision: 0);
         try
         {
             return Interlocked.Increment(ref _activeBuildCount) <= MaxConcurrentBuilds
-                ? await groups.BuildSnapshotAsync(catalogue.Incarnation, revision, epoch: default, pages, cancellationToken)
+                ? await groups.BuildSnapshotAsync(catalogue.Incarnation, revision, epoch: default, skipsAll, pages, cancellationToken)
                 : throw new ServerException(
                     ErrorKind.Overloaded, $"this node is replacing {MaxConcurrentBuilds} tables already; wait for one");
         }

@@ -135,8 +135,8 @@ internal sealed class GoLeaderSiteClient(
         using ReceivedGoSnapshot snapshot = await FetchSnapshotAsync(table, cancellationToken);
         long revision = snapshot.Revision!.Value;
         return await groups.BuildSnapshotAsync(
-            table.Incarnation, revision, epoch: default, snapshot.ReadPages(revision, cancellationToken).ToAsyncEnumerable(),
-            cancellationToken);
+            table.Incarnation, revision, epoch: default, historyBreak: default,
+            snapshot.ReadPages(revision, cancellationToken).ToAsyncEnumerable(), cancellationToken);
     }
 
     private ServedTable Find(string name, Incarnation? incarnation) =>
