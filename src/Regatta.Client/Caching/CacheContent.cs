@@ -3,7 +3,13 @@ using System.Collections.Immutable;
 namespace Regatta.Client.Caching;
 
 /// <summary>A key with its bytes and its parsed value. The value is the type's default if the bytes are invalid.</summary>
-internal readonly record struct CachedValue<T>(TableEntry Entry, T Value);
+internal readonly record struct CachedValue<T>(TableEntry Entry, T Value)
+{
+    // The dictionary compares an old value with the new one. That must not run the application's Equals.
+    public bool Equals(CachedValue<T> other) => ReferenceEquals(Entry, other.Entry);
+
+    public override int GetHashCode() => Entry.GetHashCode();
+}
 
 /// <summary>
 /// The keys at the latest revision that a cache has received, including those with invalid values. Changing a key takes O(log n) time, and
@@ -54,17 +60,17 @@ internal sealed class CacheContent<T>(Func<TableEntry, T> parse, Func<T, string?
         foreach ((string key, TableEntry? entry) in changes)
         {
             _errorsByKey.Remove(key);
-            // Remove the key first. The setter would compare the old value with the new one, which runs the application's Equals.
+            CachedValue<T>? next = entry is null ? null : new CachedValue<T>(entry, Parse(entry));
             if (items.TryGetValue(key, out CachedValue<T> previous))
+                Bytes -= CacheSize.Of(previous.Entry);
+            if (next is null)
             {
                 items.Remove(key);
-                Bytes -= CacheSize.Of(previous.Entry);
+                continue;
             }
 
-            if (entry is null)
-                continue;
-            items.Add(key, new CachedValue<T>(entry, Parse(entry)));
-            Bytes += CacheSize.Of(entry);
+            items[key] = next.Value;
+            Bytes += CacheSize.Of(next.Value.Entry);
         }
 
         Items = items.ToImmutable();

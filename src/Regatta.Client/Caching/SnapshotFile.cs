@@ -7,7 +7,7 @@ namespace Regatta.Client.Caching;
 /// <param name="FreshAsOf">The entries include every write that was acknowledged before this time. Null if unknown.</param>
 internal sealed record SavedSnapshot(long Revision, string SessionToken, DateTimeOffset? FreshAsOf, IReadOnlyList<TableEntry> Entries);
 
-/// <summary>Reads and writes the snapshot file of one table and prefix. Not thread-safe.</summary>
+/// <summary>Reads and writes the snapshot file of one prefix. Several processes can share the file. Not thread-safe.</summary>
 /// <remarks>
 /// The file has the fields that <see cref="Write"/> gives to a <see cref="BinaryWriter"/>, followed by their XXH3-64 hash.
 /// </remarks>
@@ -16,6 +16,8 @@ internal sealed class SnapshotFile(string path, string table, string prefix)
     private const string FormatName = "regatta-cache-1";
     private const int BufferBytes = 1 << 20;
     private const UnixFileMode OwnerOnly = UnixFileMode.UserRead | UnixFileMode.UserWrite;
+
+    private static readonly TimeSpan LeftoverAge = TimeSpan.FromMinutes(10);
 
     // The application can change its working directory later.
     private readonly string _path = Path.GetFullPath(path);
@@ -43,15 +45,25 @@ internal sealed class SnapshotFile(string path, string table, string prefix)
         // Before the first write, the file can be that of an earlier version of the application.
         if (_hasWritten)
             ThrowIfShared();
-        Directory.CreateDirectory(Path.GetDirectoryName(_path)!);
-        string temporaryPath = _path + ".part";
-        using (BinaryWriter writer = new(CreateFile(temporaryPath)))
+        DirectoryInfo directory = Directory.CreateDirectory(Path.GetDirectoryName(_path)!);
+        string temporaryPath = $"{_path}.{Guid.NewGuid():N}.part";
+        try
         {
-            WriteFields(writer, snapshot);
-            writer.Write(Hash(writer.BaseStream, writer.BaseStream.Length));
+            using (BinaryWriter writer = new(CreateFile(temporaryPath)))
+            {
+                WriteFields(writer, snapshot);
+                writer.Write(Hash(writer.BaseStream, writer.BaseStream.Length));
+            }
+
+            File.Move(temporaryPath, _path, overwrite: true);
+        }
+        finally
+        {
+            File.Delete(temporaryPath);
         }
 
-        File.Move(temporaryPath, _path, overwrite: true);
+        if (!_hasWritten)
+            DeleteLeftovers(directory);
         _hasWritten = true;
     }
 
@@ -59,9 +71,8 @@ internal sealed class SnapshotFile(string path, string table, string prefix)
     {
         FileStreamOptions options = new()
         {
-            Mode = FileMode.Create,
+            Mode = FileMode.CreateNew,
             Access = FileAccess.ReadWrite,
-            Share = FileShare.None,
             Options = FileOptions.WriteThrough,
             BufferSize = BufferBytes,
         };
@@ -134,6 +145,17 @@ internal sealed class SnapshotFile(string path, string table, string prefix)
             WriteBytes(writer, KeyEncoding.Encode(entry.Key).Span);
             WriteBytes(writer, entry.Value.Span);
             writer.Write(entry.Revision);
+        }
+    }
+
+    /// <summary>Deletes the temporary files of processes that crashed. Recent ones might still be in use.</summary>
+    private void DeleteLeftovers(DirectoryInfo directory)
+    {
+        DateTime cutoff = File.GetLastWriteTimeUtc(_path) - LeftoverAge;
+        foreach (FileInfo leftover in directory.EnumerateFiles($"{Path.GetFileName(_path)}.*.part"))
+        {
+            if (leftover.LastWriteTimeUtc < cutoff)
+                leftover.Delete();
         }
     }
 

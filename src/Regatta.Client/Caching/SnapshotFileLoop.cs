@@ -17,8 +17,11 @@ internal sealed class SnapshotFileLoop<T>(SnapshotFile file, CacheMonitor monito
     private readonly AsyncSignal _changed = new();
     private volatile Candidate? _latest;
 
-    // The last snapshot that was written. Guarded by _fileGate.
+    // The last snapshot that was written, and when. Both change under _fileGate.
     private volatile CacheSnapshot<T>? _written;
+    private long _writtenAt;
+
+    private bool HasUnwrittenContent => _latest?.Snapshot.Items != _written?.Items;
 
     /// <summary>Remembers the snapshot for the next write.</summary>
     /// <param name="sessionToken">The cache's session, which has seen the snapshot's revision.</param>
@@ -38,7 +41,7 @@ internal sealed class SnapshotFileLoop<T>(SnapshotFile file, CacheMonitor monito
         {
             await _changed.WaitAsync(PausesPerRefresh * pause, time, token);
             long startedAt = time.GetTimestamp();
-            if (!TryWrite(onlyNewContent: false))
+            if (!TryWrite(maxAge: PausesPerRefresh * pause / 2))
                 _changed.Set();
             TimeSpan proportionalPause = PausePerWriteTime * time.GetElapsedTime(startedAt);
             pause = proportionalPause > MinPause ? proportionalPause : MinPause;
@@ -47,21 +50,22 @@ internal sealed class SnapshotFileLoop<T>(SnapshotFile file, CacheMonitor monito
     }
 
     /// <summary>Writes the latest snapshot now, unless the file has its content.</summary>
-    public void Flush() => TryWrite(onlyNewContent: true);
+    public void Flush() => TryWrite(maxAge: TimeSpan.MaxValue);
 
-    private bool HasUnwrittenContent => _latest?.Snapshot.Items != _written?.Items;
-
-    private bool TryWrite(bool onlyNewContent)
+    /// <param name="maxAge">Unchanged content is written again only if the file is older than this.</param>
+    private bool TryWrite(TimeSpan maxAge)
     {
         lock (_fileGate)
         {
-            if (_latest is not { } latest || (onlyNewContent && !HasUnwrittenContent))
+            bool isDue = HasUnwrittenContent || time.GetElapsedTime(_writtenAt) > maxAge;
+            if (!isDue || _latest is not { } latest)
                 return true;
             try
             {
                 TableEntry[] entries = [.. latest.Snapshot.Items.Values.Select(static item => item.Entry)];
                 file.Write(new SavedSnapshot(latest.Snapshot.Revision, latest.SessionToken, latest.FreshAsOf, entries));
                 _written = latest.Snapshot;
+                _writtenAt = time.GetTimestamp();
                 monitor.Record(CacheStep.WriteFile, error: null);
                 return true;
             }
