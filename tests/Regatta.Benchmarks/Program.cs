@@ -16,6 +16,7 @@ return args switch
     ["edge", .. var rest] => await EdgeRun.RunAsync(rest),
     ["large", .. var rest] => await LargeBenchmark.RunAsync(rest),
     ["release", .. var rest] => await ReleaseBenchmark.RunAsync(rest),
+    ["cache", .. var rest] => await CacheBenchmark.RunAsync(rest),
     ["fleet", .. var rest] => await FleetBenchmark.RunAsync(rest),
     [FleetWriter.Command, var address] => await FleetWriter.RunAsync(address),
     _ => Usage(),
@@ -44,6 +45,8 @@ static int Usage()
         {LargeBenchmark.Usage}
 
         {ReleaseBenchmark.Usage}
+
+        {CacheBenchmark.Usage}
 
         {FleetBenchmark.Usage}
         """);
