@@ -12,6 +12,10 @@ let private tests =
       testSequenced ClientTelemetryTests.all
       ClientSessionTests.all
       PutPipelineTests.all
+      KeyValueTableTests.tests
+      CacheTests.tests
+      ClientOptionsTests.tests
+      JsonSettingsTests.tests
       ConfigurationTests.tests
       OptionsTests.tests
       ServiceTests.tests
@@ -21,7 +25,11 @@ let private tests =
 #if QUICK_TIER_ONLY
 let private slowTests: Test list = []
 #else
-let private slowTests = [ ClientFailoverTests.all; Builds.exclusive SampleTests.tests; Builds.exclusive PackageTests.tests ]
+let private slowTests =
+    [ ClientFailoverTests.all
+      Builds.exclusive SampleTests.tests
+      Builds.exclusive PageTests.tests
+      Builds.exclusive PackageTests.tests ]
 #endif
 
 [<EntryPoint>]

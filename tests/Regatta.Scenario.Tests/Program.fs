@@ -11,6 +11,7 @@ let private tests =
       DiscardedTableTests.tests
       SessionTests.tests
       OtherHistoryTests.tests
+      CacheTests.tests
       CallCostTests.tests
       ArrivalTests.tests
       ForcedPromotionTests.tests

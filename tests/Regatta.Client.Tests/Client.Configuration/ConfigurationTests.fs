@@ -232,11 +232,15 @@ let private sample =
                                     let! _ = client.Put("shop/Greeting", "changed")
                                     ()
 
+                                if not changes then Expect.equal text "changed" "the setting from the file"
                                 answer <- text
                                 let! age = http.GetStringAsync $"{url}/age"
                                 Expect.stringContains age "Table = default, Prefix = shop/, State = " "how old the settings are"
                             with :? HttpRequestException as error when not error.StatusCode.HasValue ->
                                 do! Task.Delay(100, CancellationToken.None)
+
+                        // The file is written in the background.
+                        do! until "the file has the change" (fun () -> Task.FromResult((File.ReadAllText copy).Contains "changed"))
                     finally
                         application.Kill(entireProcessTree = true)
                 }

@@ -8,7 +8,11 @@ open Expecto
 open Medallion.Threading
 open Microsoft.Extensions.DependencyInjection
 open Microsoft.Extensions.Diagnostics.HealthChecks
+open Microsoft.Extensions.Configuration
+open Microsoft.Extensions.Hosting
+open Microsoft.Extensions.Options
 open Regatta.Client
+open Regatta.Client.Caching
 open Regatta.Client.Hosting
 open Regatta.Testing
 open Regatta.Testing.Nodes
@@ -49,4 +53,76 @@ let private locks =
                 Expect.equal degraded.Status HealthStatus.Degraded "none does"
             }))
 
-let tests = testList "services" [ locks ]
+let private names =
+    onRealNodes "named clients each reach their own deployment, and no service can be registered twice" (fun fleet ->
+        task {
+            let! first = fleet.Leader()
+            let! second = fleet.Leader()
+            let builder = Host.CreateEmptyApplicationBuilder null
+            let services = builder.Services
+            let patient = CacheOptions<string>(StartTimeout = testTimeout)
+            let addCache (regatta: RegattaBuilder) = regatta.AddCache("", _.Text, patient) |> ignore
+            let unnamed = services.AddRegatta(LongTimeouts.options first.Endpoint)
+            addCache unnamed
+            addCache (services.AddKeyedRegatta("second", LongTimeouts.options second.Endpoint))
+
+            let other = ClientOptions.Of "127.0.0.1:1"
+
+            let expectRefused reason (register: unit -> RegattaBuilder) =
+                Expect.throwsT<InvalidOperationException> (register >> ignore) reason
+
+            expectRefused "a second client without a name" (fun () -> services.AddRegatta(other, "prices"))
+            expectRefused "the same name" (fun () -> services.AddKeyedRegatta("second", other))
+            expectRefused "a second cache of one type" (fun () -> unnamed.AddCache("p/", _.Text))
+
+            expectRefused "the name of a table" (fun () ->
+                let services = ServiceCollection()
+                services.AddRegatta other |> ignore
+                services.AddKeyedRegatta("default", other))
+
+            use host = builder.Build()
+            let! _ = host.Services.GetRequiredService<IKeyValueTable>().PutAsync("site", "first")
+            let! _ = host.Services.GetRequiredKeyedService<IKeyValueTable>("second/default").PutAsync("site", "second")
+            let cache = host.Services.GetRequiredService<TableCache<string>>()
+            Expect.throwsT<InvalidOperationException> (fun () -> cache.Snapshot |> ignore) "a cache is not empty before its start"
+            do! host.StartAsync()
+            let named = host.Services.GetRequiredKeyedService<TableCache<string>> "second"
+            Expect.equal (cache.Snapshot["site"], named.Snapshot["site"]) ("first", "second") "each deployment's key"
+        })
+
+let private validation =
+    testCase "a host does not start with invalid client options" (fun () ->
+        let builder = Host.CreateEmptyApplicationBuilder null
+        builder.Services.AddRegatta(builder.Configuration.GetSection "Regatta") |> ignore
+        use host = builder.Build()
+        Expect.throwsT<OptionsValidationException> host.Start "no endpoints")
+
+let private health =
+    onRealNodes "the health checks of a cache and of settings are Degraded while no node answers" (fun fleet ->
+        task {
+            let! node = fleet.Leader()
+            let builder = Host.CreateEmptyApplicationBuilder null
+            let options = LongTimeouts.options node.Endpoint
+            builder.Services.AddRegatta(options).AddCache("p/", _.Text, CacheOptions<string>(StartTimeout = testTimeout)) |> ignore
+
+            builder.AddRegattaSettings(fun settings ->
+                settings.Client <- options
+                settings.StartTimeout <- testTimeout)
+            |> ignore
+
+            use host = builder.Build()
+            do! host.StartAsync()
+
+            let waitFor (expected: HealthStatus) =
+                eventually $"both checks are {expected}" ((=) [ expected; expected ]) (fun () ->
+                    task {
+                        let! report = host.Services.GetRequiredService<HealthCheckService>().CheckHealthAsync()
+                        return [ for name in [ "regatta-cache:default/p/"; "regatta-settings:default/" ] -> report.Entries[name].Status ]
+                    })
+
+            do! waitFor HealthStatus.Healthy
+            do! node.Stop()
+            do! waitFor HealthStatus.Degraded
+        })
+
+let tests = testList "services" [ locks; names; validation; Tier.medium health ]

@@ -8,10 +8,28 @@ open Expecto
 open Regatta.Testing
 open Regatta.Testing.Nodes
 
-let private commands =
+let private commandsOf (verbs: string list) =
     File.ReadAllLines(Path.Combine(Build.repository, "docs/how-to/dotnet.md"))
-    |> Array.filter (fun line -> line.StartsWith "dotnet pack" || line.StartsWith "dotnet tool")
+    |> Array.filter (fun line -> verbs |> List.exists (fun verb -> line.StartsWith $"dotnet {verb} "))
     |> List.ofArray
+
+let private commands = commandsOf [ "pack"; "tool" ]
+
+/// The project has its own NuGet settings and cache, so that neither the source nor these packages outlive the test.
+let private expectUsable (project: string) (packages: string) =
+    Directory.CreateDirectory project |> ignore
+    File.WriteAllText(Path.Combine(project, "nuget.config"), "<configuration />")
+
+    let script =
+        [ $"cd '{project}'"
+          $"export NUGET_PACKAGES='{project}-cache'"
+          "dotnet new console"
+          yield! commandsOf [ "nuget"; "add" ]
+          "echo 'Console.Write(typeof(Regatta.Client.Caching.TableCache<int>).Name);' > Program.cs"
+          "dotnet run" ]
+
+    let result = Machine.run (TimeSpan.FromMinutes 8.) "sh" [ "-c"; (String.concat " && " script).Replace("/path/to/packages", packages) ]
+    Expect.stringContains result.Out "TableCache`1" $"a project that uses the packages: {result.Error}"
 
 let private ofDotnet =
     testCase "the commands of docs/how-to/dotnet.md make all packages, and install the command regatta" (fun () ->
@@ -50,6 +68,7 @@ let private ofDotnet =
             Expect.stringContains (manifest.ReadToEnd()) "<readme>nuget-readme.md</readme>" $"{file} names its readme"
             Expect.isNotNull (package.GetEntry "nuget-readme.md") $"{file} has its readme"
 
+        expectUsable (scratch.PathOf "project") outputDir
         use ports = Ports.Take()
         let node = Launch.leader (scratch.PathOf "node") ports []
 

@@ -241,6 +241,8 @@ let private reads (run: Run) (kept: int64) =
                 let! status = fullStatusOf (range node revision)
                 Expect.stringContains status.Detail "compacted" $"a read at revision {revision}"
 
+            let! ownWrite = node.Run $"kv get key --min-revision {lost}"
+            Expect.stringContains ownWrite.Errors "may have been discarded" "a read that needs the lost write"
             let! history = node.Run "kv history key"
             Expect.equal (history.Output.Contains "earlier") run.KeepsEarlierWrites $"the history: {history}"
             Expect.isFalse (history.Output.Contains "lost") $"the history: {history}"
@@ -333,6 +335,23 @@ let private locks (run: Run) (_: int64) =
         Expect.isGreaterThan token lostToken "the fencing token"
     }
 
+let private caches (run: Run) (_: int64) =
+    task {
+        use atEu = CacheTests.connect [ run.Sites.Eu ]
+        use atAsia = CacheTests.connect [ run.Sites.Asia ]
+        use! euCache = CacheTests.startCache atEu
+        use! asiaCache = CacheTests.startCache atAsia
+        do! run.Begin()
+        let! lost = run.Sites.Eu.Put("lost", "1")
+        let! _ = euCache.WaitForRevisionAsync lost
+        let! _ = run.Break()
+
+        for cache in [ euCache; asiaCache ] do
+            do! CacheTests.waitForContent cache "first=1 key=kept"
+            let! error = CacheTests.failureOf (cache.WaitForRevisionAsync lost)
+            Expect.stringContains error.Message "discarded" "a wait for the lost write"
+    }
+
 let private rows =
     [ "revisions jump", revisions
       "watches end", watches
@@ -340,7 +359,8 @@ let private rows =
       "staleness is honest", staleness
       "sessions are refused once", sessions
       "leases cannot be renewed", leases
-      "locks are fenced", locks ]
+      "locks are fenced", locks
+      ".NET caches list again", caches ]
 
 let private check (cause: Cause) (row: string, body: Run -> int64 -> Task<unit>) =
     onlySimulated $"after {cause.Name}, {row}" (fun fleet ->
