@@ -100,6 +100,13 @@ public sealed class Session
             return new Session(_parsedToken.Only(table.Span), changed: Join);
     }
 
+    /// <summary>Returns what the session has seen of a table, or null. For a session that is used with only one deployment.</summary>
+    internal SeenTable? Find(ByteString table)
+    {
+        lock (_gate)
+            return _parsedToken.OtherHistory(Guid.Empty, table.Span) is { } history ? _parsedToken.Find(history, table.Span) : null;
+    }
+
     /// <summary>Adds what an earlier run of this session has seen, without reporting a change. Ignores an invalid token.</summary>
     internal void Restore(string token)
     {

@@ -1,4 +1,6 @@
 using Google.Protobuf;
+using Grpc.Core;
+using Regatta.Protocol.Sessions;
 using Regatta.Protocol.V1;
 
 namespace Regatta.Client.Caching;
@@ -12,6 +14,10 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
     private readonly Lock _gate = new();
     private RegattaClient? _client;
     private bool _isDisposed;
+    private long _incarnation = SeenTable.NoIncarnation;
+
+    // The first revision that the session has seen after the table was last replaced. 0 if it has seen no replacement.
+    private long _firstRevisionAfterReplacement;
 
     public string TableName => table;
 
@@ -44,8 +50,11 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
     /// <returns>The watermark is null if the node does not know how stale it is.</returns>
     public async Task<(long Revision, Watermark? Watermark)> ProbeAsync(CancellationToken token)
     {
+        // A refusal has moved the session to the first revision of a replacement, and the read will move it further.
+        RecordIncarnation();
         long sentAt = options.Clock.GetTimestamp();
         (RangeResponse response, TimeSpan? staleness) = await Client.Kv.RangeWithStalenessAsync(CreateSmallRead(), token);
+        RecordIncarnation();
         long revision = (long)response.Header.Revision;
         return (revision, staleness is { } age ? new Watermark(revision, sentAt, age) : null);
     }
@@ -53,6 +62,15 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
     /// <summary>Throws <see cref="RegattaException"/> unless a node confirms that no history break has discarded the revision.</summary>
     public async Task ConfirmRevisionAsync(long revision, CancellationToken token)
     {
+        // A node cannot tell that a bare revision belongs to an earlier table of this name.
+        if (revision < RecordIncarnation())
+        {
+            throw new RegattaException(
+                FailureKind.Refused, StatusCode.FailedPrecondition,
+                $"revision {revision} may have been discarded: table {table} was restored, imported or created again since",
+                "read the key, and write it again if that is still needed");
+        }
+
         RangeRequest request = CreateSmallRead();
         request.MinRevision = (ulong)revision;
         // A session is refused only once after a break, and the probe must get that error.
@@ -65,6 +83,21 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
         {
             _isDisposed = true;
             _client?.Dispose();
+        }
+    }
+
+    /// <returns>The revision below which the table might have been an earlier one of the same name.</returns>
+    private long RecordIncarnation()
+    {
+        lock (_gate)
+        {
+            if (Session.Find(ByteString.CopyFromUtf8(table)) is not { Number: not SeenTable.NoIncarnation } seen)
+                return _firstRevisionAfterReplacement;
+            if (_incarnation == SeenTable.NoIncarnation)
+                _incarnation = seen.Number;
+            if (_incarnation != seen.Number && seen.Revision > 0)
+                (_incarnation, _firstRevisionAfterReplacement) = (seen.Number, seen.Revision);
+            return _firstRevisionAfterReplacement;
         }
     }
 

@@ -117,6 +117,8 @@ type CacheApplication(fleet: Fleet, checks: CacheChecks, plan: CachePlan, random
         task {
             try
                 let! written = client.Table(plan.Table).TryCommitAsync(nextTransaction ())
+                // A pause lets a history break come between the write and the wait.
+                if random.Next 3 = 0 then do! fleet.Sleep(8.0 * random.NextDouble())
                 let! snapshot = cache.WaitForRevisionAsync written.Revision
                 checks.OwnWrite(written.Revision, snapshot)
             with :? RegattaException ->
