@@ -55,25 +55,32 @@ internal sealed class SnapshotFileLoop<T>(SnapshotFile file, CacheMonitor monito
     /// <param name="maxAge">Unchanged content is written again only if the file is older than this.</param>
     private bool TryWrite(TimeSpan maxAge)
     {
+        string? error = null;
+        try
+        {
+            WriteIfDue(maxAge);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            error = $"the snapshot file cannot be written: {e.Message}";
+        }
+
+        // This calls the application, which may dispose the cache. So it must not hold _fileGate.
+        monitor.Record(CacheStep.WriteFile, error);
+        return error is null;
+    }
+
+    private void WriteIfDue(TimeSpan maxAge)
+    {
         lock (_fileGate)
         {
             bool isDue = HasUnwrittenContent || time.GetElapsedTime(_writtenAt) > maxAge;
             if (!isDue || _latest is not { } latest)
-                return true;
-            try
-            {
-                TableEntry[] entries = [.. latest.Snapshot.Items.Values.Select(static item => item.Entry)];
-                file.Write(new SavedSnapshot(latest.Snapshot.Revision, latest.SessionToken, latest.FreshAsOf, entries));
-                _written = latest.Snapshot;
-                _writtenAt = time.GetTimestamp();
-                monitor.Record(CacheStep.WriteFile, error: null);
-                return true;
-            }
-            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-            {
-                monitor.Record(CacheStep.WriteFile, $"the snapshot file cannot be written: {e.Message}");
-                return false;
-            }
+                return;
+            TableEntry[] entries = [.. latest.Snapshot.Items.Values.Select(static item => item.Entry)];
+            file.Write(new SavedSnapshot(latest.Snapshot.Revision, latest.SessionToken, latest.FreshAsOf, entries));
+            _written = latest.Snapshot;
+            _writtenAt = time.GetTimestamp();
         }
     }
 
