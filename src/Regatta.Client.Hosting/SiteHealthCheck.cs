@@ -15,7 +15,7 @@ internal sealed class SiteHealthCheck(RegattaClient client) : IHealthCheck
         }
         catch (RegattaException e)
         {
-            return new HealthCheckResult(context.Registration.FailureStatus, e.Message, e);
+            return new HealthCheckResult(context.Registration.FailureStatus, e.Message);
         }
     }
 }

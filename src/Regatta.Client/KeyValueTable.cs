@@ -66,6 +66,7 @@ internal sealed class KeyValueTable(KeyValueCalls calls, string name) : IKeyValu
     public Task<WriteResult> TryDeleteAsync(TableEntry before, CancellationToken token)
     {
         ArgumentNullException.ThrowIfNull(before);
+        ArgumentOutOfRangeException.ThrowIfNegativeOrZero(before.Revision);
         return TryCommitAsync(new TableTransaction().IfUnchanged(before.Key, before).Delete(before.Key), token);
     }
 

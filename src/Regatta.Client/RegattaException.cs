@@ -21,8 +21,8 @@ public enum FailureKind
     OutcomeUnknown,
 
     /// <summary>
-    /// The write was applied, but its result is not available yet: the change has not been replicated to this site, or the newly created
-    /// table is not ready. Do not retry the write.
+    /// The write was applied, but its result is not available yet: the change has not reached this site or a cache, or the newly
+    /// created table is not ready. Do not retry the write.
     /// </summary>
     Applied,
 }

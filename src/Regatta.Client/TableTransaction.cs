@@ -27,7 +27,16 @@ public sealed class TableTransaction
         ArgumentNullException.ThrowIfNull(key);
         if (before is not null && before.Key != key)
             throw new ArgumentException($"The entry belongs to the key '{before.Key}', not to '{key}'.", nameof(before));
-        _conditions.Add(new(key, before?.Revision ?? 0));
+        return IfRevision(key, before?.Revision ?? 0);
+    }
+
+    /// <summary>Like <see cref="IfUnchanged"/>, if you have only the entry's revision, for example from an ETag.</summary>
+    /// <param name="revision">The revision of the key's last write, or 0 if the key must not exist.</param>
+    public TableTransaction IfRevision(string key, long revision)
+    {
+        ArgumentNullException.ThrowIfNull(key);
+        ArgumentOutOfRangeException.ThrowIfNegative(revision);
+        _conditions.Add(new(key, revision));
         return this;
     }
 

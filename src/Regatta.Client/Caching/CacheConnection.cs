@@ -62,19 +62,29 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
     /// <summary>Throws <see cref="RegattaException"/> unless a node confirms that no history break has discarded the revision.</summary>
     public async Task ConfirmRevisionAsync(long revision, CancellationToken token)
     {
-        // A node cannot tell that a bare revision belongs to an earlier table of this name.
+        // A node cannot always tell: the backup of another table can have the same revisions.
         if (revision < RecordIncarnation())
         {
             throw new RegattaException(
-                FailureKind.Refused, StatusCode.FailedPrecondition,
+                FailureKind.OutcomeUnknown, StatusCode.FailedPrecondition,
                 $"revision {revision} may have been discarded: table {table} was restored, imported or created again since",
-                "read the key, and write it again if that is still needed");
+                "read before you repeat the write");
         }
 
         RangeRequest request = CreateSmallRead();
         request.MinRevision = (ulong)revision;
-        // A session is refused only once after a break, and the probe must get that error.
-        await Client.Kv.RangeWithoutSessionAsync(request, token);
+        try
+        {
+            // A session is refused only once after a break, and the probe must get that error.
+            await Client.Kv.RangeWithoutSessionAsync(request, token);
+        }
+        catch (RegattaException e)
+        {
+            string message = $"a history break may have discarded revision {revision}";
+            if (e.Status != StatusCode.FailedPrecondition)
+                message += $", and no node can tell: {e.Message}";
+            throw new RegattaException(FailureKind.OutcomeUnknown, e.Status, message, "read before you repeat the write", e.InnerException);
+        }
     }
 
     public void Dispose()

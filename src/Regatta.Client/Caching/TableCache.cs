@@ -89,8 +89,9 @@ public sealed partial class TableCache<T> : IDisposable, IAsyncDisposable
     /// <summary>Waits for a snapshot that includes a revision, so that an application reads its own write.</summary>
     /// <param name="revision">A revision of this cache's table, such as the result of a write. The write's key need not be cached.</param>
     /// <exception cref="RegattaException">
-    /// <see cref="FailureKind.Refused"/> if the cache has rejected the revision, or a history break might have discarded it. Otherwise, the
-    /// revision did not arrive within <see cref="ClientOptions.Timeout"/>.
+    /// The kind describes the write, so that one handler can serve both calls. It is <see cref="FailureKind.Applied"/> if the cache has
+    /// rejected the revision, or did not get it within <see cref="ClientOptions.Timeout"/>. It is <see cref="FailureKind.OutcomeUnknown"/>
+    /// if a history break might have discarded the revision.
     /// </exception>
     public async Task<CacheSnapshot<T>> WaitForRevisionAsync(long revision, CancellationToken token = default)
     {
@@ -100,9 +101,9 @@ public sealed partial class TableCache<T> : IDisposable, IAsyncDisposable
         if (!isAccepted)
         {
             throw new RegattaException(
-                FailureKind.Refused, StatusCode.FailedPrecondition,
+                FailureKind.Applied, StatusCode.FailedPrecondition,
                 $"the cache has rejected revision {position.Revision}: {position.Rejection}",
-                "correct the value; the cache serves its last good snapshot until then");
+                "do not repeat the write, but correct that value; the cache serves its last good snapshot until then");
         }
 
         bool mightBeDiscarded = revision < position.ListedRevision && position.ListedRevision >= SeenTable.LowestBreak;
@@ -171,6 +172,6 @@ public sealed partial class TableCache<T> : IDisposable, IAsyncDisposable
         string message = $"the cache of table {status.Table} is at revision {status.Revision}, and did not get revision {revision} in time";
         if (status.Problem is not null)
             message += $": {status.Problem}";
-        return new RegattaException(FailureKind.TimedOut, StatusCode.DeadlineExceeded, message, "wait again, but do not repeat the write");
+        return new RegattaException(FailureKind.Applied, StatusCode.DeadlineExceeded, message, "wait again, but do not repeat the write");
     }
 }

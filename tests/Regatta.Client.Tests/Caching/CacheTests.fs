@@ -122,6 +122,7 @@ let private rejections =
                 let! bad = shop.Table.TryCommitAsync(TableTransaction().Put("p/milk", value).PutJson("p/tea", { Cents = 5 }, json))
                 let! error = ClientCalls.catchFailure (cache.WaitForRevisionAsync bad.Revision)
                 Expect.stringContains error.Message reason "the wait's error"
+                Expect.equal error.Kind FailureKind.Applied "the write must not be repeated"
                 do! waitForState cache CacheState.Rejected
                 Expect.equal (cache.Snapshot.Revision, content cache.Snapshot) (good, [ "p/tea", 4 ]) "the last good snapshot"
 

@@ -76,7 +76,7 @@ let private otherKeys =
             Expect.equal snapshot.Revision revision "the revision"
             Expect.isLessThan (elapsed ()) (TimeSpan.FromSeconds 1.) "the simulated time, which is less than that between two probes"
             let! error = failureOf (cache.WaitForRevisionAsync(revision + 1L))
-            Expect.equal error.Kind FailureKind.TimedOut error.Message
+            Expect.equal (error.Kind, error.Status) (FailureKind.Applied, Grpc.Core.StatusCode.DeadlineExceeded) error.Message
         })
 
 let private laggingSite =

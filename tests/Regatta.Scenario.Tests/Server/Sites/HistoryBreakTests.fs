@@ -349,7 +349,7 @@ let private caches (run: Run) (_: int64) =
         for cache in [ euCache; asiaCache ] do
             do! CacheTests.waitForContent cache "first=1 key=kept"
             let! error = CacheTests.failureOf (cache.WaitForRevisionAsync lost)
-            Expect.stringContains error.Message "discarded" "a wait for the lost write"
+            Expect.equal (error.Kind, error.Status) (Regatta.Client.FailureKind.OutcomeUnknown, StatusCode.FailedPrecondition) error.Message
     }
 
 let private rows =
