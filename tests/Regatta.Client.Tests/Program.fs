@@ -13,6 +13,7 @@ let private tests =
       ClientSessionTests.all
       PutPipelineTests.all
       KeyValueTableTests.tests
+      HashTrieTests.tests
       CacheTests.tests
       ClientOptionsTests.tests
       JsonSettingsTests.tests

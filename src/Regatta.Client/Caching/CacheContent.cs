@@ -1,15 +1,7 @@
-using System.Collections.Immutable;
-
 namespace Regatta.Client.Caching;
 
 /// <summary>A key with its bytes and its parsed value. The value is the type's default if the bytes are invalid.</summary>
-internal readonly record struct CachedValue<T>(TableEntry Entry, T Value)
-{
-    // The dictionary compares an old value with the new one. That must not run the application's Equals.
-    public bool Equals(CachedValue<T> other) => ReferenceEquals(Entry, other.Entry);
-
-    public override int GetHashCode() => Entry.GetHashCode();
-}
+internal readonly record struct CachedValue<T>(TableEntry Entry, T Value);
 
 /// <summary>
 /// The keys at the latest revision that a cache has received, including those with invalid values. Changing a key takes O(log n) time, and
@@ -21,7 +13,7 @@ internal sealed class CacheContent<T>(Func<TableEntry, T> parse, Func<T, string?
 {
     private readonly SortedDictionary<string, string> _errorsByKey = new(StringComparer.Ordinal);
 
-    public ImmutableDictionary<string, CachedValue<T>> Items { get; private set; } = [];
+    public HashTrie<CachedValue<T>> Items { get; private set; } = new(StringComparer.Ordinal);
 
     /// <summary>The sum of <see cref="CacheSize.Of(TableEntry)"/> over all keys.</summary>
     public long Bytes { get; private set; }
@@ -40,7 +32,7 @@ internal sealed class CacheContent<T>(Func<TableEntry, T> parse, Func<T, string?
     public List<TableChange> Diff(IReadOnlyList<TableEntry> entries)
     {
         List<TableChange> changes = [];
-        HashSet<string> deletedKeys = [.. Items.Keys];
+        HashSet<string> deletedKeys = [.. Items.Select(static item => item.Key)];
         foreach (TableEntry entry in entries)
         {
             deletedKeys.Remove(entry.Key);
@@ -56,24 +48,23 @@ internal sealed class CacheContent<T>(Func<TableEntry, T> parse, Func<T, string?
     {
         if (changes.Count == 0)
             return;
-        ImmutableDictionary<string, CachedValue<T>>.Builder items = Items.ToBuilder();
+        // A revision can change a key twice.
+        Dictionary<string, CachedValue<T>?> newValues = new(changes.Count);
         foreach ((string key, TableEntry? entry) in changes)
         {
             _errorsByKey.Remove(key);
-            CachedValue<T>? next = entry is null ? null : new CachedValue<T>(entry, Parse(entry));
-            if (items.TryGetValue(key, out CachedValue<T> previous))
-                Bytes -= CacheSize.Of(previous.Entry);
-            if (next is null)
-            {
-                items.Remove(key);
-                continue;
-            }
-
-            items[key] = next.Value;
-            Bytes += CacheSize.Of(next.Value.Entry);
+            newValues[key] = entry is null ? null : new CachedValue<T>(entry, Parse(entry));
         }
 
-        Items = items.ToImmutable();
+        foreach ((string key, CachedValue<T>? newValue) in newValues)
+        {
+            if (Items.TryGetValue(key, out CachedValue<T> oldValue))
+                Bytes -= CacheSize.Of(oldValue.Entry);
+            if (newValue is not null)
+                Bytes += CacheSize.Of(newValue.Value.Entry);
+        }
+
+        Items = Items.With(newValues);
     }
 
     // Two histories can use the same revision for different values, so compare the bytes too.

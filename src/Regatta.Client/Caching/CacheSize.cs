@@ -5,7 +5,7 @@ namespace Regatta.Client.Caching;
 /// <summary>Measures content for <c>CacheOptions.MaxBytes</c>.</summary>
 internal static class CacheSize
 {
-    // The objects that hold one key: a tree node, an entry, a string and an array.
+    // The objects that hold one key: a leaf of the trie, an entry, a string and an array.
     private const int OverheadBytesPerKey = 256;
 
     public static long Of(TableEntry entry) => Of(Encoding.UTF8.GetByteCount(entry.Key), entry.Value.Length);

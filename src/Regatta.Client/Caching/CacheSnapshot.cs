@@ -1,5 +1,4 @@
 using System.Collections;
-using System.Collections.Immutable;
 using System.Diagnostics.CodeAnalysis;
 
 namespace Regatta.Client.Caching;
@@ -18,7 +17,7 @@ public sealed class CacheSnapshot<T> : IReadOnlyDictionary<string, T>
 {
     private readonly string _prefix;
 
-    internal CacheSnapshot(string prefix, long revision, ImmutableDictionary<string, CachedValue<T>> items)
+    internal CacheSnapshot(string prefix, long revision, HashTrie<CachedValue<T>> items)
     {
         _prefix = prefix;
         Revision = revision;
@@ -30,11 +29,11 @@ public sealed class CacheSnapshot<T> : IReadOnlyDictionary<string, T>
 
     public int Count => Items.Count;
 
-    public IEnumerable<string> Keys => Items.Keys;
+    public IEnumerable<string> Keys => Items.Select(static item => item.Key);
 
-    public IEnumerable<T> Values => Items.Values.Select(static item => item.Value);
+    public IEnumerable<T> Values => Items.Select(static item => item.Value.Value);
 
-    internal ImmutableDictionary<string, CachedValue<T>> Items { get; }
+    internal HashTrie<CachedValue<T>> Items { get; }
 
     /// <exception cref="KeyNotFoundException">The key does not exist at this revision.</exception>
     public T this[string key] =>

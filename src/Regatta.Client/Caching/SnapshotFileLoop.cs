@@ -77,7 +77,7 @@ internal sealed class SnapshotFileLoop<T>(SnapshotFile file, CacheMonitor monito
             bool isDue = HasUnwrittenContent || time.GetElapsedTime(_writtenAt) > maxAge;
             if (!isDue || _latest is not { } latest)
                 return;
-            TableEntry[] entries = [.. latest.Snapshot.Items.Values.Select(static item => item.Entry)];
+            TableEntry[] entries = [.. latest.Snapshot.Items.Select(static item => item.Value.Entry)];
             file.Write(new SavedSnapshot(latest.Snapshot.Revision, latest.SessionToken, latest.FreshAsOf, entries));
             _written = latest.Snapshot;
             _writtenAt = time.GetTimestamp();
