@@ -8,8 +8,8 @@ namespace Regatta.Client.Configuration;
 public static class RegattaConfigurationExtensions
 {
     /// <summary>
-    /// Adds a table's values to the configuration, and reloads them whenever they change. If an earlier run has left a snapshot file, the
-    /// application starts with its values while the table is read in the background.
+    /// Adds a table's values to the configuration, and reloads them whenever they change. If no site answers, the application starts with
+    /// the values in the snapshot file of an earlier run.
     /// </summary>
     /// <exception cref="InvalidOperationException">
     /// There is no snapshot file, and no valid settings arrive in time. This is thrown when the configuration is built.

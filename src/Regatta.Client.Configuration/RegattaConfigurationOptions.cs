@@ -34,13 +34,14 @@ public sealed class RegattaConfigurationOptions
     /// </summary>
     public bool IsOptional { get; set; }
 
-    /// <summary>
-    /// The name that identifies this application instance when it accepts or rejects a staged release. The default is <c>PROGRAM@HOST</c>.
-    /// </summary>
-    public string Application { get; set; } = new CacheOptions<KeySettings>().Application;
+    /// <inheritdoc cref="CacheOptions{T}.Application"/>
+    public string? Application { get; set; }
 
     /// <inheritdoc cref="CacheOptions{T}.StatusChanged"/>
     public Action<CacheStatus>? StatusChanged { get; set; }
+
+    /// <inheritdoc cref="CacheOptions{T}.ApplicationStarted"/>
+    internal Task ApplicationStarted { get; set; } = Task.CompletedTask;
 
     /// <summary>The checks to run on new settings. A check rejects the settings by throwing.</summary>
     internal List<Func<IConfiguration, Task>> Validators { get; } = [];

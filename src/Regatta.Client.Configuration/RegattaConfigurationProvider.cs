@@ -26,7 +26,7 @@ internal sealed class RegattaConfigurationProvider : ConfigurationProvider, IDis
             // Applying the settings is the last check, because a reload listener can refuse them.
             ValidateSnapshot = TryApplyAsync,
             SnapshotFile = options.SnapshotFile,
-            FileFallbackDelay = TimeSpan.Zero,
+            ApplicationStarted = options.ApplicationStarted,
             StartTimeout = options.StartTimeout,
             Application = options.Application,
             StatusChanged = options.StatusChanged,

@@ -1,15 +1,11 @@
-using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 using Regatta.Client.Caching;
 
 namespace Regatta.Client.Hosting;
 
-/// <summary>
-/// Logs the problems of one cache. Settings are loaded before a logger exists, so for them this class is registered as a hosted service,
-/// to receive one later. Thread-safe.
-/// </summary>
-internal sealed partial class CacheStatusLogger : IHostedService
+/// <summary>Logs the problems of one cache. Settings are loaded before a logger exists, so it gets one later. Thread-safe.</summary>
+internal sealed partial class CacheStatusLogger
 {
     private const string Category = "Regatta.Client.Caching";
 
@@ -41,10 +37,6 @@ internal sealed partial class CacheStatusLogger : IHostedService
 
         return this;
     }
-
-    public Task StartAsync(CancellationToken cancellationToken) => Task.CompletedTask;
-
-    public Task StopAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 
     [LoggerMessage(Level = LogLevel.Warning, Message = "Cache degraded: table {Table}, prefix '{Prefix}', revision {Revision}: {Problem}")]
     private static partial void LogDegraded(ILogger logger, string table, string prefix, long revision, string problem);

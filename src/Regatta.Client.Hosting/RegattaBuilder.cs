@@ -14,6 +14,7 @@ public sealed class RegattaBuilder
     private readonly IServiceCollection _services;
     private readonly string? _clientName;
     private readonly string _firstTable;
+    private readonly HashSet<string> _cacheCheckNames = [];
 
     /// <param name="clientName">The service key of the client, or null for none.</param>
     internal RegattaBuilder(IServiceCollection services, string? clientName, Func<ClientOptions> getOptions, string[] tables)
@@ -63,6 +64,8 @@ public sealed class RegattaBuilder
         AddOnce(key, CreateCache, "To register several caches of one type, give each a serviceKey.");
         AddStartupStep((provider, token) => GetCache(provider).StartAsync(token));
         string name = key is null ? $"regatta-cache:{table}/{prefix}" : $"regatta-cache:{key}:{table}/{prefix}";
+        if (!_cacheCheckNames.Add(name))
+            name += $":{typeof(T).Name}";
         AddHealthCheck(name, provider => new CacheHealthCheck(() => GetCache(provider).Status));
         return this;
 

@@ -46,6 +46,8 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
     // are never compared across tables.
     private readonly ConcurrentDictionary<ByteString, Session> _sessionsByTable = new();
 
+    private volatile bool _isDisposed;
+
     public TimeProvider Clock => options.Clock;
 
     // A race can create two instances, which costs at most one extra review.
@@ -127,7 +129,11 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
         new ResumingWatch(_channels, HealthChecker, options, GetSession(request.Table), () => GetHeaders(sessionToken: null), request)
             .RunAsync(progressRequests, token);
 
-    public void Dispose() => _channels.Dispose();
+    public void Dispose()
+    {
+        _isDisposed = true;
+        _channels.Dispose();
+    }
 
     internal static bool CanFailOver(RpcException e, bool isWrite) =>
         BrokenCall.NeverSent(e) || (RpcErrors.IsUnavailable(e) && (!isWrite || WriteOutcomes.Of(e) == WriteOutcome.NotApplied));
@@ -138,6 +144,8 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
     private Task<TReply> UnaryAsync<TReply>(
         UnaryCall<TReply> call, Session? session, bool isWrite, TimeSpan? timeout, CancellationToken token, ByteString? readTable = null)
     {
+        if (_isDisposed)
+            return Task.FromException<TReply>(new ObjectDisposedException(nameof(RegattaClient)));
         if (options.IsDryRun)
             (call, isWrite) = (ToDryRun(call), false);
         CallTelemetry? telemetry = CallTelemetry.Begin();
@@ -237,7 +245,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
         if (sessionToken is not null)
             headers.Add(SessionToken.MetadataName, sessionToken);
         if (options.TokenSource is { } source)
-            headers.Add("authorization", "Bearer " + source());
+            headers.Add("authorization", "Bearer " + source().Trim());
         return headers;
     }
 

@@ -1,5 +1,7 @@
+using Google.Protobuf;
 using Grpc.Core;
 using Regatta.Protocol.Mvcc;
+using Regatta.Protocol.Sessions;
 using Regatta.Protocol.V1;
 
 namespace Regatta.Client;
@@ -62,6 +64,8 @@ public sealed class KeyValueCalls
             request.Table, (invoker, options) => lastAttempt = new KV.KVClient(invoker).RangeAsync(request, options), token);
         return (response, Provenance.FromTrailers(lastAttempt!.GetTrailers())?.Staleness);
     }
+
+    internal SeenTable? FindSeenTable(ByteString table) => _runner.GetSession(table)?.Find(table);
 
     internal Task<RangeResponse> RangeWithoutSessionAsync(RangeRequest request, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new KV.KVClient(invoker).RangeAsync(request, options), token);

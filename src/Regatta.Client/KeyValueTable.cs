@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Google.Protobuf;
 using Regatta.Protocol.Mvcc;
+using Regatta.Protocol.Sessions;
 using Regatta.Protocol.V1;
 
 namespace Regatta.Client;
@@ -37,7 +38,7 @@ internal sealed class KeyValueTable(KeyValueCalls calls, string name) : IKeyValu
             entries.AddRange(page.Kvs.Select(TableEntry.From));
         }
 
-        return new TableListing(position, entries);
+        return new TableListing(Identify(position), entries);
     }
 
     public async Task<long> PutAsync(string key, ReadOnlyMemory<byte> value, TimeSpan? ttl, CancellationToken token)
@@ -73,10 +74,13 @@ internal sealed class KeyValueTable(KeyValueCalls calls, string name) : IKeyValu
     public async Task<WriteResult> TryCommitAsync(TableTransaction transaction, CancellationToken token)
     {
         ArgumentNullException.ThrowIfNull(transaction);
+        // A deployment that starts from nothing uses low revisions again, so such a revision alone does not identify a write.
+        IEnumerable<TableEntry> ambiguous =
+            transaction.ReadEntries.Where(static entry => entry.Revision is > 0 and < SeenTable.LowestBreak);
         TxnRequest request = new()
         {
             Table = _tableName,
-            Compare = { transaction.Conditions.Select(ToCompare) },
+            Compare = { transaction.Conditions.Select(ToCompare), ambiguous.Select(ToValueCompare) },
             Success = { transaction.Writes.Select(ToOperation) },
         };
         TxnResponse response = await calls.TxnAsync(request, token);
@@ -108,15 +112,28 @@ internal sealed class KeyValueTable(KeyValueCalls calls, string name) : IKeyValu
             request.StartRevision = (ulong)position.Revision + 1;
             if (position.Epoch is { } epoch)
                 request.Epoch = (ulong)epoch;
+            if (position.HistoryId is { } history)
+            {
+                request.HistoryId = ByteString.CopyFrom(history.ToByteArray(bigEndian: true));
+                request.Incarnation = (ulong)position.Incarnation;
+            }
         }
 
         ChangeSetAssembler assembler = new();
         await foreach (WatchResponse message in calls.WatchAsync(request, progressRequests, token))
         {
             foreach (ChangeSet changeSet in assembler.Add(message))
-                yield return changeSet;
+                yield return changeSet with { Position = Identify(changeSet.Position) };
         }
     }
+
+    private static Compare ToValueCompare(TableEntry entry) => new()
+    {
+        Key = KeyEncoding.Encode(entry.Key),
+        Target = Compare.Types.CompareTarget.Value,
+        Result = Compare.Types.CompareResult.Equal,
+        Value = UnsafeByteOperations.UnsafeWrap(entry.Value),
+    };
 
     private static Compare ToCompare(KeyValuePair<string, long> condition) => new()
     {
@@ -132,5 +149,13 @@ internal sealed class KeyValueTable(KeyValueCalls calls, string name) : IKeyValu
         if (write.Value is null)
             return new RequestOp { RequestDeleteRange = new() { Key = key } };
         return new RequestOp { RequestPut = new() { Key = key, Value = UnsafeByteOperations.UnsafeWrap(write.Value) } };
+    }
+
+    /// <summary>Adds the identity of the table that the session has just seen.</summary>
+    private TablePosition Identify(TablePosition position)
+    {
+        if (calls.FindSeenTable(_tableName) is not { } seen)
+            return position;
+        return position with { HistoryId = seen.History, Incarnation = seen.Number };
     }
 }

@@ -25,6 +25,8 @@ internal static class RpcErrors
         bool isFromNode = !BrokenCall.Broke(e);
         return e.StatusCode switch
         {
+            _ when isWrite && BrokenCall.ReplyWasTooLarge(e) =>
+                new(FailureKind.Applied, e.StatusCode, "the reply exceeds MaxReceiveBytes", "do not repeat the write: it was applied", e),
             StatusCode.InvalidArgument or StatusCode.FailedPrecondition or StatusCode.NotFound or StatusCode.AlreadyExists
                 or StatusCode.OutOfRange
                 or StatusCode.ResourceExhausted or StatusCode.Unauthenticated or StatusCode.PermissionDenied

@@ -97,36 +97,45 @@ public sealed class Session
     internal Session Fork(ByteString table)
     {
         lock (_gate)
-            return new Session(_parsedToken.Only(table.Span), changed: Join);
+            return new Session(_parsedToken.Only(table.Span), changed: token => Join(table, token));
     }
 
-    /// <summary>Returns what the session has seen of a table, or null. For a session that is used with only one deployment.</summary>
+    /// <summary>Returns what the session has seen of a table, or null if it has not seen it in exactly one deployment.</summary>
     internal SeenTable? Find(ByteString table)
     {
         lock (_gate)
-            return _parsedToken.OtherHistory(Guid.Empty, table.Span) is { } history ? _parsedToken.Find(history, table.Span) : null;
+            return _parsedToken.Find(table.Span);
     }
 
     /// <summary>Adds what an earlier run of this session has seen, without reporting a change. Ignores an invalid token.</summary>
-    internal void Restore(string token)
+    internal void Restore(ByteString table, string token)
     {
         lock (_gate)
         {
-            _parsedToken = GetJoined(token);
+            _parsedToken = GetJoined(table, token);
             _encodedToken = _parsedToken.ToString();
         }
     }
 
-    private void Join(string token)
+    /// <summary>Forgets everything that the session has seen.</summary>
+    internal void Reset()
     {
         lock (_gate)
-            SetState(GetJoined(token));
+            SetState(SessionToken.Empty);
     }
 
-    /// <summary>Returns the session's own state if the token is invalid, or if there is no room for it.</summary>
-    private SessionToken GetJoined(string token)
+    private void Join(ByteString table, string token)
+    {
+        lock (_gate)
+            SetState(GetJoined(table, token));
+    }
+
+    /// <summary>Returns the session's own state if the token is invalid, is from another deployment, or does not fit.</summary>
+    private SessionToken GetJoined(ByteString table, string token)
     {
         if (!SessionToken.TryParse(token, out SessionToken? other, out _))
+            return _parsedToken;
+        if (_parsedToken.Find(table.Span) is { } seen && other.OtherHistory(seen.History, table.Span) is not null)
             return _parsedToken;
         SessionToken joined = _parsedToken.Join(other);
         return joined.ToString().Length <= SessionToken.MaxLength ? joined : _parsedToken;

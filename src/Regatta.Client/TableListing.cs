@@ -5,7 +5,14 @@ namespace Regatta.Client;
 /// <param name="Epoch">
 /// Identifies the latest forced promotion, so that a node can refuse a position from another history. Null if you have only a revision.
 /// </param>
-public readonly record struct TablePosition(long Revision, long? Epoch = null);
+public readonly record struct TablePosition(long Revision, long? Epoch = null)
+{
+    /// <summary>Identifies the deployment, so that a node can refuse a position of another one. Null if sessions are turned off.</summary>
+    public Guid? HistoryId { get; init; }
+
+    /// <summary>With <see cref="HistoryId"/>, tells the table from a recreated one of the same name.</summary>
+    public long Incarnation { get; init; }
+}
 
 /// <summary>All keys with a prefix, at one revision.</summary>
 /// <param name="Position">Pass it to <see cref="IKeyValueTable.WatchAsync"/> to get every later change.</param>

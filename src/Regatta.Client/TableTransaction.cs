@@ -11,6 +11,7 @@ namespace Regatta.Client;
 public sealed class TableTransaction
 {
     private readonly List<KeyValuePair<string, long>> _conditions = [];
+    private readonly List<TableEntry> _readEntries = [];
     private readonly Dictionary<string, byte[]?> _writes = [];
 
     /// <summary>Each key with the revision of its last write, which must still be the last. 0 means that the key must not exist.</summary>
@@ -18,6 +19,9 @@ public sealed class TableTransaction
 
     /// <summary>Each key with its new value, or with null if it is deleted.</summary>
     public IReadOnlyDictionary<string, byte[]?> Writes => _writes;
+
+    /// <summary>The entries that were passed to <see cref="IfUnchanged"/>.</summary>
+    internal IReadOnlyList<TableEntry> ReadEntries => _readEntries;
 
     /// <summary>Requires that nobody has changed the key since it was read.</summary>
     /// <param name="before">The key's entry that was read earlier, or null if the key did not exist.</param>
@@ -27,6 +31,8 @@ public sealed class TableTransaction
         ArgumentNullException.ThrowIfNull(key);
         if (before is not null && before.Key != key)
             throw new ArgumentException($"The entry belongs to the key '{before.Key}', not to '{key}'.", nameof(before));
+        if (before is not null)
+            _readEntries.Add(before);
         return IfRevision(key, before?.Revision ?? 0);
     }
 

@@ -116,6 +116,38 @@ let private binaryKeys =
             Expect.equal [ for entry in rest.Entries -> entry.Key ] [ listing.Entries[1].Key ] "the other key"
         })
 
+let private largeReply =
+    onRealNodes "a write whose reply exceeds the client's limit is reported as applied" (fun fleet ->
+        task {
+            let! node = fleet.Leader()
+            let endpoints = (ClientOptions.Of node.Endpoint).Endpoints
+            use client = new RegattaClient(ClientOptions(Endpoints = endpoints, Timeout = testTimeout, MaxReceiveBytes = 1))
+            let! error = ClientCalls.catchFailure (client.Table("default").PutAsync("a", "1"))
+            Expect.equal error.Kind FailureKind.Applied error.Message
+        })
+
+/// The context of a UI thread that is blocked never runs what is posted to it.
+let private blockedThread =
+    withTable "calls finish while the caller blocks its synchronization context" (fun client table ->
+        task {
+            let blocked =
+                { new Threading.SynchronizationContext() with
+                    member _.Post(_, _) = () }
+
+            let within (start: unit -> Task<'result>) =
+                let previous = Threading.SynchronizationContext.Current
+                Threading.SynchronizationContext.SetSynchronizationContext blocked
+                let call = start ()
+                Threading.SynchronizationContext.SetSynchronizationContext previous
+                call.WaitAsync testTimeout
+
+            use! cache = within (fun () -> Caching.CacheExtensions.CacheAsync(client, "default", "", _.Text))
+            let! revision = within (fun () -> table.PutAsync("a", "1"))
+            let! listing = within (fun () -> table.ListAsync "")
+            let! snapshot = within (fun () -> cache.WaitForRevisionAsync revision)
+            Expect.equal (listing.Revision, snapshot.Revision) (revision, revision) "the revisions"
+        })
+
 let private keyEncoding =
     let keys = Gen.elements [ 0x41uy; 0x80uy; 0xA9uy; 0xB0uy; 0xC3uy; 0xEDuy; 0xF0uy; 0x9Fuy; 0xFFuy ] |> Gen.arrayOf
 
@@ -152,4 +184,4 @@ let private assembly =
 
             Expect.equal [ for changes in changeSets -> changes.Revision, changes.Changes.Count ] revisions "the change sets")
 
-let tests = testList "tables" [ conditions; updates; watches; binaryKeys; keyEncoding; assembly ]
+let tests = testList "tables" [ conditions; updates; watches; binaryKeys; largeReply; blockedThread; keyEncoding; assembly ]

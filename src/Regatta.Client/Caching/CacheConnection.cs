@@ -12,6 +12,7 @@ namespace Regatta.Client.Caching;
 internal sealed class CacheConnection(ClientOptions options, string table, string prefix) : IDisposable
 {
     private readonly Lock _gate = new();
+    private readonly ByteString _tableName = ByteString.CopyFromUtf8(table);
     private RegattaClient? _client;
     private bool _isDisposed;
     private long _incarnation = SeenTable.NoIncarnation;
@@ -53,7 +54,7 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
         // A refusal has moved the session to the first revision of a replacement, and the read will move it further.
         RecordIncarnation();
         long sentAt = options.Clock.GetTimestamp();
-        (RangeResponse response, TimeSpan? staleness) = await Client.Kv.RangeWithStalenessAsync(CreateSmallRead(), token);
+        (RangeResponse response, TimeSpan? staleness) = await ReadInSessionAsync(token);
         RecordIncarnation();
         long revision = (long)response.Header.Revision;
         return (revision, staleness is { } age ? new Watermark(revision, sentAt, age) : null);
@@ -87,6 +88,9 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
         }
     }
 
+    /// <summary>Continues the session of an earlier run.</summary>
+    public void RestoreSession(string token) => Session.Restore(_tableName, token);
+
     public void Dispose()
     {
         lock (_gate)
@@ -96,12 +100,49 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
         }
     }
 
+    private async Task<(RangeResponse Response, TimeSpan? Staleness)> ReadInSessionAsync(CancellationToken token)
+    {
+        SeenTable? seen = Session.Find(_tableName);
+        try
+        {
+            return await Client.Kv.RangeWithStalenessAsync(CreateSmallRead(), token);
+        }
+        catch (RegattaException e) when (seen is not null && e is { Status: StatusCode.Unavailable, Reason.Length: > 0 })
+        {
+            if (!await HasLeaderSiteLostAsync(seen.Value, token))
+                throw;
+            Session.Reset();
+            throw new RegattaException(
+                FailureKind.Refused, StatusCode.FailedPrecondition, $"the leader site no longer has revision {seen.Value.Revision}");
+        }
+    }
+
+    /// <summary>
+    /// A leader site that starts from old volumes, and cannot tell, makes no history break. Its nodes then take the session's revision for
+    /// a future one, and would let the cache wait for it.
+    /// </summary>
+    private async Task<bool> HasLeaderSiteLostAsync(SeenTable seen, CancellationToken token)
+    {
+        RangeRequest request = CreateSmallRead();
+        request.MaxStalenessMs = 1;
+        try
+        {
+            ResponseHeader newest = (await Client.Kv.RangeWithoutSessionAsync(request, token)).Header;
+            // A site in an earlier epoch has been replaced, and does not know.
+            return (long)newest.Epoch == seen.Epoch && (long)newest.Revision < seen.Revision;
+        }
+        catch (RegattaException)
+        {
+            return false;
+        }
+    }
+
     /// <returns>The revision below which the table might have been an earlier one of the same name.</returns>
     private long RecordIncarnation()
     {
         lock (_gate)
         {
-            if (Session.Find(ByteString.CopyFromUtf8(table)) is not { Number: not SeenTable.NoIncarnation } seen)
+            if (Session.Find(_tableName) is not { } seen)
                 return _firstRevisionAfterReplacement;
             if (_incarnation == SeenTable.NoIncarnation)
                 _incarnation = seen.Number;
@@ -112,5 +153,5 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
     }
 
     private RangeRequest CreateSmallRead() =>
-        new() { Table = ByteString.CopyFromUtf8(table), Key = KeyRanges.OfPrefix(prefix).First, CountOnly = true };
+        new() { Table = _tableName, Key = KeyRanges.OfPrefix(prefix).First, CountOnly = true };
 }

@@ -25,7 +25,7 @@ public sealed record CacheOptions<T>
 
     /// <summary>
     /// How long the start waits for a valid revision if there is no snapshot in the file. A list that has begun to arrive by then is
-    /// finished. At most a day.
+    /// finished. Parsing and validating it, or the file, can take as long again, and at least ten seconds. At most a day.
     /// </summary>
     public TimeSpan StartTimeout { get; init; } = TimeSpan.FromSeconds(10);
 
@@ -38,8 +38,11 @@ public sealed record CacheOptions<T>
     /// <summary>The staleness above which the state is <see cref="CacheState.Stale"/>. Reads still work. At least ten seconds.</summary>
     public TimeSpan MaxStaleness { get; init; } = TimeSpan.FromSeconds(30);
 
-    /// <summary>The name under which the cache accepts or rejects staged releases. The default is <c>PROGRAM@HOST</c>.</summary>
-    public string Application { get; init; } = $"{AppDomain.CurrentDomain.FriendlyName}@{Environment.MachineName}";
+    /// <summary>
+    /// The name under which the cache accepts or rejects staged releases. Each cache of a table needs its own, or one would answer for the
+    /// other. If null, it is <c>PROGRAM@HOST PREFIX (TYPE)</c>.
+    /// </summary>
+    public string? Application { get; init; }
 
     /// <summary>
     /// Called when the state changes, and when a revision is rejected for a new reason. It is called on any thread, but never
@@ -47,8 +50,8 @@ public sealed record CacheOptions<T>
     /// </summary>
     public Action<CacheStatus>? StatusChanged { get; init; }
 
-    /// <summary>How long the start waits for a site if there is a snapshot in the file. It does not wait after a failed attempt.</summary>
-    internal TimeSpan FileFallbackDelay { get; init; } = TimeSpan.FromSeconds(2);
+    /// <summary>Until this completes, a snapshot can still prove bad. So the cache accepts no release, and writes no file.</summary>
+    internal Task ApplicationStarted { get; init; } = Task.CompletedTask;
 
     /// <exception cref="ArgumentException">An option is out of range.</exception>
     internal void ThrowIfInvalid()
@@ -57,7 +60,8 @@ public sealed record CacheOptions<T>
         ArgumentOutOfRangeException.ThrowIfGreaterThan(StartTimeout, TimeSpan.FromDays(1));
         ArgumentOutOfRangeException.ThrowIfNegativeOrZero(MaxBytes);
         ArgumentOutOfRangeException.ThrowIfLessThan(MaxStaleness, TimeSpan.FromSeconds(10));
-        ArgumentException.ThrowIfNullOrWhiteSpace(Application);
+        if (Application is not null)
+            ArgumentException.ThrowIfNullOrWhiteSpace(Application);
         if (SnapshotFile is not null)
             ArgumentException.ThrowIfNullOrWhiteSpace(SnapshotFile);
     }

@@ -27,7 +27,7 @@ internal sealed class CacheSyncLoop<T>(
     private readonly TimeProvider _time = connection.Options.Clock;
     private readonly TaskCompletionSource _firstAttempt = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly TaskCompletionSource _firstResult = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private volatile Task _currentList = Task.CompletedTask;
+    private volatile ListProgress _currentList = new(Task.CompletedTask, Task.CompletedTask);
     private bool _hasListed;
     private bool _wasRejected;
     private int _historyErrorCount;
@@ -41,8 +41,8 @@ internal sealed class CacheSyncLoop<T>(
     /// <summary>Completes when a revision has been accepted, or the keys are too large.</summary>
     public Task FirstResult => _firstResult.Task;
 
-    /// <summary>Completes when the list that has begun to arrive, if any, has been applied or has failed.</summary>
-    public Task CurrentList => _currentList;
+    /// <summary>The latest list that has begun to arrive, if any.</summary>
+    public ListProgress CurrentList => _currentList;
 
     /// <summary>The error of the latest failed attempt, if any. For the caller's exception when the start fails.</summary>
     public Exception? LastError { get; private set; }
@@ -116,10 +116,12 @@ internal sealed class CacheSyncLoop<T>(
     private async Task<TablePosition> ListAsync(CancellationToken token)
     {
         long bytes = 0;
-        TaskCompletionSource ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        TaskCompletionSource received = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        TaskCompletionSource applied = new(TaskCreationOptions.RunContinuationsAsynchronously);
         try
         {
             TableListing listing = await connection.Table.ListAsync(connection.Prefix, CountPage, token);
+            received.SetResult();
             bool hasChanged = await publisher.ReplaceAsync(listing, token);
             Report(needsAnswer: hasChanged || !_hasListed);
             _hasListed = true;
@@ -128,12 +130,13 @@ internal sealed class CacheSyncLoop<T>(
         }
         finally
         {
-            ended.SetResult();
+            received.TrySetResult();
+            applied.SetResult();
         }
 
         void CountPage(RangeResponse page)
         {
-            _currentList = ended.Task;
+            _currentList = new ListProgress(received.Task, applied.Task);
             bytes += page.Kvs.Sum(static pair => CacheSize.Of(pair.Key.Length, pair.Value.Length));
             CacheSize.ThrowIfTooLarge(bytes, maxBytes, (long)page.Header.Revision);
         }
@@ -211,3 +214,6 @@ internal sealed class CacheSyncLoop<T>(
         _firstAttempt.TrySetResult();
     }
 }
+
+/// <summary>The two stages of a list. Each task also completes if the list fails.</summary>
+internal sealed record ListProgress(Task Received, Task Applied);

@@ -4,7 +4,8 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Client.Caching;
 
 /// <summary>Tells the site whether the cache accepted its latest revision, which a staged release waits for. Thread-safe.</summary>
-internal sealed class ReleaseAnswerLoop(CacheConnection connection, CacheMonitor monitor)
+/// <param name="applicationStarted">Acceptances wait for it.</param>
+internal sealed class ReleaseAnswerLoop(CacheConnection connection, CacheMonitor monitor, Task applicationStarted)
 {
     // A table that is not staged can change thousands of times a second.
     private static readonly TimeSpan MinInterval = TimeSpan.FromMilliseconds(500);
@@ -43,6 +44,8 @@ internal sealed class ReleaseAnswerLoop(CacheConnection connection, CacheMonitor
     public async Task SendAsync(CancellationToken token)
     {
         if (Volatile.Read(ref _pending) is not { } verdict)
+            return;
+        if (verdict.Rejection is null && !applicationStarted.IsCompleted)
             return;
         AcknowledgeRequest request = new()
         {

@@ -4,7 +4,8 @@ namespace Regatta.Client.Caching;
 /// Keeps a cache's snapshot file current. A write takes time in proportion to the whole snapshot, so it runs in the background, and
 /// changes share it. Thread-safe.
 /// </summary>
-internal sealed class SnapshotFileLoop<T>(SnapshotFile file, CacheMonitor monitor, TimeProvider time)
+/// <param name="applicationStarted">Nothing is written before it completes.</param>
+internal sealed class SnapshotFileLoop<T>(SnapshotFile file, CacheMonitor monitor, Task applicationStarted, TimeProvider time)
 {
     // A write starts at most this often, and writes take at most a tenth of the time.
     private const int PausePerWriteTime = 9;
@@ -36,6 +37,7 @@ internal sealed class SnapshotFileLoop<T>(SnapshotFile file, CacheMonitor monito
     /// <summary>Runs until cancelled, and throws nothing else.</summary>
     public async Task RunAsync(CancellationToken token)
     {
+        await applicationStarted.WaitAsync(token);
         TimeSpan pause = MinPause;
         while (true)
         {
@@ -75,7 +77,7 @@ internal sealed class SnapshotFileLoop<T>(SnapshotFile file, CacheMonitor monito
         lock (_fileGate)
         {
             bool isDue = HasUnwrittenContent || time.GetElapsedTime(_writtenAt) > maxAge;
-            if (!isDue || _latest is not { } latest)
+            if (!isDue || !applicationStarted.IsCompleted || _latest is not { } latest)
                 return;
             TableEntry[] entries = [.. latest.Snapshot.Items.Select(static item => item.Value.Entry)];
             file.Write(new SavedSnapshot(latest.Snapshot.Revision, latest.SessionToken, latest.FreshAsOf, entries));

@@ -5,42 +5,52 @@ namespace Regatta.Client.Caching;
 // The part of TableCache that gets its first snapshot, from a site or from the file.
 public sealed partial class TableCache<T>
 {
+    // How long the start waits for a site if there is a snapshot in the file. It does not wait after a failed attempt.
+    private static readonly TimeSpan FileFallbackDelay = TimeSpan.FromSeconds(2);
+
+    private static readonly TimeSpan MinLoadTimeout = TimeSpan.FromSeconds(10);
+
+    /// <summary>The limit for parsing and validating a whole snapshot. Both run the application's code, which can hang.</summary>
+    private TimeSpan LoadTimeout => _options.StartTimeout > MinLoadTimeout ? _options.StartTimeout : MinLoadTimeout;
+
     /// <summary>Starts following the table, and waits for the first snapshot. Call it once.</summary>
     /// <exception cref="RegattaException">There is none in time. The cache keeps trying until it is disposed.</exception>
     internal async Task StartAsync(CancellationToken token)
     {
-        bool hasFileSnapshot = await TryRestoreFromFileAsync(token);
-        _running = Task.Run(() => RunAsync(_stopping.Token), CancellationToken.None);
-        if (hasFileSnapshot)
+        Task restoring = Task.Run(() => RestoreFromFileAsync(_stopping.Token), CancellationToken.None);
+        _running = Task.Run(() => RunAsync(restoring, _stopping.Token), CancellationToken.None);
+        await WaitAtMostAsync(restoring, LoadTimeout, token);
+        if (_publisher.State.Snapshot is not null)
         {
-            await WaitAtMostAsync(_sync.FirstAttempt, _options.FileFallbackDelay, token);
+            await WaitAtMostAsync(_sync.FirstAttempt, FileFallbackDelay, token);
             return;
         }
 
         await WaitAtMostAsync(_sync.FirstResult, _options.StartTimeout, token);
-        await _sync.CurrentList.WaitAsync(token);
+        (Task received, Task applied) = _sync.CurrentList;
+        await received.WaitAsync(token);
+        await WaitAtMostAsync(applied, LoadTimeout, token);
         ObjectDisposedException.ThrowIf(_isDisposed, this);
         if (_publisher.State.Snapshot is null)
         {
             // The application is likely to end now, and a staged release should learn why.
             await _answers.SendAsync(token);
-            throw CreateStartError();
+            throw CreateStartError(isLoading: !restoring.IsCompleted || !applied.IsCompleted);
         }
 
         _fileLoop?.Flush();
     }
 
-    private async Task<bool> TryRestoreFromFileAsync(CancellationToken token)
+    private async Task RestoreFromFileAsync(CancellationToken token)
     {
         if (_file?.Read() is not { } saved || saved.Entries.Sum(CacheSize.Of) > _options.MaxBytes)
-            return false;
+            return;
         if (!await _publisher.RestoreAsync(saved.Revision, saved.Entries, token))
-            return false;
-        _connection.Session.Restore(saved.SessionToken);
+            return;
+        _connection.RestoreSession(saved.SessionToken);
         // If the clock was set back, the age is unknown.
         TimeSpan? age = _time.GetUtcNow() - saved.FreshAsOf;
         _monitor.RecordFile(saved.Revision, age >= TimeSpan.Zero ? age : null);
-        return true;
     }
 
     private async Task WaitAtMostAsync(Task task, TimeSpan timeout, CancellationToken token)
@@ -49,10 +59,18 @@ public sealed partial class TableCache<T>
         token.ThrowIfCancellationRequested();
     }
 
-    private RegattaException CreateStartError()
+    private RegattaException CreateStartError(bool isLoading)
     {
         CacheStatus status = Status;
-        string message = $"the cache of '{status.Prefix}' in table {status.Table} cannot start: {status.Problem ?? "no node has answered"}";
+        string subject = $"the cache of '{status.Prefix}' in table {status.Table} cannot start";
+        if (isLoading)
+        {
+            return new RegattaException(
+                FailureKind.TimedOut, StatusCode.DeadlineExceeded, $"{subject}: parsing and validating the values did not finish in time",
+                "check that the validators return, or raise StartTimeout");
+        }
+
+        string message = $"{subject}: {status.Problem ?? "no node has answered"}";
         if (status.State is CacheState.Rejected or CacheState.TooLarge)
             return new RegattaException(FailureKind.Refused, StatusCode.FailedPrecondition, message);
 

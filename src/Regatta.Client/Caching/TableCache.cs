@@ -2,6 +2,7 @@ using System.Diagnostics;
 using Google.Protobuf;
 using Grpc.Core;
 using Regatta.Protocol.Sessions;
+using Regatta.Security.Connections;
 
 namespace Regatta.Client.Caching;
 
@@ -39,24 +40,26 @@ public sealed partial class TableCache<T> : IDisposable, IAsyncDisposable
     {
         ArgumentException.ThrowIfNullOrEmpty(table);
         ArgumentNullException.ThrowIfNull(prefix);
+        _ = KeyRanges.OfPrefix(prefix);
         client.ThrowIfInvalid();
         options.ThrowIfInvalid();
         _options = options;
         _time = client.Clock;
 
         Session session = clientSession?.Fork(ByteString.CopyFromUtf8(table)) ?? Session.Begin();
+        string application = options.Application
+            ?? $"{AppDomain.CurrentDomain.FriendlyName}@{Environment.MachineName} {prefix} ({typeof(T).Name})";
         // A forwarded list would be ahead of the site, and a staged release must see the cache in its own site's ring.
-        ClientOptions connection =
-            client with { Session = session, Application = options.Application, ForwardReads = false, Answered = null };
+        ClientOptions connection = client with { Session = session, Application = application, ForwardReads = false, Answered = null };
         _connection = new CacheConnection(connection, table, prefix);
         _publisher = new CachePublisher<T>(prefix, parse, options);
         _monitor = new CacheMonitor(table, prefix, options.MaxStaleness, options.StatusChanged, _time);
-        _answers = new ReleaseAnswerLoop(_connection, _monitor);
+        _answers = new ReleaseAnswerLoop(_connection, _monitor, options.ApplicationStarted);
         _sync = new CacheSyncLoop<T>(_connection, _publisher, _monitor, _answers, options.MaxBytes, OfferToFile);
         if (options.SnapshotFile is { } path)
         {
             _file = new SnapshotFile(path, table, prefix);
-            _fileLoop = new SnapshotFileLoop<T>(_file, _monitor, _time);
+            _fileLoop = new SnapshotFileLoop<T>(_file, _monitor, options.ApplicationStarted, _time);
         }
     }
 
@@ -86,7 +89,7 @@ public sealed partial class TableCache<T> : IDisposable, IAsyncDisposable
         return _publisher.SubscribeAsync(token);
     }
 
-    /// <summary>Waits for a snapshot that includes a revision, so that an application reads its own write.</summary>
+    /// <summary>Waits for a snapshot that includes a revision, so that an application reads its own write. Needs a node.</summary>
     /// <param name="revision">A revision of this cache's table, such as the result of a write. The write's key need not be cached.</param>
     /// <exception cref="RegattaException">
     /// The kind describes the write, so that one handler can serve both calls. It is <see cref="FailureKind.Applied"/> if the cache has
@@ -128,42 +131,50 @@ public sealed partial class TableCache<T> : IDisposable, IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         Dispose();
-        await _running.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await _running;
     }
 
-    private Task RunAsync(CancellationToken token)
+    /// <summary>Runs until the cache is disposed, and never throws.</summary>
+    private async Task RunAsync(Task restoring, CancellationToken token)
     {
         // The loops do not belong to the trace of the call that started them.
         Activity.Current = null;
-        return Task.WhenAll(_sync.RunAsync(token), _answers.RunAsync(token), _fileLoop?.RunAsync(token) ?? Task.CompletedTask);
+        await restoring.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        Task[] loops = [_sync.RunAsync(token), _answers.RunAsync(token), _fileLoop?.RunAsync(token) ?? Task.CompletedTask];
+        await Task.WhenAll(loops).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
     private void OfferToFile(CacheSnapshot<T> snapshot) => _fileLoop?.Offer(snapshot, _connection.Session.Token, Status.Staleness);
 
+    /// <summary>
+    /// Waits for news from the watch, even if the cache has the revision's number already. The table might have been created again from
+    /// nothing while the watch was reconnecting, and then that number has another meaning.
+    /// </summary>
     private async Task<PublishedState<T>> WaitForPositionAsync(long revision, CancellationToken token)
     {
         long startedAt = _time.GetTimestamp();
-        long askedAt = startedAt;
-        TimeSpan delay = FirstProgressDelay;
-        while (true)
+        Backoff backoff = new(FirstProgressDelay, MaxProgressDelay, Random.Shared);
+        PublishedState<T> state = _publisher.State;
+        if (state.Position?.Revision >= revision)
+            _sync.RequestProgress();
+        while (_time.GetElapsedTime(startedAt) < _connection.Options.Timeout)
         {
             ObjectDisposedException.ThrowIf(_isDisposed, this);
-            PublishedState<T> state = _publisher.State;
+            await state.Replaced.WaitAsync(backoff.Next(), _time, token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            token.ThrowIfCancellationRequested();
+            if (!state.Replaced.IsCompleted)
+            {
+                // The watch has no event for a revision that changes no cached key.
+                _sync.RequestProgress();
+                continue;
+            }
+
+            state = _publisher.State;
             if (state.Position?.Revision >= revision)
                 return state;
-            if (_time.GetElapsedTime(startedAt) >= _connection.Options.Timeout)
-                throw CreateTimeoutError(revision);
-
-            await state.Replaced.WaitAsync(delay, _time, token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            token.ThrowIfCancellationRequested();
-            // The watch has no event for a revision that changes no cached key.
-            if (_time.GetElapsedTime(askedAt) >= delay)
-            {
-                _sync.RequestProgress();
-                askedAt = _time.GetTimestamp();
-                delay = 2 * delay < MaxProgressDelay ? 2 * delay : MaxProgressDelay;
-            }
         }
+
+        throw CreateTimeoutError(revision);
     }
 
     private RegattaException CreateTimeoutError(long revision)

@@ -9,6 +9,9 @@ namespace Regatta.Protocol.Channels;
 /// </summary>
 public static class BrokenCall
 {
+    // The gRPC library has no code for this error.
+    private const string MessageTooLargeText = "Received message exceeds the maximum configured message size.";
+
     /// <summary>Whether the request is known not to have been sent. If so, even a write is safe to retry on another node.</summary>
     public static bool NeverSent(RpcException e) => GetTransportError(e) is HttpRequestException failure && IsConnectFailure(failure);
 
@@ -21,6 +24,9 @@ public static class BrokenCall
 
     /// <summary>Briefly describes the root cause of a connection failure. Null if the error came from the node itself.</summary>
     public static string? Cause(RpcException e) => GetTransportError(e) is { } cause ? ConnectException.Describe(cause) : null;
+
+    /// <summary>Whether this client has dropped a successful reply. If a node refuses a large request, its error has trailers.</summary>
+    internal static bool ReplyWasTooLarge(RpcException e) => e.Status.Detail == MessageTooLargeText && e.Trailers.Count == 0;
 
     internal static bool IsConnectFailure(HttpRequestException e) =>
         e.HttpRequestError is HttpRequestError.ConnectionError or HttpRequestError.NameResolutionError

@@ -239,6 +239,14 @@ public sealed class SessionToken
         return Base64Url.EncodeToString(bytes.AsSpan(0, offset));
     }
 
+    /// <summary>Returns the table's entry, or null unless the token has seen that table in exactly one deployment.</summary>
+    internal SeenTable? Find(ReadOnlySpan<byte> table)
+    {
+        if (OtherHistory(Guid.Empty, table) is not { } history || OtherHistory(history, table) is not null)
+            return null;
+        return Find(history, table) is { Number: not SeenTable.NoIncarnation } seen ? seen : null;
+    }
+
     /// <summary>Returns a token with only this token's entries for one table.</summary>
     internal SessionToken Only(ReadOnlySpan<byte> table)
     {

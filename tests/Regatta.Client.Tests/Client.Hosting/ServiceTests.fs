@@ -97,6 +97,33 @@ let private validation =
         use host = builder.Build()
         Expect.throwsT<OptionsValidationException> host.Start "no endpoints")
 
+let private badStart =
+    onRealNodes "settings are saved to their file only once the host has started" (fun fleet ->
+        task {
+            let! node = fleet.Leader()
+            let file = fleet.Path "snapshot"
+
+            let build () =
+                let builder = Host.CreateEmptyApplicationBuilder null
+
+                builder.AddRegattaSettings(fun settings ->
+                    settings.Client <- LongTimeouts.options node.Endpoint
+                    settings.SnapshotFile <- file
+                    settings.StartTimeout <- testTimeout)
+                |> ignore
+
+                builder.Build()
+
+            let! _ = node.Put("Level", "Warnig")
+            (build ()).Dispose()
+            Expect.isFalse (IO.File.Exists file) "the file of a host that did not start"
+
+            let! _ = node.Put("Level", "Warning")
+            use host = build ()
+            do! host.StartAsync()
+            do! until "the file exists" (fun () -> Task.FromResult(IO.File.Exists file))
+        })
+
 let private health =
     onRealNodes "the health checks of a cache and of settings are Degraded while no node answers" (fun fleet ->
         task {
@@ -125,4 +152,4 @@ let private health =
             do! waitFor HealthStatus.Degraded
         })
 
-let tests = testList "services" [ locks; names; validation; Tier.medium health ]
+let tests = testList "services" [ locks; names; validation; badStart; Tier.medium health ]

@@ -80,14 +80,16 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
 
     internal IChangeReader OpenChanges(long fromRevision) => group.Reader.OpenChanges(fromRevision, ChangeParts.WithRemovedKeys);
 
+    internal bool HasReached(long revision) => group.Reader.Revision >= revision;
+
     /// <summary>Compares the chain hashes. Null if the revision was compacted.</summary>
-    internal bool? IsInHistory(WatchedRevision revision)
+    internal bool? IsInHistory(long revision, ChainHash chain)
     {
         ITableReader reader = group.Reader;
-        if (revision.Number > reader.Revision)
+        if (revision > reader.Revision)
             return false;
-        ChainHashLookup local = reader.ReadChainHash(revision.Number);
-        return local.Found ? local.Chain == revision.Chain : null;
+        ChainHashLookup local = reader.ReadChainHash(revision);
+        return local.Found ? local.Chain == chain : null;
     }
 
     internal PreviousValueReader OpenPreviousValues() => new((revision, parts) => group.Reader.OpenChanges(revision, parts));

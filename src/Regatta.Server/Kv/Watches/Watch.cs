@@ -248,7 +248,8 @@ internal sealed partial class Watch
                 : WithPrevious(eligible, _previousValueReader);
             // The previous values were read later than the events. Check that a snapshot with a different history has not replaced the
             // table in between.
-            switch (_previousValueReader is null ? true : _tableWatches.IsInHistory(fragment[^1].RevisionInfo))
+            WatchedRevision last = fragment[^1].RevisionInfo;
+            switch (_previousValueReader is null ? true : _tableWatches.IsInHistory(last.Number, last.Chain))
             {
                 case false:
                     return EndWith(new WatchEndReason.Replaced());
@@ -268,7 +269,6 @@ internal sealed partial class Watch
             }
 
             _leftoverEvents = events.With(events.Items[fragment.Length..]);
-            WatchedRevision last = fragment[^1].RevisionInfo;
             bool isComplete = _leftoverEvents.Items[0].Revision > last.Number;
             return new WatchItem.Events(fragment, last.Number, isComplete, isComplete ? last.Chain : last.PreviousChain);
         }
@@ -370,6 +370,8 @@ internal sealed partial class Watch
                         return new WatchItem.Progress(_nextRevision - 1, _previousChain);
                     case ChangelogRead.Compacted compacted:
                         return EndWith(new WatchEndReason.Compacted(compacted.OldestRevision));
+                    case ChangelogRead.CaughtUp when IsFromOtherHistory():
+                        return EndWith(HistoryMismatch());
                     case ChangelogRead.CaughtUp:
                         WatchJoinResult result =
                             _tableWatches.JoinSharedReader(this, new WatchPosition(_nextRevision, _previousChain, _isHistoryVerified));
@@ -393,6 +395,15 @@ internal sealed partial class Watch
         {
             return EndWith(new WatchEndReason.Failed(e));
         }
+    }
+
+    /// <summary>Checks the client's hash if no record follows it yet. The next record would show the same, but might never come.</summary>
+    private bool IsFromOtherHistory()
+    {
+        long revision = _nextRevision - 1;
+        if (_isHistoryVerified || _previousChain is not { } chain)
+            return false;
+        return _tableWatches.HasReached(revision) && _tableWatches.IsInHistory(revision, chain) == false;
     }
 
     private IChangeReader OpenChangelog()

@@ -139,6 +139,96 @@ let private recreatedTable =
             do! waitForContent cache "b=1"
         })
 
+/// The site returns with an older disk, and cannot tell. While the cache is cut off, it takes so many other writes.
+let private unmarkedVolume (relation: string, writeCount: int) =
+    onlySimulated $"a cache lists again if a leader site from an unmarked volume is {relation} its revision" (fun fleet ->
+        task {
+            let! lab = fleet.Leader()
+            let! _ = lab.Put("a", "1")
+            do! lab.Stop()
+            let restore = lab.ImageDisk()
+            do! lab.Start()
+            let link = fleet.Link()
+            link.ForwardTo(Some lab.Ports.Clients)
+            use client = newClient (ClientOptions.Of link.Address)
+            use! cache = startCache client
+            do! runAll lab.Run [ "kv put lost 1"; "kv put lost 2" ]
+            do! waitForContent cache "a=1 lost=2"
+
+            link.Close()
+            do! lab.Stop()
+            restore ()
+            do! lab.Start()
+            do! runAll lab.Run (List.replicate writeCount "kv put new 1")
+            link.ForwardTo(Some lab.Ports.Clients)
+            do! waitForContent cache "a=1 new=1"
+        })
+
+let private otherDeployment =
+    onlySimulated "revisions of one deployment are not trusted in another at the same address" (fun fleet ->
+        task {
+            let! first = fleet.Leader()
+            let! second = fleet.Leader()
+            let! _ = first.Put("a", "first")
+            let! _ = first.Put("b", "first")
+            let! _ = second.Put("a", "second")
+            let link = fleet.Link()
+            link.ForwardTo(Some first.Ports.Clients)
+            use client = newClient (ClientOptions.Of link.Address)
+            let table = client.Table "default"
+            use! cache = startCache client
+            let! listing = table.ListAsync ""
+
+            link.Close()
+            do! sleep 3000.
+            link.ForwardTo(Some second.Ports.Clients)
+            let! overwrite = table.TryPutAsync("a", "mine", listing.Entries[0])
+            Expect.isFalse overwrite.Succeeded "a conditional write with the same revision"
+            let! snapshot = cache.WaitForRevisionAsync 1L
+            Expect.equal snapshot["a"] "second" "a wait for a revision that both have"
+
+            do! runAll second.Run [ "kv put b second"; "kv put c second" ]
+            use watch = table.WatchAsync("", listing.Position).GetAsyncEnumerator()
+            let! error = failureOf (watch.MoveNextAsync().AsTask())
+            Expect.equal error.Kind FailureKind.Refused error.Message
+        })
+
+let private hungValidator =
+    onlySimulated "a validator that never returns fails the start" (fun fleet ->
+        task {
+            let! lab = fleet.Leader()
+            use client = connect [ lab ]
+            let never = TaskCompletionSource<string | null>()
+            let options = CacheOptions<string>(ValidateSnapshot = fun _ -> ValueTask<string | null> never.Task)
+            let! error = failureOf (client.CacheAsync("default", "", _.Text, options))
+            Expect.stringContains error.Message "did not finish in time" "the error"
+        })
+
+let private twoCaches =
+    onlySimulated "a release waits for each cache of an application" (fun fleet ->
+        task {
+            let! lab, _ = twoSites fleet
+            let plan = twoRings ()
+            plan.Rings[0].BakeMs <- 2000UL
+            do! lab.Init plan
+            use client = connect [ lab ]
+
+            let rejectLate (snapshot: CacheSnapshot<string>) =
+                task {
+                    if snapshot.Count = 0 then
+                        return null
+                    else
+                        do! sleep 20_000.
+                        return ("too late": string | null)
+                }
+
+            use! _quick = client.CacheAsync("default", "p/", _.Text)
+            use! _slow = client.CacheAsync("default", "q/", _.Text, CacheOptions(ValidateSnapshot = fun snapshot -> ValueTask<_>(rejectLate snapshot)))
+            do! lab.Draft("p/a", "1")
+            do! lab.Release("q/a", "1")
+            do! lab |> EvidenceTests.expectAborted "too late"
+        })
+
 let private releases =
     onlySimulated "a cache aborts a bad release, proves a good one, and fails over to another ring" (fun fleet ->
         task {
@@ -160,4 +250,16 @@ let private releases =
             do! eventually "the cache has the other ring's content" ((=) "a=1") (fun () -> Task.FromResult(contentOf moved))
         })
 
-let tests = testList "caches" [ leaderSiteLost; otherKeys; laggingSite; compaction; recreatedTable; releases ]
+let tests =
+    testList
+        "caches"
+        [ leaderSiteLost
+          otherKeys
+          laggingSite
+          compaction
+          recreatedTable
+          yield! List.map unmarkedVolume [ "below", 1; "at", 2; "above", 3 ]
+          otherDeployment
+          hungValidator
+          twoCaches
+          releases ]
