@@ -70,7 +70,7 @@ internal sealed class RegattaConfigurationProvider : ConfigurationProvider, IDis
     private async ValueTask<string?> TryApplyAsync(CacheSnapshot<KeySettings> snapshot)
     {
         Dictionary<string, string?> values = SettingsParser.Merge(snapshot);
-        await ValidateAsync(values);
+        await ValidateAsync(values).ConfigureAwait(false);
         // Another attempt would briefly show the bad values again.
         if (_refusedByListener is { } refused && AreEqual(refused.Values, values))
             return refused.Reason;
@@ -99,7 +99,7 @@ internal sealed class RegattaConfigurationProvider : ConfigurationProvider, IDis
         using ConfigurationRoot preview =
             new([.. sources.Select(source => new NonOwningConfigurationProvider(source == this ? candidate : source))]);
         foreach (Func<IConfiguration, Task> validate in _options.Validators)
-            await validate(preview);
+            await validate(preview).ConfigureAwait(false);
     }
 
     /// <summary>Calls the application's reload listeners. One may throw on an invalid value, such as a mistyped log level.</summary>

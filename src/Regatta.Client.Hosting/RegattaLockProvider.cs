@@ -23,14 +23,15 @@ public sealed class RegattaLockProvider(RegattaClient client, string table, long
         {
             // Enforce a minimum timeout, because acquiring even a free lock takes network round trips.
             TimeSpan wait = timeout < MinAcquireTimeout && timeout != Timeout.InfiniteTimeSpan ? MinAcquireTimeout : timeout;
-            return await client.Leases.TryLockAsync(table, ByteString.CopyFromUtf8(name), ttl, wait, cancellationToken) is { } heldLock
+            return await client.Leases.TryLockAsync(table, ByteString.CopyFromUtf8(name), ttl, wait, cancellationToken)
+                .ConfigureAwait(false) is { } heldLock
                 ? new LockHandle(heldLock)
                 : null;
         }
 
         public async ValueTask<IDistributedSynchronizationHandle> AcquireAsync(
             TimeSpan? timeout = null, CancellationToken cancellationToken = default) =>
-            await TryAcquireAsync(timeout ?? Timeout.InfiniteTimeSpan, cancellationToken)
+            await TryAcquireAsync(timeout ?? Timeout.InfiniteTimeSpan, cancellationToken).ConfigureAwait(false)
                 ?? throw new TimeoutException($"timed out waiting for the lock {name}");
 
         public IDistributedSynchronizationHandle? TryAcquire(TimeSpan timeout = default, CancellationToken cancellationToken = default) =>
@@ -55,7 +56,7 @@ public sealed class RegattaLockProvider(RegattaClient client, string table, long
 
         public void Dispose() => RunBlocking(async () =>
         {
-            await heldLock.DisposeAsync();
+            await heldLock.DisposeAsync().ConfigureAwait(false);
             return true;
         });
     }

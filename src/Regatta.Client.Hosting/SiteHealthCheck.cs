@@ -10,7 +10,7 @@ internal sealed class SiteHealthCheck(RegattaClient client) : IHealthCheck
     {
         try
         {
-            MemberListResponse response = await client.Cluster.MembersAsync(cancellationToken);
+            MemberListResponse response = await client.Cluster.MembersAsync(cancellationToken).ConfigureAwait(false);
             return HealthCheckResult.Healthy($"site {response.Cluster} answers");
         }
         catch (RegattaException e)

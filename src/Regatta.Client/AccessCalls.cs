@@ -51,7 +51,8 @@ public sealed class AccessCalls
     /// </summary>
     public async Task<string> CreateTokenAsync(string who, CancellationToken token) =>
         (await _runner.WriteAsync(
-            (invoker, options) => new Access.AccessClient(invoker).CreateTokenAsync(new() { Who = who }, options), token)).Token;
+            (invoker, options) => new Access.AccessClient(invoker).CreateTokenAsync(new() { Who = who }, options), token)
+            .ConfigureAwait(false)).Token;
 
     /// <summary>Creates a bearer token that expires after <paramref name="ttl"/>, which is from 1 ms to 3650 days.</summary>
     public async Task<string> CreateTokenAsync(string who, TimeSpan ttl, CancellationToken token)
@@ -59,7 +60,8 @@ public sealed class AccessCalls
         ArgumentOutOfRangeException.ThrowIfLessThan(ttl, TimeSpan.FromMilliseconds(1));
         CreateTokenRequest request = new() { Who = who, TtlMs = (ulong)ttl.TotalMilliseconds };
         CreateTokenResponse response =
-            await _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).CreateTokenAsync(request, options), token);
+            await _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).CreateTokenAsync(request, options), token)
+                .ConfigureAwait(false);
         return response.Token;
     }
 

@@ -10,12 +10,12 @@ internal sealed class AsyncSignal
 
     public void Set() => _signals.Writer.TryWrite(true);
 
-    public async Task WaitAsync(CancellationToken token) => await _signals.Reader.ReadAsync(token);
+    public async Task WaitAsync(CancellationToken token) => await _signals.Reader.ReadAsync(token).ConfigureAwait(false);
 
     /// <summary>Waits for a signal, or until the timeout has passed.</summary>
     public async Task WaitAsync(TimeSpan timeout, TimeProvider time, CancellationToken token)
     {
         await using ITimer timer = time.CreateTimer(_ => Set(), state: null, timeout, Timeout.InfiniteTimeSpan);
-        await WaitAsync(token);
+        await WaitAsync(token).ConfigureAwait(false);
     }
 }

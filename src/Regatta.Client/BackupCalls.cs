@@ -28,7 +28,8 @@ public sealed class BackupCalls
             (invoker, options) => new Backup.BackupClient(invoker).Copy(options), isWrite: false, token);
         try
         {
-            return new CopiedTable(call, _runner, (await call.SendAndReceiveAsync(new CopyRequest { Table = table }, token)).Files);
+            return new CopiedTable(call, _runner, (await call.SendAndReceiveAsync(new CopyRequest { Table = table }, token)
+                .ConfigureAwait(false)).Files);
         }
         catch
         {
@@ -44,12 +45,13 @@ public sealed class BackupCalls
     {
         using DuplexCall<RestoreRequest, RestoreResponse> call = _runner.OpenDuplex(
             (invoker, options) => new Backup.BackupClient(invoker).Restore(options), isWrite: !table.DryRun, token);
-        RestoreResponse reply = await call.SendAndReceiveAsync(new RestoreRequest { Table = table }, token);
+        RestoreResponse reply = await call.SendAndReceiveAsync(new RestoreRequest { Table = table }, token).ConfigureAwait(false);
         while (reply.Part is { } part)
         {
-            ReadOnlyMemory<byte> data = await read(part, token);
+            ReadOnlyMemory<byte> data = await read(part, token).ConfigureAwait(false);
             reply =
-                await call.SendAndReceiveAsync(new RestoreRequest { Data = Google.Protobuf.UnsafeByteOperations.UnsafeWrap(data) }, token);
+                await call.SendAndReceiveAsync(new RestoreRequest { Data = Google.Protobuf.UnsafeByteOperations.UnsafeWrap(data) }, token)
+                    .ConfigureAwait(false);
         }
 
         return reply.Restored;
@@ -70,18 +72,18 @@ public sealed class BackupCalls
             ReplaceResponse limits;
             try
             {
-                limits = await call.SendAndReceiveAsync(new ReplaceRequest { Table = table }, token);
+                limits = await call.SendAndReceiveAsync(new ReplaceRequest { Table = table }, token).ConfigureAwait(false);
             }
             catch (RegattaException e) when (e is { Kind: FailureKind.Unreachable, InnerException: RpcException cause })
             {
-                if (await round.TryAdvanceAsync(cause, token))
+                if (await round.TryAdvanceAsync(cause, token).ConfigureAwait(false))
                     continue;
                 throw;
             }
 
-            await SendAsync(call, records, Math.Min(MaxPageBytes, limits.MaxKeyBytes + limits.MaxValueBytes), token);
+            await SendAsync(call, records, Math.Min(MaxPageBytes, limits.MaxKeyBytes + limits.MaxValueBytes), token).ConfigureAwait(false);
             call.IsWrite = !table.DryRun;
-            return await call.SendAndReceiveAsync(new ReplaceRequest { Last = true }, token);
+            return await call.SendAndReceiveAsync(new ReplaceRequest { Last = true }, token).ConfigureAwait(false);
         }
     }
 
@@ -89,12 +91,12 @@ public sealed class BackupCalls
         DuplexCall<ReplaceRequest, ReplaceResponse> call, IAsyncEnumerable<ReplaceRecord> records, int maxBytes, CancellationToken token)
     {
         (ReplaceRequest page, long pageBytes) = (new(), 0);
-        await foreach (ReplaceRecord record in records.WithCancellation(token))
+        await foreach (ReplaceRecord record in records.WithCancellation(token).ConfigureAwait(false))
         {
             long bytes = (long)record.Key.Length + record.Value.Length + RecordOverheadBytes;
             if (pageBytes > 0 && (pageBytes + bytes > maxBytes || page.Records.Count == MaxPageRecords))
             {
-                await call.SendAsync(page, token);
+                await call.SendAsync(page, token).ConfigureAwait(false);
                 (page, pageBytes) = (new(), 0);
             }
 
@@ -102,7 +104,7 @@ public sealed class BackupCalls
             pageBytes += bytes;
         }
 
-        await call.SendAsync(page, token);
+        await call.SendAsync(page, token).ConfigureAwait(false);
     }
 
     /// <summary>Gets the metadata to back up: the names of all tables, the access rules and the token hashes.</summary>
@@ -132,7 +134,8 @@ public sealed class CopiedTable : IDisposable
 
     /// <summary>Downloads the given part of one of the snapshot's files.</summary>
     public async Task<ReadOnlyMemory<byte>> ReadAsync(FilePart part, CancellationToken token) =>
-        (await _call.SendAndReceiveAsync(new CopyRequest { Part = part, Token = _runner.GetRenewedToken() }, token)).Data.Memory;
+        (await _call.SendAndReceiveAsync(new CopyRequest { Part = part, Token = _runner.GetRenewedToken() }, token)
+            .ConfigureAwait(false)).Data.Memory;
 
     public void Dispose() => _call.Dispose();
 }

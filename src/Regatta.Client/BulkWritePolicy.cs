@@ -38,7 +38,7 @@ internal sealed class BulkWritePolicy(TimeProvider clock, TimeSpan retryTimeout)
         long startedAt = clock.GetTimestamp();
         try
         {
-            await send();
+            await send().ConfigureAwait(false);
         }
         catch (RegattaException e) when (recordCount > 1 && e.Reason is ErrorReasons.TooManyOperations or ErrorReasons.RequestTooLarge)
         {
@@ -61,7 +61,7 @@ internal sealed class BulkWritePolicy(TimeProvider clock, TimeSpan retryTimeout)
         {
             try
             {
-                await call();
+                await call().ConfigureAwait(false);
                 Volatile.Write(ref _lastSuccessAt, clock.GetTimestamp());
                 _hasAnyCallSucceeded = true;
                 return;
@@ -84,7 +84,7 @@ internal sealed class BulkWritePolicy(TimeProvider clock, TimeSpan retryTimeout)
                     throw unknownOutcome ?? e;
             }
 
-            await Task.Delay(RetryInterval, clock, CancellationToken.None);
+            await Task.Delay(RetryInterval, clock, CancellationToken.None).ConfigureAwait(false);
         }
     }
 

@@ -48,7 +48,7 @@ internal sealed class CallTelemetry : Interceptor, IDisposable
     {
         try
         {
-            return await step;
+            return await step.ConfigureAwait(false);
         }
         catch (Exception e)
         {
@@ -61,7 +61,7 @@ internal sealed class CallTelemetry : Interceptor, IDisposable
     public async Task<T> AwaitAndEndSpanAsync<T>(Task<T> call)
     {
         using (this)
-            return await AwaitAndRecordErrorAsync(call);
+            return await AwaitAndRecordErrorAsync(call).ConfigureAwait(false);
     }
 
     /// <summary>Ends the span and records the call's duration.</summary>

@@ -20,26 +20,26 @@ internal sealed class DuplexCall<TRequest, TReply>(
     /// <exception cref="RegattaException">The node refused an earlier request, or cannot be reached.</exception>
     public async Task SendAsync(TRequest request, CancellationToken token)
     {
-        if (await TrySendAsync(request, token))
+        if (await TrySendAsync(request, token).ConfigureAwait(false))
             return;
         // No request may follow a lost one. The stream ends with the cause.
         while (true)
-            await ReceiveAsync(token);
+            await ReceiveAsync(token).ConfigureAwait(false);
     }
 
     /// <summary>Sends a request and waits for the next message.</summary>
     /// <exception cref="RegattaException">The node refused the request, or cannot be reached.</exception>
     public async Task<TReply> SendAndReceiveAsync(TRequest request, CancellationToken token)
     {
-        await TrySendAsync(request, token);
-        return await ReceiveAsync(token);
+        await TrySendAsync(request, token).ConfigureAwait(false);
+        return await ReceiveAsync(token).ConfigureAwait(false);
     }
 
     private async Task<bool> TrySendAsync(TRequest request, CancellationToken token)
     {
         try
         {
-            await call.RequestStream.WriteAsync(request, token);
+            await call.RequestStream.WriteAsync(request, token).ConfigureAwait(false);
             return true;
         }
         catch (Exception e) when (e is RpcException or IOException or HttpRequestException or InvalidOperationException)
@@ -53,7 +53,7 @@ internal sealed class DuplexCall<TRequest, TReply>(
     {
         try
         {
-            return await call.ResponseStream.MoveNext(token)
+            return await call.ResponseStream.MoveNext(token).ConfigureAwait(false)
                 ? call.ResponseStream.Current
                 : throw new RpcException(new Status(StatusCode.Unavailable, "the node has ended the stream too early"));
         }

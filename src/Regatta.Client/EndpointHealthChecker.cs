@@ -40,8 +40,8 @@ internal sealed class EndpointHealthChecker(
         // Any healthy node has this revision by the first review. It need not have the session's later ones yet.
         string? sessionToken = getSession(table)?.Token;
         do
-            await Task.Delay(endpoints.Count > 1 ? CheckInterval : Timeout.InfiniteTimeSpan, time, token);
-        while (!await GetOrStartCheckAsync(node, table, out _, sessionToken).WaitAsync(token));
+            await Task.Delay(endpoints.Count > 1 ? CheckInterval : Timeout.InfiniteTimeSpan, time, token).ConfigureAwait(false);
+        while (!await GetOrStartCheckAsync(node, table, out _, sessionToken).WaitAsync(token).ConfigureAwait(false));
     }
 
     /// <summary>
@@ -56,7 +56,7 @@ internal sealed class EndpointHealthChecker(
             || provenance.Staleness <= EndpointSelector.StaleLagThreshold)
             return false;
         Task<bool> check = GetOrStartCheckAsync(node, table, out bool isFirst);
-        return isFirst && canRetry && await HasFailedOverAsync(check, token);
+        return isFirst && canRetry && await HasFailedOverAsync(check, token).ConfigureAwait(false);
     }
 
     /// <summary>Reviews the node before its first streamed read of a table, because its staleness comes only at the end.</summary>
@@ -79,7 +79,7 @@ internal sealed class EndpointHealthChecker(
         endpoints.Count > 1
         && error.StatusCode
             is StatusCode.NotFound or StatusCode.Unauthenticated or StatusCode.PermissionDenied or StatusCode.FailedPrecondition
-        && await HasFailedOverAsync(GetOrStartCheckAsync(node, table: ByteString.Empty, out _), token)
+        && await HasFailedOverAsync(GetOrStartCheckAsync(node, table: ByteString.Empty, out _), token).ConfigureAwait(false)
         && endpoints.Current.Address != node.Address;
 
     private static Marshaller<T> CreateMarshaller<T>(MessageParser<T> parser)
@@ -88,7 +88,7 @@ internal sealed class EndpointHealthChecker(
     private async Task<bool> HasFailedOverAsync(Task<bool> check, CancellationToken token)
     {
         await ((Task)check).WaitAsync(FirstReadCheckTimeout, time, token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        return check.IsCompletedSuccessfully && await check;
+        return check.IsCompletedSuccessfully && await check.ConfigureAwait(false);
     }
 
     /// <param name="table">Empty to compare the nodes by their readiness.</param>
@@ -111,7 +111,8 @@ internal sealed class EndpointHealthChecker(
         // A review is shared, so it does not belong to the trace of the call that started it.
         Activity.Current = null;
         bool hasFailedOver = await _selector.TrySwitchAsync(
-            node, (target, token) => ProbeLagAsync(target, table, sessionToken, isCurrent: target == node, token), CancellationToken.None);
+            node, (target, token) => ProbeLagAsync(target, table, sessionToken, isCurrent: target == node, token), CancellationToken.None)
+            .ConfigureAwait(false);
         if (hasFailedOver)
             ClientTelemetry.RecordFailover(node, new RpcException(new Status(StatusCode.Unavailable, "the node is stale or silent")));
         return hasFailedOver;
@@ -133,7 +134,7 @@ internal sealed class EndpointHealthChecker(
             return null;
         try
         {
-            await response;
+            await response.ConfigureAwait(false);
         }
         catch (RpcException e) when (isCurrent && e.StatusCode != StatusCode.Cancelled && !RpcErrors.IsUnavailable(e))
         {
@@ -142,7 +143,7 @@ internal sealed class EndpointHealthChecker(
         }
 
         if (table.IsEmpty)
-            return (await call.ResponseAsync).Value == ServingStatus ? TimeSpan.Zero : AssumedLagWhenNotReady;
+            return (await call.ResponseAsync.ConfigureAwait(false)).Value == ServingStatus ? TimeSpan.Zero : AssumedLagWhenNotReady;
         return long.TryParse(call.GetTrailers().GetValue(EndpointSelector.LagTrailerName), CultureInfo.InvariantCulture, out long lag)
             ? TimeSpan.FromMilliseconds(lag)
             : null;

@@ -35,7 +35,7 @@ internal sealed class EndpointRound(int endpointCount, TimeSpan timeout, TimePro
             return true;
         }
 
-        if (_lookups is null || !await WaitForAnyAnswerAsync(_lookups, token))
+        if (_lookups is null || !await WaitForAnyAnswerAsync(_lookups, token).ConfigureAwait(false))
             return false;
         _failureCount = 0;
         _lookups = null;
@@ -52,7 +52,7 @@ internal sealed class EndpointRound(int endpointCount, TimeSpan timeout, TimePro
             token.ThrowIfCancellationRequested();
             if (!first.IsCompleted)
                 return false;
-            Task finished = await first;
+            Task finished = await first.ConfigureAwait(false);
             if (finished.IsCompletedSuccessfully)
                 return true;
             lookups.Remove(finished);

@@ -20,7 +20,7 @@ internal sealed partial class FailoverCallRunner
     {
         Session? session = table is null ? null : GetSession(table);
         if (table is not null)
-            await HealthChecker.CheckBeforeStreamAsync(_channels.Current, table, token);
+            await HealthChecker.CheckBeforeStreamAsync(_channels.Current, table, token).ConfigureAwait(false);
         using CallTelemetry? telemetry = CallTelemetry.Begin();
         EndpointRound round = BeginRound();
         while (true)
@@ -33,12 +33,13 @@ internal sealed partial class FailoverCallRunner
             for (bool hasStarted = false; ; hasStarted = true)
             {
                 Task<StreamReadOutcome> next = ReadNextAsync(stream, idleTimeout, attempt, hasStarted, round, token);
-                StreamReadOutcome result = await (telemetry?.AwaitAndRecordErrorAsync(next) ?? next);
+                StreamReadOutcome result = await (telemetry?.AwaitAndRecordErrorAsync(next) ?? next).ConfigureAwait(false);
                 if (result == StreamReadOutcome.Ended)
                 {
                     RecordTrailers(attempt, stream.GetTrailers());
                     if (table is not null)
-                        await HealthChecker.CheckAfterReadAsync(attempt.Node, table, stream.GetTrailers(), canRetry: false, token);
+                        await HealthChecker.CheckAfterReadAsync(attempt.Node, table, stream.GetTrailers(), canRetry: false, token)
+                            .ConfigureAwait(false);
                     yield break;
                 }
                 if (result == StreamReadOutcome.Retry)
@@ -46,7 +47,7 @@ internal sealed partial class FailoverCallRunner
                 // Record the stream's revision in the session now, because the caller might not read to the end. Once is enough: all
                 // messages of a stream have the same revision.
                 if (!hasStarted)
-                    RecordTrailers(attempt, await stream.ResponseHeadersAsync);
+                    RecordTrailers(attempt, await stream.ResponseHeadersAsync.ConfigureAwait(false));
                 yield return stream.ResponseStream.Current;
             }
         }
@@ -70,7 +71,7 @@ internal sealed partial class FailoverCallRunner
         {
             // Run the timer only while waiting for a message, so that a slow consumer does not cause a timeout.
             idleTimeout.CancelAfter(options.Timeout);
-            bool hasMessage = await stream.ResponseStream.MoveNext(idleTimeout.Token);
+            bool hasMessage = await stream.ResponseStream.MoveNext(idleTimeout.Token).ConfigureAwait(false);
             idleTimeout.CancelAfter(Timeout.InfiniteTimeSpan);
             return hasMessage ? StreamReadOutcome.Message : StreamReadOutcome.Ended;
         }
@@ -86,13 +87,14 @@ internal sealed partial class FailoverCallRunner
         }
         catch (RpcException e)
         {
-            if (!hasStarted && CanFailOver(e, isWrite: false) && await round.TryAdvanceAsync(e, token))
+            if (!hasStarted && CanFailOver(e, isWrite: false) && await round.TryAdvanceAsync(e, token).ConfigureAwait(false))
             {
                 FailOver(attempt, e);
                 return StreamReadOutcome.Retry;
             }
 
-            if (!hasStarted && round.HasNextEndpoint && await HealthChecker.CheckAfterErrorAsync(attempt.Node, e, token))
+            if (!hasStarted && round.HasNextEndpoint && await HealthChecker.CheckAfterErrorAsync(attempt.Node, e, token)
+                .ConfigureAwait(false))
             {
                 round.Advance();
                 return StreamReadOutcome.Retry;

@@ -90,7 +90,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
             await using WaitingCallFailoverMonitor monitor = new(HealthChecker, _channels.Current, table, token);
             try
             {
-                return await LongPollAsync(call, monitor.CallCancellation);
+                return await LongPollAsync(call, monitor.CallCancellation).ConfigureAwait(false);
             }
             catch (OperationCanceledException) when (monitor.CallCancellation.IsCancellationRequested && !token.IsCancellationRequested)
             {
@@ -167,11 +167,12 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
             {
                 using AsyncUnaryCall<TReply> rpc =
                     call(attempt.Invoker, new CallOptions(GetHeaders(attempt.SentSessionToken), deadline, token));
-                TReply reply = await rpc;
+                TReply reply = await rpc.ConfigureAwait(false);
                 // A call with a short timeout takes the stale answer, because a second attempt might not finish.
                 bool hasTime = timeout > EndpointSelector.MinLagGainToSwitch;
                 if (readTable is not null
-                    && await HealthChecker.CheckAfterReadAsync(attempt.Node, readTable, rpc.GetTrailers(), hasTime, token))
+                    && await HealthChecker.CheckAfterReadAsync(attempt.Node, readTable, rpc.GetTrailers(), hasTime, token)
+                        .ConfigureAwait(false))
                     continue;
                 RecordTrailers(attempt, rpc.GetTrailers());
                 return reply;
@@ -187,7 +188,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
             catch (RpcException e) when (CanFailOver(e, isWrite))
             {
                 FailOver(attempt, e);
-                if (!await round.TryAdvanceAsync(e, token))
+                if (!await round.TryAdvanceAsync(e, token).ConfigureAwait(false))
                     throw ToException(attempt, e, isWrite);
             }
             catch (RpcException e)
@@ -195,7 +196,8 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
                 // A node that lacks a table catches up before it refuses a write, so only a denial can be out of date.
                 bool canRetry = !isWrite || (e.StatusCode is StatusCode.Unauthenticated or StatusCode.PermissionDenied
                     && !BrokenCall.Broke(e) && WriteOutcomes.Of(e) != WriteOutcome.Applied);
-                if (canRetry && round.HasNextEndpoint && await HealthChecker.CheckAfterErrorAsync(attempt.Node, e, token))
+                if (canRetry && round.HasNextEndpoint && await HealthChecker.CheckAfterErrorAsync(attempt.Node, e, token)
+                    .ConfigureAwait(false))
                 {
                     round.Advance();
                     continue;

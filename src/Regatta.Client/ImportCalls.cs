@@ -48,8 +48,8 @@ public sealed class ImportCalls
     public async Task<ImportStatus> FinishAsync(ImportFinishRequest table, IEnumerable<LeaseInfo> leases, CancellationToken token)
     {
         foreach (LeaseInfo[] batch in leases.Chunk(LeasesPerRequest))
-            await FinishAsync(new ImportFinishRequest(table) { Leases = { batch }, More = true }, token);
-        return await FinishAsync(table, token);
+            await FinishAsync(new ImportFinishRequest(table) { Leases = { batch }, More = true }, token).ConfigureAwait(false);
+        return await FinishAsync(table, token).ConfigureAwait(false);
     }
 
     private Task<ImportStatus> FinishAsync(ImportFinishRequest request, CancellationToken token) =>
@@ -62,11 +62,11 @@ public sealed class ImportCalls
         using DuplexCall<TRequest, ImportStatus> call = _runner.OpenDuplex(open, isWrite: true, token);
         List<ImportedKey> batch = [];
         long bytes = 0;
-        await foreach (ImportedKey key in keys.WithCancellation(token))
+        await foreach (ImportedKey key in keys.WithCancellation(token).ConfigureAwait(false))
         {
             if (bytes >= TargetRequestBytes)
             {
-                await call.SendAndReceiveAsync(createRequest(batch, true), token);
+                await call.SendAndReceiveAsync(createRequest(batch, true), token).ConfigureAwait(false);
                 (batch, bytes) = ([], 0);
             }
 
@@ -74,6 +74,6 @@ public sealed class ImportCalls
             bytes += key.CalculateSize();
         }
 
-        return await call.SendAndReceiveAsync(createRequest(batch, false), token);
+        return await call.SendAndReceiveAsync(createRequest(batch, false), token).ConfigureAwait(false);
     }
 }

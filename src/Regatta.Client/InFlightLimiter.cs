@@ -22,7 +22,7 @@ internal sealed class InFlightLimiter(int maxPuts, long maxBytes)
             token.ThrowIfCancellationRequested();
             if (TryAcquire(size, out Task released))
                 return;
-            await released.WaitAsync(token);
+            await released.WaitAsync(token).ConfigureAwait(false);
         }
     }
 
@@ -42,7 +42,7 @@ internal sealed class InFlightLimiter(int maxPuts, long maxBytes)
     public async Task DrainAsync()
     {
         while (!IsEmpty(out Task released))
-            await released;
+            await released.ConfigureAwait(false);
     }
 
     private static TaskCompletionSource CreateSignal() => new(TaskCreationOptions.RunContinuationsAsynchronously);

@@ -45,14 +45,14 @@ public sealed class KeptLease : IAsyncDisposable
     {
         if (_stopping.IsCancellationRequested)
             return;
-        await _stopping.CancelAsync();
-        await _renewalTask;
+        await _stopping.CancelAsync().ConfigureAwait(false);
+        await _renewalTask.ConfigureAwait(false);
         if (!_leaseLostSource.IsCancellationRequested)
         {
             _leaseLostSource.CancelAfter(Timeout.InfiniteTimeSpan);
             try
             {
-                await _leaseCalls.RevokeAsync(_table, Id, CancellationToken.None);
+                await _leaseCalls.RevokeAsync(_table, Id, CancellationToken.None).ConfigureAwait(false);
             }
             catch (Exception e) when (e is RegattaException or ObjectDisposedException)
             {
@@ -80,10 +80,11 @@ public sealed class KeptLease : IAsyncDisposable
         {
             try
             {
-                await Task.Delay(delay, _clock, linkedCts.Token);
+                await Task.Delay(delay, _clock, linkedCts.Token).ConfigureAwait(false);
                 long requestedAt = _clock.GetTimestamp();
                 // Time out after one renewal interval, so that there is time to try another node before the lease expires.
-                delay = ResetExpiryTimer(requestedAt, await _leaseCalls.RenewAsync(_table, Id, _renewalInterval, linkedCts.Token));
+                delay = ResetExpiryTimer(requestedAt, await _leaseCalls.RenewAsync(_table, Id, _renewalInterval, linkedCts.Token)
+                    .ConfigureAwait(false));
             }
             catch (RegattaException e) when (e.Status == StatusCode.NotFound)
             {

@@ -61,7 +61,8 @@ public sealed class KeyValueCalls
     {
         AsyncUnaryCall<RangeResponse>? lastAttempt = null;
         RangeResponse response = await _runner.ReadKeysAsync(
-            request.Table, (invoker, options) => lastAttempt = new KV.KVClient(invoker).RangeAsync(request, options), token);
+            request.Table, (invoker, options) => lastAttempt = new KV.KVClient(invoker).RangeAsync(request, options), token)
+            .ConfigureAwait(false);
         return (response, Provenance.FromTrailers(lastAttempt!.GetTrailers())?.Staleness);
     }
 

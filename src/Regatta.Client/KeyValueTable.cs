@@ -17,7 +17,8 @@ internal sealed class KeyValueTable(KeyValueCalls calls, string name) : IKeyValu
 
     public async Task<TableEntry?> GetAsync(string key, CancellationToken token)
     {
-        RangeResponse response = await calls.RangeAsync(new RangeRequest { Table = _tableName, Key = KeyEncoding.Encode(key) }, token);
+        RangeResponse response = await calls.RangeAsync(new RangeRequest { Table = _tableName, Key = KeyEncoding.Encode(key) }, token)
+            .ConfigureAwait(false);
         return response.Kvs is [var pair] ? TableEntry.From(pair) : null;
     }
 
@@ -31,7 +32,7 @@ internal sealed class KeyValueTable(KeyValueCalls calls, string name) : IKeyValu
         RangeRequest request = new() { Table = _tableName, Key = start, RangeEnd = rangeEnd };
         List<TableEntry> entries = [];
         TablePosition position = default;
-        await foreach (RangeResponse page in calls.IterateAsync(request, token))
+        await foreach (RangeResponse page in calls.IterateAsync(request, token).ConfigureAwait(false))
         {
             onPage?.Invoke(page);
             position = new TablePosition((long)page.Header.Revision, (long)page.Header.Epoch);
@@ -50,7 +51,7 @@ internal sealed class KeyValueTable(KeyValueCalls calls, string name) : IKeyValu
             request.TtlSeconds = (long)Math.Ceiling(lifetime.TotalSeconds);
         }
 
-        PutResponse response = await calls.PutAsync(request, token);
+        PutResponse response = await calls.PutAsync(request, token).ConfigureAwait(false);
         return (long)response.Header.Revision;
     }
 
@@ -60,7 +61,7 @@ internal sealed class KeyValueTable(KeyValueCalls calls, string name) : IKeyValu
     public async Task<WriteResult> DeleteAsync(string key, CancellationToken token)
     {
         DeleteRangeRequest request = new() { Table = _tableName, Key = KeyEncoding.Encode(key), Count = true };
-        DeleteRangeResponse response = await calls.DeleteRangeAsync(request, token);
+        DeleteRangeResponse response = await calls.DeleteRangeAsync(request, token).ConfigureAwait(false);
         return new WriteResult(response.Deleted > 0, (long)response.Header.Revision);
     }
 
@@ -83,14 +84,14 @@ internal sealed class KeyValueTable(KeyValueCalls calls, string name) : IKeyValu
             Compare = { transaction.Conditions.Select(ToCompare), ambiguous.Select(ToValueCompare) },
             Success = { transaction.Writes.Select(ToOperation) },
         };
-        TxnResponse response = await calls.TxnAsync(request, token);
+        TxnResponse response = await calls.TxnAsync(request, token).ConfigureAwait(false);
         return new WriteResult(response.Succeeded, (long)response.Header.Revision);
     }
 
     public async IAsyncEnumerable<ChangeSet> WatchAsync(
         string prefix, TablePosition? after, [EnumeratorCancellation] CancellationToken token)
     {
-        await foreach (ChangeSet changeSet in WatchWithProgressAsync(prefix, after, progressRequests: null, token))
+        await foreach (ChangeSet changeSet in WatchWithProgressAsync(prefix, after, progressRequests: null, token).ConfigureAwait(false))
         {
             if (changeSet.Changes.Count > 0)
                 yield return changeSet;
@@ -120,7 +121,7 @@ internal sealed class KeyValueTable(KeyValueCalls calls, string name) : IKeyValu
         }
 
         ChangeSetAssembler assembler = new();
-        await foreach (WatchResponse message in calls.WatchAsync(request, progressRequests, token))
+        await foreach (WatchResponse message in calls.WatchAsync(request, progressRequests, token).ConfigureAwait(false))
         {
             foreach (ChangeSet changeSet in assembler.Add(message))
                 yield return changeSet with { Position = Identify(changeSet.Position) };

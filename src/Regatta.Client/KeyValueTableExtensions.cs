@@ -29,7 +29,7 @@ public static class KeyValueTableExtensions
         where T : class
     {
         ArgumentNullException.ThrowIfNull(table);
-        TableEntry? entry = await table.GetAsync(key, token);
+        TableEntry? entry = await table.GetAsync(key, token).ConfigureAwait(false);
         return entry?.Json(type);
     }
 
@@ -58,9 +58,9 @@ public static class KeyValueTableExtensions
         ArgumentNullException.ThrowIfNull(update);
         while (true)
         {
-            TableEntry? before = await table.GetAsync(key, token);
+            TableEntry? before = await table.GetAsync(key, token).ConfigureAwait(false);
             T updated = update(before?.Json(type));
-            WriteResult result = await table.TryPutAsync(key, TableTransaction.ToJson(updated, type), before, token);
+            WriteResult result = await table.TryPutAsync(key, TableTransaction.ToJson(updated, type), before, token).ConfigureAwait(false);
             if (result.Succeeded)
                 return result.Revision;
         }

@@ -46,7 +46,8 @@ public sealed class LeaseCalls
     public async Task<IReadOnlyList<long>> ListAsync(string table, CancellationToken token)
     {
         ListLeasesRequest request = new() { Table = ByteString.CopyFromUtf8(table) };
-        return (await _runner.ReadAsync((invoker, options) => new Leases.LeasesClient(invoker).ListAsync(request, options), token)).Ids;
+        return (await _runner.ReadAsync((invoker, options) => new Leases.LeasesClient(invoker).ListAsync(request, options), token)
+            .ConfigureAwait(false)).Ids;
     }
 
     /// <summary>Grants a lease, and renews it until the result is disposed.</summary>
@@ -54,7 +55,7 @@ public sealed class LeaseCalls
     public async Task<KeptLease> KeepAsync(string table, long ttl, CancellationToken token)
     {
         long requestedAt = _clock.GetTimestamp();
-        LeaseInfo lease = await GrantAsync(table, ttl, token);
+        LeaseInfo lease = await GrantAsync(table, ttl, token).ConfigureAwait(false);
         return new KeptLease(this, table, lease, requestedAt, _clock);
     }
 
@@ -71,7 +72,7 @@ public sealed class LeaseCalls
     /// <param name="ttl">The lease's TTL in seconds, at least 2. If this process dies, the lock is released after this time.</param>
     /// <exception cref="RegattaException">The lease has ended, or the call was refused.</exception>
     public async Task<HeldLock> LockAsync(string table, ByteString name, long ttl, CancellationToken token) =>
-        (await TryLockAsync(table, name, ttl, Timeout.InfiniteTimeSpan, token))!;
+        (await TryLockAsync(table, name, ttl, Timeout.InfiniteTimeSpan, token).ConfigureAwait(false))!;
 
     /// <summary>Acquires a lock like <see cref="LockAsync"/>, but gives up after a timeout.</summary>
     /// <param name="wait">
@@ -83,7 +84,7 @@ public sealed class LeaseCalls
     public async Task<HeldLock?> TryLockAsync(string table, ByteString name, long ttl, TimeSpan wait, CancellationToken token)
     {
         using CancellationTokenSource timeout = new(Timeout.InfiniteTimeSpan, _clock);
-        KeptLease lease = await KeepAsync(table, ttl, token);
+        KeptLease lease = await KeepAsync(table, ttl, token).ConfigureAwait(false);
         try
         {
             timeout.CancelAfter(wait);
@@ -95,30 +96,31 @@ public sealed class LeaseCalls
                 {
                     // This call is safe to retry. Waiters are identified by their lease, so we keep our place in the lock's queue.
                     LockResponse response = await _runner.LongPollAsync(
-                        request.Table, (invoker, options) => new Leases.LeasesClient(invoker).LockAsync(request, options), linkedCts.Token);
+                        request.Table, (invoker, options) => new Leases.LeasesClient(invoker).LockAsync(request, options), linkedCts.Token)
+                        .ConfigureAwait(false);
                     // This read advances the session to the lock's revision, so that later reads never see data from before the lock was
                     // acquired.
                     await _kv.RangeAsync(
                         new RangeRequest { Table = request.Table, Key = response.Key, MinRevision = response.Header.Revision },
-                        linkedCts.Token);
+                        linkedCts.Token).ConfigureAwait(false);
                     return new HeldLock(lease, response);
                 }
                 catch (RegattaException e) when (e.Kind is not FailureKind.Refused)
                 {
-                    await Task.Delay(RetryDelay, _clock, linkedCts.Token);
+                    await Task.Delay(RetryDelay, _clock, linkedCts.Token).ConfigureAwait(false);
                 }
             }
         }
         catch (OperationCanceledException e) when (!token.IsCancellationRequested)
         {
-            await lease.DisposeAsync();
+            await lease.DisposeAsync().ConfigureAwait(false);
             return timeout.IsCancellationRequested ? null : throw new RegattaException(
                 FailureKind.Unreachable, Grpc.Core.StatusCode.Unavailable,
                 "the lease could not be renewed while its holder waited for the lock", "try again", e);
         }
         catch
         {
-            await lease.DisposeAsync();
+            await lease.DisposeAsync().ConfigureAwait(false);
             throw;
         }
     }

@@ -70,7 +70,7 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     {
         try
         {
-            await ConsumeRecordsAsync(records, skipRefused, token);
+            await ConsumeRecordsAsync(records, skipRefused, token).ConfigureAwait(false);
         }
         catch (OperationCanceledException) when (token.IsCancellationRequested)
         {
@@ -78,7 +78,7 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
         }
         finally
         {
-            await _inFlightLimiter.DrainAsync();
+            await _inFlightLimiter.DrainAsync().ConfigureAwait(false);
         }
         return new PutPipelineResult(
             Written, _failedCount, [.. _failures.OrderBy(failure => failure.Position)], token.IsCancellationRequested);
@@ -94,19 +94,19 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
             ValueTask<bool> next = source.MoveNextAsync();
             // Do not hold records back while the source is waiting for input.
             if (!next.IsCompletedSuccessfully)
-                await StartBatchWriteAsync(skipRefused, token);
-            if (!await next)
+                await StartBatchWriteAsync(skipRefused, token).ConfigureAwait(false);
+            if (!await next.ConfigureAwait(false))
                 break;
             // A key is in at most one pending batch, and at most once. That keeps its records in order, each with its own revision.
             while (AddOrGetConflictingBatch(source.Current) is { } predecessor)
             {
-                await StartBatchWriteAsync(skipRefused, token);
-                await predecessor.Done.Task;
+                await StartBatchWriteAsync(skipRefused, token).ConfigureAwait(false);
+                await predecessor.Done.Task.ConfigureAwait(false);
             }
             if (!UsesBatches || _currentBatch.Bytes >= Policy.TargetBatchBytes)
-                await StartBatchWriteAsync(skipRefused, token);
+                await StartBatchWriteAsync(skipRefused, token).ConfigureAwait(false);
         }
-        await StartBatchWriteAsync(skipRefused, token);
+        await StartBatchWriteAsync(skipRefused, token).ConfigureAwait(false);
     }
 
     /// <summary>Adds a record to the open batch, or returns the pending batch that has its key.</summary>
@@ -128,7 +128,7 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
         if (_currentBatch.Records.Count == 0)
             return;
         (PutBatch batch, _currentBatch) = (_currentBatch, new PutBatch());
-        await _inFlightLimiter.AcquireAsync(batch.Bytes, CancellationToken.None);
+        await _inFlightLimiter.AcquireAsync(batch.Bytes, CancellationToken.None).ConfigureAwait(false);
         // There is no need to await this task: RunAsync drains the window before it returns, and the task never throws.
         _ = WriteInWindowAsync(batch, skipRefused, token);
     }
@@ -136,7 +136,7 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     private async Task WriteInWindowAsync(PutBatch batch, bool skipRefused, CancellationToken token)
     {
         if (!_isStopped)
-            await WriteOrBisectAsync(batch.Records, skipRefused, token);
+            await WriteOrBisectAsync(batch.Records, skipRefused, token).ConfigureAwait(false);
         lock (_lock)
         {
             foreach (PutRecord record in batch.Records)
@@ -155,14 +155,14 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
         bool hasUnknownOutcome;
         lock (_lock)
             hasUnknownOutcome = _unknownOutcomeKeys.Count > 0 && records.Exists(record => _unknownOutcomeKeys.Contains(record.Key));
-        if ((hasUnknownOutcome ? UnknownOutcomeError() : await TrySendAsync(records, token)) is not { } error)
+        if ((hasUnknownOutcome ? UnknownOutcomeError() : await TrySendAsync(records, token).ConfigureAwait(false)) is not { } error)
         {
             Interlocked.Add(ref _writtenCount, records.Count);
         }
         else if (records.Count > 1 && (hasUnknownOutcome || Policy.IsPermanentRejection(error)))
         {
-            await WriteOrBisectAsync(records[..(records.Count / 2)], skipRefused, token);
-            await WriteOrBisectAsync(records[(records.Count / 2)..], skipRefused, token);
+            await WriteOrBisectAsync(records[..(records.Count / 2)], skipRefused, token).ConfigureAwait(false);
+            await WriteOrBisectAsync(records[(records.Count / 2)..], skipRefused, token).ConfigureAwait(false);
         }
         else
         {
@@ -178,7 +178,8 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
         try
         {
             await Policy.RetryAsync(
-                () => Policy.SendAndAdaptBatchSizeAsync(records.Count, records.Sum(SizeOf), () => SendAsync(records)), CanRetry);
+                () => Policy.SendAndAdaptBatchSizeAsync(records.Count, records.Sum(SizeOf), () => SendAsync(records)), CanRetry)
+                .ConfigureAwait(false);
             return null;
         }
         catch (Exception e)

@@ -54,10 +54,11 @@ internal sealed class ResumingWatch(
                     _failoverCancellation = monitor.CallCancellation;
                     using AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call =
                         new KV.KVClient(route.Invoker).Watch(new CallOptions(getHeaders(), cancellationToken: _failoverCancellation));
-                    await WatchRequestWriter.WriteAsync(call.RequestStream, new WatchRequest { Create = _resumeRequest }, token);
+                    await WatchRequestWriter.WriteAsync(call.RequestStream, new WatchRequest { Create = _resumeRequest }, token)
+                        .ConfigureAwait(false);
                     await using WatchRequestWriter? progressWriter =
                         progressRequests is null ? null : new(call.RequestStream, _resumeRequest.WatchId, progressRequests);
-                    while (await ReadNextAsync(call, route, token) is { } message)
+                    while (await ReadNextAsync(call, route, token).ConfigureAwait(false) is { } message)
                     {
                         RecordProgress(message);
                         if (message.Events.Count > 0 || (request.Progress && !message.Created))
@@ -65,7 +66,7 @@ internal sealed class ResumingWatch(
                     }
                 }
 
-                await Task.Delay(_reconnectBackoff.Next(), options.Clock, token);
+                await Task.Delay(_reconnectBackoff.Next(), options.Clock, token).ConfigureAwait(false);
             }
         }
         finally
@@ -79,7 +80,7 @@ internal sealed class ResumingWatch(
         AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call, ChannelRoute route, CancellationToken token) => RunWithFailoverAsync(
             async () =>
             {
-                if (!await call.ResponseStream.MoveNext(token))
+                if (!await call.ResponseStream.MoveNext(token).ConfigureAwait(false))
                     return null;
                 WatchResponse message = call.ResponseStream.Current;
                 if (message.End is not { } end)
@@ -104,7 +105,7 @@ internal sealed class ResumingWatch(
     {
         try
         {
-            return await step();
+            return await step().ConfigureAwait(false);
         }
         catch (RpcException e) when (e.StatusCode == StatusCode.Cancelled && token.IsCancellationRequested)
         {
@@ -121,14 +122,14 @@ internal sealed class ResumingWatch(
         }
         catch (RpcException e)
         {
-            if (FailoverCallRunner.CanFailOver(e, isWrite: false) && await MayTryAgainAsync(e, token))
+            if (FailoverCallRunner.CanFailOver(e, isWrite: false) && await MayTryAgainAsync(e, token).ConfigureAwait(false))
             {
                 endpoints.Leave(route);
                 ClientTelemetry.RecordFailover(route, e);
                 return default;
             }
 
-            if (await healthChecker.CheckAfterErrorAsync(route, e, token))
+            if (await healthChecker.CheckAfterErrorAsync(route, e, token).ConfigureAwait(false))
                 return default;
             throw RpcErrors.ToException(e, options.Endpoints[route.Index], isWrite: false);
         }
@@ -141,7 +142,7 @@ internal sealed class ResumingWatch(
     private async Task<bool> MayTryAgainAsync(RpcException failure, CancellationToken token)
     {
         if (!HasStarted)
-            return await _startRound.TryAdvanceAsync(failure, token);
+            return await _startRound.TryAdvanceAsync(failure, token).ConfigureAwait(false);
         return ErrorDetails.Of(failure).Reason != ErrorReasons.UnknownHistory || ++_unknownHistoryCount <= endpoints.Count;
     }
 

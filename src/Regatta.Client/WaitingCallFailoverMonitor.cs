@@ -20,14 +20,14 @@ internal sealed class WaitingCallFailoverMonitor : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
-        await _cancellation.CancelAsync();
+        await _cancellation.CancelAsync().ConfigureAwait(false);
         await _monitorTask.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         _cancellation.Dispose();
     }
 
     private async Task MonitorAsync(EndpointHealthChecker healthChecker, ChannelRoute node, ByteString table)
     {
-        await healthChecker.WaitForFailoverAsync(node, table, CallCancellation);
-        await _cancellation.CancelAsync();
+        await healthChecker.WaitForFailoverAsync(node, table, CallCancellation).ConfigureAwait(false);
+        await _cancellation.CancelAsync().ConfigureAwait(false);
     }
 }

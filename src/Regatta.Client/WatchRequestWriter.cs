@@ -22,7 +22,7 @@ internal sealed class WatchRequestWriter : IAsyncDisposable
     {
         try
         {
-            await stream.WriteAsync(request, token);
+            await stream.WriteAsync(request, token).ConfigureAwait(false);
         }
         catch (Exception e) when (e is RpcException or IOException or HttpRequestException or InvalidOperationException)
         {
@@ -32,7 +32,7 @@ internal sealed class WatchRequestWriter : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
-        await _stopping.CancelAsync();
+        await _stopping.CancelAsync().ConfigureAwait(false);
         await _running.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         _stopping.Dispose();
     }
@@ -41,8 +41,8 @@ internal sealed class WatchRequestWriter : IAsyncDisposable
     {
         while (true)
         {
-            await signal.WaitAsync(token);
-            await WriteAsync(stream, new WatchRequest { Progress = watchId }, token);
+            await signal.WaitAsync(token).ConfigureAwait(false);
+            await WriteAsync(stream, new WatchRequest { Progress = watchId }, token).ConfigureAwait(false);
         }
     }
 }

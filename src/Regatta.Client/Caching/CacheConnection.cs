@@ -54,7 +54,7 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
         // A refusal has moved the session to the first revision of a replacement, and the read will move it further.
         RecordIncarnation();
         long sentAt = options.Clock.GetTimestamp();
-        (RangeResponse response, TimeSpan? staleness) = await ReadInSessionAsync(token);
+        (RangeResponse response, TimeSpan? staleness) = await ReadInSessionAsync(token).ConfigureAwait(false);
         RecordIncarnation();
         long revision = (long)response.Header.Revision;
         return (revision, staleness is { } age ? new Watermark(revision, sentAt, age) : null);
@@ -77,7 +77,7 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
         try
         {
             // A session is refused only once after a break, and the probe must get that error.
-            await Client.Kv.RangeWithoutSessionAsync(request, token);
+            await Client.Kv.RangeWithoutSessionAsync(request, token).ConfigureAwait(false);
         }
         catch (RegattaException e)
         {
@@ -105,11 +105,11 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
         SeenTable? seen = Session.Find(_tableName);
         try
         {
-            return await Client.Kv.RangeWithStalenessAsync(CreateSmallRead(), token);
+            return await Client.Kv.RangeWithStalenessAsync(CreateSmallRead(), token).ConfigureAwait(false);
         }
         catch (RegattaException e) when (seen is not null && e is { Status: StatusCode.Unavailable, Reason.Length: > 0 })
         {
-            if (!await HasLeaderSiteLostAsync(seen.Value, token))
+            if (!await HasLeaderSiteLostAsync(seen.Value, token).ConfigureAwait(false))
                 throw;
             Session.Reset();
             throw new RegattaException(
@@ -127,7 +127,7 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
         request.MaxStalenessMs = 1;
         try
         {
-            ResponseHeader newest = (await Client.Kv.RangeWithoutSessionAsync(request, token)).Header;
+            ResponseHeader newest = (await Client.Kv.RangeWithoutSessionAsync(request, token).ConfigureAwait(false)).Header;
             // A site in an earlier epoch has been replaced, and does not know.
             return (long)newest.Epoch == seen.Epoch && (long)newest.Revision < seen.Revision;
         }

@@ -35,12 +35,12 @@ public static class CacheExtensions
         TableCache<T> cache = client.CreateCache(table, prefix, parse, options);
         try
         {
-            await cache.StartAsync(token);
+            await cache.StartAsync(token).ConfigureAwait(false);
             return cache;
         }
         catch
         {
-            await cache.DisposeAsync();
+            await cache.DisposeAsync().ConfigureAwait(false);
             throw;
         }
     }

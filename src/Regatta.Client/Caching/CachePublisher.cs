@@ -42,7 +42,7 @@ internal sealed class CachePublisher<T>(string prefix, Func<TableEntry, T> parse
     public async Task<bool> RestoreAsync(long revision, IReadOnlyList<TableEntry> entries, CancellationToken token)
     {
         CacheSnapshot<T> candidate = Apply(revision, _content.Diff(entries));
-        bool isValid = await ValidateAsync(candidate, token) is null;
+        bool isValid = await ValidateAsync(candidate, token).ConfigureAwait(false) is null;
         if (isValid)
             Publish(candidate, position: null);
         return isValid;
@@ -54,7 +54,7 @@ internal sealed class CachePublisher<T>(string prefix, Func<TableEntry, T> parse
     {
         List<TableChange> changes = _content.Diff(listing.Entries);
         CachePosition listed = new(listing.Revision, AcceptedRevision: null, listing.Revision, Rejection: null);
-        await PublishIfValidAsync(Apply(listing.Revision, changes), listed, token);
+        await PublishIfValidAsync(Apply(listing.Revision, changes), listed, token).ConfigureAwait(false);
         return changes.Count > 0;
     }
 
@@ -80,7 +80,7 @@ internal sealed class CachePublisher<T>(string prefix, Func<TableEntry, T> parse
             while (update is not null)
             {
                 yield return update;
-                update = await subscription.ReadAsync(token);
+                update = await subscription.ReadAsync(token).ConfigureAwait(false);
             }
         }
         finally
@@ -128,7 +128,7 @@ internal sealed class CachePublisher<T>(string prefix, Func<TableEntry, T> parse
 
     private async Task PublishIfValidAsync(CacheSnapshot<T> candidate, CachePosition previous, CancellationToken token)
     {
-        string? rejection = await ValidateAsync(candidate, token);
+        string? rejection = await ValidateAsync(candidate, token).ConfigureAwait(false);
         CachePosition position = previous with { Revision = candidate.Revision, Rejection = rejection };
         if (rejection is null)
         {
@@ -152,7 +152,7 @@ internal sealed class CachePublisher<T>(string prefix, Func<TableEntry, T> parse
             return null;
         try
         {
-            return await validate(candidate).AsTask().WaitAsync(token);
+            return await validate(candidate).AsTask().WaitAsync(token).ConfigureAwait(false);
         }
         catch (Exception e) when (!token.IsCancellationRequested)
         {

@@ -52,7 +52,7 @@ internal sealed class CacheSubscription<T>
                     return null;
             }
 
-            await _changed.WaitAsync(token);
+            await _changed.WaitAsync(token).ConfigureAwait(false);
         }
     }
 }

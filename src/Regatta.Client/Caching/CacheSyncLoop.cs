@@ -55,8 +55,8 @@ internal sealed class CacheSyncLoop<T>(
     {
         while (true)
         {
-            TimeSpan delay = await RunUntilFailureAsync(token);
-            await Task.Delay(delay, _time, token);
+            TimeSpan delay = await RunUntilFailureAsync(token).ConfigureAwait(false);
+            await Task.Delay(delay, _time, token).ConfigureAwait(false);
         }
     }
 
@@ -74,9 +74,9 @@ internal sealed class CacheSyncLoop<T>(
     {
         try
         {
-            await ProbeAsync(token);
-            _listedPosition ??= await ListAsync(token);
-            await WatchAsync(_listedPosition.Value, token);
+            await ProbeAsync(token).ConfigureAwait(false);
+            _listedPosition ??= await ListAsync(token).ConfigureAwait(false);
+            await WatchAsync(_listedPosition.Value, token).ConfigureAwait(false);
         }
         catch (CacheTooLargeException e)
         {
@@ -120,9 +120,9 @@ internal sealed class CacheSyncLoop<T>(
         TaskCompletionSource applied = new(TaskCreationOptions.RunContinuationsAsynchronously);
         try
         {
-            TableListing listing = await connection.Table.ListAsync(connection.Prefix, CountPage, token);
+            TableListing listing = await connection.Table.ListAsync(connection.Prefix, CountPage, token).ConfigureAwait(false);
             received.SetResult();
-            bool hasChanged = await publisher.ReplaceAsync(listing, token);
+            bool hasChanged = await publisher.ReplaceAsync(listing, token).ConfigureAwait(false);
             Report(needsAnswer: hasChanged || !_hasListed);
             _hasListed = true;
             _tooLargeBackoff.Reset();
@@ -147,22 +147,22 @@ internal sealed class CacheSyncLoop<T>(
     {
         using CancellationTokenSource stopping = CancellationTokenSource.CreateLinkedTokenSource(token);
         Task[] tasks = [ApplyChangesAsync(after, stopping.Token, token), ProbeRepeatedlyAsync(stopping.Token)];
-        Task failed = await Task.WhenAny(tasks);
-        await stopping.CancelAsync();
+        Task failed = await Task.WhenAny(tasks).ConfigureAwait(false);
+        await stopping.CancelAsync().ConfigureAwait(false);
         await Task.WhenAll(tasks).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        await failed;
+        await failed.ConfigureAwait(false);
     }
 
     /// <param name="watchToken">Ends the watch, but lets a revision that is being validated finish.</param>
     private async Task ApplyChangesAsync(TablePosition after, CancellationToken watchToken, CancellationToken token)
     {
         await foreach (ChangeSet changeSet in
-            connection.Table.WatchWithProgressAsync(connection.Prefix, after, _progressRequests, watchToken))
+            connection.Table.WatchWithProgressAsync(connection.Prefix, after, _progressRequests, watchToken).ConfigureAwait(false))
         {
             _listedPosition = null;
             _retryBackoff.Reset();
             _historyErrorCount = 0;
-            await publisher.ApplyAsync(changeSet, token);
+            await publisher.ApplyAsync(changeSet, token).ConfigureAwait(false);
             Report(needsAnswer: changeSet.Changes.Count > 0);
         }
     }
@@ -172,10 +172,10 @@ internal sealed class CacheSyncLoop<T>(
     {
         while (true)
         {
-            await Task.Delay(ProbeInterval, _time, token);
+            await Task.Delay(ProbeInterval, _time, token).ConfigureAwait(false);
             try
             {
-                await ProbeAsync(token);
+                await ProbeAsync(token).ConfigureAwait(false);
             }
             catch (RegattaException e) when (!IsHistoryLost(e))
             {
@@ -186,7 +186,7 @@ internal sealed class CacheSyncLoop<T>(
 
     private async Task ProbeAsync(CancellationToken token)
     {
-        (long revision, Watermark? watermark) = await connection.ProbeAsync(token);
+        (long revision, Watermark? watermark) = await connection.ProbeAsync(token).ConfigureAwait(false);
         if (watermark is not null)
             monitor.RecordWatermark(watermark.Value);
         monitor.Record(CacheStep.Probe, error: null);

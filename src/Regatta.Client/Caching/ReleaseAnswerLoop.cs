@@ -34,9 +34,9 @@ internal sealed class ReleaseAnswerLoop(CacheConnection connection, CacheMonitor
         while (true)
         {
             bool mustRepeat = Volatile.Read(ref _pending) is not null;
-            await _changed.WaitAsync(mustRepeat ? RepeatInterval : Timeout.InfiniteTimeSpan, time, token);
-            await SendAsync(token);
-            await Task.Delay(MinInterval, time, token);
+            await _changed.WaitAsync(mustRepeat ? RepeatInterval : Timeout.InfiniteTimeSpan, time, token).ConfigureAwait(false);
+            await SendAsync(token).ConfigureAwait(false);
+            await Task.Delay(MinInterval, time, token).ConfigureAwait(false);
         }
     }
 
@@ -58,7 +58,7 @@ internal sealed class ReleaseAnswerLoop(CacheConnection connection, CacheMonitor
         bool isFinal;
         try
         {
-            AcknowledgeResponse response = await connection.Client.Releases.AcknowledgeAsync(request, token);
+            AcknowledgeResponse response = await connection.Client.Releases.AcknowledgeAsync(request, token).ConfigureAwait(false);
             isFinal = response.Release == 0;
             monitor.Record(CacheStep.AnswerRelease, error: null);
         }

@@ -37,17 +37,17 @@ internal sealed class SnapshotFileLoop<T>(SnapshotFile file, CacheMonitor monito
     /// <summary>Runs until cancelled, and throws nothing else.</summary>
     public async Task RunAsync(CancellationToken token)
     {
-        await applicationStarted.WaitAsync(token);
+        await applicationStarted.WaitAsync(token).ConfigureAwait(false);
         TimeSpan pause = MinPause;
         while (true)
         {
-            await _changed.WaitAsync(PausesPerRefresh * pause, time, token);
+            await _changed.WaitAsync(PausesPerRefresh * pause, time, token).ConfigureAwait(false);
             long startedAt = time.GetTimestamp();
             if (!TryWrite(maxAge: PausesPerRefresh * pause / 2))
                 _changed.Set();
             TimeSpan proportionalPause = PausePerWriteTime * time.GetElapsedTime(startedAt);
             pause = proportionalPause > MinPause ? proportionalPause : MinPause;
-            await Task.Delay(pause, time, token);
+            await Task.Delay(pause, time, token).ConfigureAwait(false);
         }
     }
 

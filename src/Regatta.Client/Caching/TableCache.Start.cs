@@ -19,22 +19,22 @@ public sealed partial class TableCache<T>
     {
         Task restoring = Task.Run(() => RestoreFromFileAsync(_stopping.Token), CancellationToken.None);
         _running = Task.Run(() => RunAsync(restoring, _stopping.Token), CancellationToken.None);
-        await WaitAtMostAsync(restoring, LoadTimeout, token);
+        await WaitAtMostAsync(restoring, LoadTimeout, token).ConfigureAwait(false);
         if (_publisher.State.Snapshot is not null)
         {
-            await WaitAtMostAsync(_sync.FirstAttempt, FileFallbackDelay, token);
+            await WaitAtMostAsync(_sync.FirstAttempt, FileFallbackDelay, token).ConfigureAwait(false);
             return;
         }
 
-        await WaitAtMostAsync(_sync.FirstResult, _options.StartTimeout, token);
+        await WaitAtMostAsync(_sync.FirstResult, _options.StartTimeout, token).ConfigureAwait(false);
         (Task received, Task applied) = _sync.CurrentList;
-        await received.WaitAsync(token);
-        await WaitAtMostAsync(applied, LoadTimeout, token);
+        await received.WaitAsync(token).ConfigureAwait(false);
+        await WaitAtMostAsync(applied, LoadTimeout, token).ConfigureAwait(false);
         ObjectDisposedException.ThrowIf(_isDisposed, this);
         if (_publisher.State.Snapshot is null)
         {
             // The application is likely to end now, and a staged release should learn why.
-            await _answers.SendAsync(token);
+            await _answers.SendAsync(token).ConfigureAwait(false);
             throw CreateStartError(isLoading: !restoring.IsCompleted || !applied.IsCompleted);
         }
 
@@ -45,7 +45,7 @@ public sealed partial class TableCache<T>
     {
         if (_file?.Read() is not { } saved || saved.Entries.Sum(CacheSize.Of) > _options.MaxBytes)
             return;
-        if (!await _publisher.RestoreAsync(saved.Revision, saved.Entries, token))
+        if (!await _publisher.RestoreAsync(saved.Revision, saved.Entries, token).ConfigureAwait(false))
             return;
         _connection.RestoreSession(saved.SessionToken);
         // If the clock was set back, the age is unknown.

@@ -99,7 +99,7 @@ public sealed partial class TableCache<T> : IDisposable, IAsyncDisposable
     public async Task<CacheSnapshot<T>> WaitForRevisionAsync(long revision, CancellationToken token = default)
     {
         ArgumentOutOfRangeException.ThrowIfNegative(revision);
-        (CacheSnapshot<T>? snapshot, CachePosition? position) = await WaitForPositionAsync(revision, token);
+        (CacheSnapshot<T>? snapshot, CachePosition? position) = await WaitForPositionAsync(revision, token).ConfigureAwait(false);
         bool isAccepted = position!.AcceptedRevision >= revision;
         if (!isAccepted)
         {
@@ -111,7 +111,7 @@ public sealed partial class TableCache<T> : IDisposable, IAsyncDisposable
 
         bool mightBeDiscarded = revision < position.ListedRevision && position.ListedRevision >= SeenTable.LowestBreak;
         if (mightBeDiscarded)
-            await _connection.ConfirmRevisionAsync(revision, token);
+            await _connection.ConfirmRevisionAsync(revision, token).ConfigureAwait(false);
         return snapshot!;
     }
 
@@ -131,7 +131,7 @@ public sealed partial class TableCache<T> : IDisposable, IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         Dispose();
-        await _running;
+        await _running.ConfigureAwait(false);
     }
 
     /// <summary>Runs until the cache is disposed, and never throws.</summary>
