@@ -28,7 +28,9 @@ let private expectUsable (project: string) (packages: string) =
           "echo 'Console.Write(typeof(Regatta.Client.Caching.TableCache<int>).Name);' > Program.cs"
           "dotnet run" ]
 
-    let result = Machine.run (TimeSpan.FromMinutes 8.) "sh" [ "-c"; (String.concat " && " script).Replace("/path/to/packages", packages) ]
+    let result =
+        Machine.run (TimeSpan.FromMinutes 8.) "sh" [ "-c"; (String.concat " && " script).Replace("/path/to/packages", packages) ]
+
     Expect.stringContains result.Out "TableCache`1" $"a project that uses the packages: {result.Error}"
 
 let private ofDotnet =

@@ -223,7 +223,15 @@ let private twoCaches =
                 }
 
             use! _quick = client.CacheAsync("default", "p/", _.Text)
-            use! _slow = client.CacheAsync("default", "q/", _.Text, CacheOptions(ValidateSnapshot = fun snapshot -> ValueTask<_>(rejectLate snapshot)))
+
+            use! _slow =
+                client.CacheAsync(
+                    "default",
+                    "q/",
+                    _.Text,
+                    CacheOptions(ValidateSnapshot = fun snapshot -> ValueTask<string | null>(task = rejectLate snapshot))
+                )
+
             do! lab.Draft("p/a", "1")
             do! lab.Release("q/a", "1")
             do! lab |> EvidenceTests.expectAborted "too late"

@@ -104,7 +104,7 @@ let tests =
               })
 
           testCaseTask
-              "a watch that has read all of another history ends at the next write, whether it is at the end of the table or ahead of it"
+              "a watch that has read all of another history ends at once, or when the table reaches it if it is ahead"
               (fun () ->
                   task {
                       for seed in Seed.current .. Seed.current + 49 do
@@ -113,11 +113,12 @@ let tests =
                           if seed % 2 = 0 then fork.Oldest <- fork.Revision + 1L
                           let watches = TableWatches(fork, Turns.WithoutScans, fork.Time)
                           let follow start (knownChain: Core.ChainHash) = follow watches false start (Nullable knownChain)
-                          let wrong = follow 21L (snd (table.At 20L))
+                          let wrong = watches.Watch(everything, WatchStart(21L, 0L, Nullable(snd (table.At 20L))), ignore)
+                          wrong.Start()
+                          Expect.isTrue (isOtherHistory (endOf (drain wrong))) $"seed {seed}: another history"
                           let right = follow 21L (snd (fork.At 20L))
                           let ahead = follow 23L (snd (table.At 20L))
                           written fork 1
-                          Expect.isTrue (isOtherHistory (endOf (drain wrong))) $"seed {seed}: another history"
                           Expect.isNone (endOf (drain right)) $"seed {seed}: the same history"
                           written fork 1
                           Expect.isEmpty (drain ahead) $"seed {seed}: nothing to compare yet"
