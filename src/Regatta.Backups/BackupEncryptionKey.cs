@@ -37,10 +37,10 @@ internal sealed class BackupEncryptionKey
         }
 
         byte[] secret = new byte[KeyBytes];
-        return Convert.TryFromBase64String(text, secret, out int length) && length == KeyBytes
-            ? new BackupEncryptionKey(secret)
-            : throw new BackupException(
-                $"{path} is not a backup key: it must contain {KeyBytes} random bytes in base64. If you have no key yet, {CreateKeyHint}");
+        if (Convert.TryFromBase64String(text, secret, out int length) && length == KeyBytes)
+            return new BackupEncryptionKey(secret);
+        throw new BackupException(
+            $"{path} is not a backup key: it must contain {KeyBytes} random bytes in base64. If you have no key yet, {CreateKeyHint}");
     }
 
     /// <summary>The file name is part of the key derivation, so a renamed file cannot be decrypted.</summary>

@@ -48,6 +48,10 @@ public sealed class BackupList
         Unreadable.Where(other => backup is null || string.CompareOrdinal(other.Id, BackupRepository.FormatId(backup.Manifest.AsOf)) >= 0);
 
     /// <exception cref="BackupException">An unreadable backup could be newer.</exception>
-    public StoredBackup? EnsureNoNewerUnreadable(StoredBackup? newest) =>
-        GetUnreadableAfter(newest).LastOrDefault() is { } unreadable ? throw new BackupException(unreadable.Problem) : newest;
+    public StoredBackup? EnsureNoNewerUnreadable(StoredBackup? newest)
+    {
+        if (GetUnreadableAfter(newest).LastOrDefault() is { } unreadable)
+            throw new BackupException(unreadable.Problem);
+        return newest;
+    }
 }

@@ -91,9 +91,12 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
         earlier.LogicalTime < LogicalTime ? this : this with { OrderedAt = earlier.LogicalTime.AddMilliseconds(1) };
 
     /// <summary>Whether this backup has newer data than one that was made after it. Times decide only if revisions cannot.</summary>
-    internal bool HasNewerDataThan(BackupManifest later) => Epoch != later.Epoch
-        ? Epoch > later.Epoch
-        : later.Staleness > TimeSpan.Zero && HasWritesMissingFrom(later) && (!later.HasWritesMissingFrom(this) || AsOf > later.AsOf);
+    internal bool HasNewerDataThan(BackupManifest later)
+    {
+        if (Epoch != later.Epoch)
+            return Epoch > later.Epoch;
+        return later.Staleness > TimeSpan.Zero && HasWritesMissingFrom(later) && (!later.HasWritesMissingFrom(this) || AsOf > later.AsOf);
+    }
 
     private bool HasWritesMissingFrom(BackupManifest other)
     {
@@ -110,13 +113,16 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
         {
             // Read the format version on its own first, because the other fields depend on it.
             int version = JsonSerializer.Deserialize(json, ManifestJson.Default.ManifestVersion)?.Format ?? 0;
-            return FormatVersion.DescribeMismatch(name, version) is { } mismatch
-                ? throw new BackupException($"{mismatch}: to restore this backup, {FormatVersion.MigrationAdvice}")
+            if (FormatVersion.DescribeMismatch(name, version) is { } mismatch)
+            {
+                throw new BackupException($"{mismatch}: to restore this backup, {FormatVersion.MigrationAdvice}")
                 {
                     IsVersionMismatch =
                     true
-                }
-                : JsonSerializer.Deserialize(json, ManifestJson.Default.BackupManifest)!;
+                };
+            }
+
+            return JsonSerializer.Deserialize(json, ManifestJson.Default.BackupManifest)!;
         }
         catch (JsonException e)
         {

@@ -113,10 +113,13 @@ public sealed partial class BackupRepository
     private async Task<IReadOnlyList<StoredBackup>> ListOrThrowAsync(CancellationToken token)
     {
         BackupList backups = await ListAsync(token);
-        return backups.Unreadable is [var unreadable, ..]
-            ? throw new BackupException(
+        if (backups.Unreadable is [var unreadable, ..])
+        {
+            throw new BackupException(
                 $"no data files were pruned, because backup {unreadable.Id} cannot be read and might need them ({unreadable.Problem}); "
-                    + "use the encryption key and Regatta version that made this backup, or delete its manifest file if it is damaged")
-            : backups.Readable;
+                    + "use the encryption key and Regatta version that made this backup, or delete its manifest file if it is damaged");
+        }
+
+        return backups.Readable;
     }
 }

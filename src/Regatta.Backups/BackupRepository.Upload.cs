@@ -41,9 +41,9 @@ public sealed partial class BackupRepository
             Placements = access.Placements.Count > 0 ? access.Placements : null,
         };
         BackupManifest manifest = BackupManifest.Create(createdAt, source.NodeName, [.. copiedTables], catalogue);
-        return damagedTables is []
-            ? manifest
-            : manifest with { Catalogue = null, Incomplete = new IncompleteSite(damagedTables, catalogue) };
+        if (damagedTables is [])
+            return manifest;
+        return manifest with { Catalogue = null, Incomplete = new IncompleteSite(damagedTables, catalogue) };
 
         // Each attempt asks again, because the previous one may have found the damage.
         async Task<BackedUpTable?> CopyUnlessDamagedAsync(string name)
@@ -69,9 +69,9 @@ public sealed partial class BackupRepository
 
         if (!isListed)
             throw new BackupException($"there is no table {name} to back up; `regatta table list` shows the tables");
-        return (await source.CopyCatalogueAsync(token)).Tables.Contains(name)
-            ? throw new SourceUnavailableException($"table {name} exists, but the node does not serve it yet")
-            : null;
+        if ((await source.CopyCatalogueAsync(token)).Tables.Contains(name))
+            throw new SourceUnavailableException($"table {name} exists, but the node does not serve it yet");
+        return null;
     }
 
     /// <summary>

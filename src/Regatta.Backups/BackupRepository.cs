@@ -304,9 +304,9 @@ public sealed partial class BackupRepository(IBackupStorage storage, TimeProvide
         if (bytes.StartsWith(EncryptedFile.Magic))
             throw BackupException.KeyMismatch($"{path} is encrypted, and no key file was given");
         Match parts = ManifestNameRegex().Match(name);
-        return parts.Groups[2].Value == ComputeHash(bytes)
-            ? new StoredBackup(parts.Groups[1].Value, BackupManifest.Decode(path, bytes))
-            : throw new BackupException($"{path} is damaged: its content does not match the hash in its name");
+        if (parts.Groups[2].Value != ComputeHash(bytes))
+            throw new BackupException($"{path} is damaged: its content does not match the hash in its name");
+        return new StoredBackup(parts.Groups[1].Value, BackupManifest.Decode(path, bytes));
     }
 
     [GeneratedRegex(@"^(\d{8}T\d{6}\.\d{3}Z)-([0-9a-f]{32})\.json$")]

@@ -15,15 +15,22 @@ public static class BackupStorageFactory
         return key is null ? OpenUnencrypted(location, time) : new EncryptedBackupStorage(OpenUnencrypted(location, time), key);
     }
 
-    public static string? ValidateLocation(string location) =>
-        location.Length == 0 || location.StartsWith("s3:///", StringComparison.Ordinal) || location == S3Scheme
-            || (location.Contains("://", StringComparison.Ordinal) && !location.StartsWith(S3Scheme, StringComparison.Ordinal))
-            ? $"must be a directory or s3://BUCKET/PREFIX, not \"{location}\""
-            : null;
+    public static string? ValidateLocation(string location)
+    {
+        if (location.Length == 0 || location.StartsWith("s3:///", StringComparison.Ordinal) || location == S3Scheme
+            || (location.Contains("://", StringComparison.Ordinal) && !location.StartsWith(S3Scheme, StringComparison.Ordinal)))
+            return $"must be a directory or s3://BUCKET/PREFIX, not \"{location}\"";
+        return null;
+    }
 
-    private static IBackupStorage OpenUnencrypted(string location, TimeProvider time) =>
-        ValidateLocation(location) is { } problem ? throw new BackupException(problem)
-        : !location.StartsWith(S3Scheme, StringComparison.Ordinal) ? new DirectoryBackupStorage(location, time)
-        : location[S3Scheme.Length..].Split('/', 2) is [var bucket, var prefix] ? new S3BackupStorage(bucket, prefix.Trim('/'))
-        : new S3BackupStorage(location[S3Scheme.Length..], "");
+    private static IBackupStorage OpenUnencrypted(string location, TimeProvider time)
+    {
+        if (ValidateLocation(location) is { } problem)
+            throw new BackupException(problem);
+        if (!location.StartsWith(S3Scheme, StringComparison.Ordinal))
+            return new DirectoryBackupStorage(location, time);
+        if (location[S3Scheme.Length..].Split('/', 2) is [var bucket, var prefix])
+            return new S3BackupStorage(bucket, prefix.Trim('/'));
+        return new S3BackupStorage(location[S3Scheme.Length..], "");
+    }
 }

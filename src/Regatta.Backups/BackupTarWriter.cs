@@ -94,10 +94,10 @@ public sealed class BackupTarWriter : IAsyncDisposable
             part.CopyTo(buffer);
             _hash.Append(part.Span);
             _position += part.Length;
-            return _position < file.Bytes || Convert.ToHexStringLower(_hash.GetCurrentHash()) == file.Hash
-                ? part.Length
-                : throw new BackupException(
-                    $"the snapshot failed, because the table's file {file.Name} is damaged (wrong checksum); try another node");
+            if (_position < file.Bytes || Convert.ToHexStringLower(_hash.GetCurrentHash()) == file.Hash)
+                return part.Length;
+            throw new BackupException(
+                $"the snapshot failed, because the table's file {file.Name} is damaged (wrong checksum); try another node");
         }
     }
 }

@@ -67,9 +67,9 @@ internal sealed class BackupVerifier(IBackupStorage storage)
     {
         if (!table.IsChecked)
         {
-            return _damageByTable.TryGetValue(table, out string? cached)
-                ? cached
-                : _damageByTable[table] = (await VerifyAsync(table, static _ => { }, token)).FirstOrDefault();
+            if (_damageByTable.TryGetValue(table, out string? cached))
+                return cached;
+            return _damageByTable[table] = (await VerifyAsync(table, static _ => { }, token)).FirstOrDefault();
         }
 
         // Shared files need no check: if one is damaged, the older copy is no better.

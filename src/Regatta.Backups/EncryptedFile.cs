@@ -59,9 +59,9 @@ internal static class EncryptedFile
 
         if (!header.AsSpan(Magic.Length).StartsWith(key.Fingerprint))
             throw BackupException.KeyMismatch($"{name} was made with another key");
-        return GetPlaintextSize(ciphertext.Length) is >= 0 and var length
-            ? new DecryptingStream(ciphertext, key.CreateCipher(name, header[^SaltBytes..]), name, length)
-            : throw AuthenticationError(name);
+        if (GetPlaintextSize(ciphertext.Length) is >= 0 and var length)
+            return new DecryptingStream(ciphertext, key.CreateCipher(name, header[^SaltBytes..]), name, length);
+        throw AuthenticationError(name);
     }
 
     private static BackupException AuthenticationError(string name) => new($"{name} is damaged or forged: its authentication failed");

@@ -71,11 +71,14 @@ internal sealed class S3BackupStorage(string bucket, string prefix) : IBackupSto
                 };
             await client.PutObjectAsync(request, cancellationToken);
             GetObjectMetadataResponse metadata = await client.GetObjectMetadataAsync(bucket, GetObjectKey(name), cancellationToken);
-            return metadata.ContentLength == content.Length
-                ? metadata
-                : throw new IOException(
+            if (metadata.ContentLength != content.Length)
+            {
+                throw new IOException(
                     $"s3://{bucket} has stored {metadata.ContentLength} bytes for {GetObjectKey(name)}, "
                         + $"and not the {content.Length} that were sent");
+            }
+
+            return metadata;
         });
     }
 

@@ -195,8 +195,8 @@ internal static class CommandLine
         if (parsed.UnmatchedTokens is not [string word, ..])
             return ParseErrorRewriter.Describe(parsed.Errors[0]);
         IEnumerable<string> commandNames = parsed.CommandResult.Command.Subcommands.Select(sub => sub.Name);
-        return commandNames.Any()
-            ? $"`{path}` has no command {word}{TypoSuggestions.DidYouMean(word, commandNames)}"
-            : $"`{path}` got an unexpected argument: {word}";
+        if (commandNames.Any())
+            return $"`{path}` has no command {word}{TypoSuggestions.DidYouMean(word, commandNames)}";
+        return $"`{path}` got an unexpected argument: {word}";
     }
 }

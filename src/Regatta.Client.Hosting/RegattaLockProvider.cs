@@ -23,10 +23,10 @@ public sealed class RegattaLockProvider(RegattaClient client, string table, long
         {
             // Enforce a minimum timeout, because acquiring even a free lock takes network round trips.
             TimeSpan wait = timeout < MinAcquireTimeout && timeout != Timeout.InfiniteTimeSpan ? MinAcquireTimeout : timeout;
-            return await client.Leases.TryLockAsync(table, ByteString.CopyFromUtf8(name), ttl, wait, cancellationToken)
-                .ConfigureAwait(false) is { } heldLock
-                ? new LockHandle(heldLock)
-                : null;
+            if (await client.Leases.TryLockAsync(table, ByteString.CopyFromUtf8(name), ttl, wait, cancellationToken)
+                .ConfigureAwait(false) is { } heldLock)
+                return new LockHandle(heldLock);
+            return null;
         }
 
         public async ValueTask<IDistributedSynchronizationHandle> AcquireAsync(

@@ -109,8 +109,9 @@ public sealed record ClientOptions
         foreach (string text in endpoints.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries))
             parsedEndpoints.Add(
                 Endpoint.TryParse(text, out Endpoint? endpoint, out string? error) ? endpoint : throw new FormatException(error));
-        return parsedEndpoints.Count > 0 ? new ClientOptions { Endpoints = parsedEndpoints } : throw new FormatException(
-            "the list of endpoints is empty; give the address (HOST:PORT) of at least one node");
+        if (parsedEndpoints.Count > 0)
+            return new ClientOptions { Endpoints = parsedEndpoints };
+        throw new FormatException("the list of endpoints is empty; give the address (HOST:PORT) of at least one node");
     }
 
     /// <summary>Describes the options without any secret.</summary>

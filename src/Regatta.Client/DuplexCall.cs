@@ -53,9 +53,9 @@ internal sealed class DuplexCall<TRequest, TReply>(
     {
         try
         {
-            return await call.ResponseStream.MoveNext(token).ConfigureAwait(false)
-                ? call.ResponseStream.Current
-                : throw new RpcException(new Status(StatusCode.Unavailable, "the node has ended the stream too early"));
+            if (!await call.ResponseStream.MoveNext(token).ConfigureAwait(false))
+                throw new RpcException(new Status(StatusCode.Unavailable, "the node has ended the stream too early"));
+            return call.ResponseStream.Current;
         }
         catch (RpcException e)
         {

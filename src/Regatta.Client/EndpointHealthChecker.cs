@@ -143,9 +143,14 @@ internal sealed class EndpointHealthChecker(
         }
 
         if (table.IsEmpty)
-            return (await call.ResponseAsync.ConfigureAwait(false)).Value == ServingStatus ? TimeSpan.Zero : AssumedLagWhenNotReady;
-        return long.TryParse(call.GetTrailers().GetValue(EndpointSelector.LagTrailerName), CultureInfo.InvariantCulture, out long lag)
-            ? TimeSpan.FromMilliseconds(lag)
-            : null;
+        {
+            if ((await call.ResponseAsync.ConfigureAwait(false)).Value == ServingStatus)
+                return TimeSpan.Zero;
+            return AssumedLagWhenNotReady;
+        }
+
+        if (!long.TryParse(call.GetTrailers().GetValue(EndpointSelector.LagTrailerName), CultureInfo.InvariantCulture, out long lag))
+            return null;
+        return TimeSpan.FromMilliseconds(lag);
     }
 }

@@ -101,7 +101,9 @@ internal sealed partial class FailoverCallRunner
             }
 
             RecordFailure(attempt, e);
-            return !hasStarted && TryRestartSession(attempt, e) ? StreamReadOutcome.Retry : throw ToException(attempt, e, isWrite: false);
+            if (!hasStarted && TryRestartSession(attempt, e))
+                return StreamReadOutcome.Retry;
+            throw ToException(attempt, e, isWrite: false);
         }
     }
 }

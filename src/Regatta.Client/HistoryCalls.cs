@@ -23,9 +23,12 @@ public sealed class HistoryCalls
         _runner.GetSession(state.Table), (invoker, options) => new History.HistoryClient(invoker).RevertAsync(state, options), token);
 
     /// <summary>Tells all sites to erase a table's history from disk. A dry run only reports where the history is still stored.</summary>
-    public Task<PurgeResponse> PurgeAsync(PurgeRequest request, CancellationToken token) => request.DryRun
-        ? _runner.ReadAsync((invoker, options) => new History.HistoryClient(invoker).PurgeAsync(request, options), token)
-        : _runner.WriteAsync((invoker, options) => new History.HistoryClient(invoker).PurgeAsync(request, options), token);
+    public Task<PurgeResponse> PurgeAsync(PurgeRequest request, CancellationToken token)
+    {
+        if (request.DryRun)
+            return _runner.ReadAsync((invoker, options) => new History.HistoryClient(invoker).PurgeAsync(request, options), token);
+        return _runner.WriteAsync((invoker, options) => new History.HistoryClient(invoker).PurgeAsync(request, options), token);
+    }
 
     /// <summary>
     /// Gets one page of a table's revisions, newest first. To get the next page, set the request's <c>ReportedPrevious</c> to

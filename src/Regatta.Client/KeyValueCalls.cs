@@ -46,9 +46,9 @@ public sealed class KeyValueCalls
     public Task<TxnResponse> TxnAsync(TxnRequest request, CancellationToken token)
     {
         UnaryCall<TxnResponse> call = (invoker, options) => new KV.KVClient(invoker).TxnAsync(request, options);
-        return request.Success.Concat(request.Failure).All(operation => operation.RequestCase == RequestOp.RequestOneofCase.RequestRange)
-            ? _runner.ReadKeysAsync(request.Table, call, token)
-            : _runner.WriteAsync(_runner.GetSession(request.Table), call, token);
+        if (request.Success.Concat(request.Failure).All(operation => operation.RequestCase == RequestOp.RequestOneofCase.RequestRange))
+            return _runner.ReadKeysAsync(request.Table, call, token);
+        return _runner.WriteAsync(_runner.GetSession(request.Table), call, token);
     }
 
     /// <param name="progressRequests">Each signal asks the node for a progress notification now.</param>

@@ -114,9 +114,14 @@ public sealed class LeaseCalls
         catch (OperationCanceledException e) when (!token.IsCancellationRequested)
         {
             await lease.DisposeAsync().ConfigureAwait(false);
-            return timeout.IsCancellationRequested ? null : throw new RegattaException(
-                FailureKind.Unreachable, Grpc.Core.StatusCode.Unavailable,
-                "the lease could not be renewed while its holder waited for the lock", "try again", e);
+            if (!timeout.IsCancellationRequested)
+            {
+                throw new RegattaException(
+                    FailureKind.Unreachable, Grpc.Core.StatusCode.Unavailable,
+                    "the lease could not be renewed while its holder waited for the lock", "try again", e);
+            }
+
+            return null;
         }
         catch
         {

@@ -14,10 +14,13 @@ public sealed record Provenance(string Site, TimeSpan? Staleness)
     /// <summary>
     /// Reads the site and staleness from a response's trailers. Null if they are absent, as for writes or a Go Regatta server.
     /// </summary>
-    internal static Provenance? FromTrailers(Metadata trailers) => trailers.GetValue("regatta-site") is { } site
-        ? new Provenance(Uri.UnescapeDataString(site), long.TryParse(
+    internal static Provenance? FromTrailers(Metadata trailers)
+    {
+        if (trailers.GetValue("regatta-site") is not { } site)
+            return null;
+        return new Provenance(Uri.UnescapeDataString(site), long.TryParse(
             trailers.GetValue("regatta-staleness-ms"), CultureInfo.InvariantCulture, out long stalenessMs)
             ? TimeSpan.FromMilliseconds(stalenessMs)
-            : null)
-        : null;
+            : null);
+    }
 }

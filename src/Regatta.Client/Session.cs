@@ -52,10 +52,12 @@ public sealed class Session
     /// Called with the new token after each change, never concurrently. Requests that use the session wait until it returns.
     /// </param>
     /// <exception cref="FormatException">The text is not a session token, or has a newer format version.</exception>
-    public static Session Resume(string token, Action<string>? changed = null) =>
-        SessionToken.TryParse(token, out SessionToken? state, out string? problem)
-            ? new Session(state, changed)
-            : throw new FormatException($"the session token is not valid: {problem}");
+    public static Session Resume(string token, Action<string>? changed = null)
+    {
+        if (!SessionToken.TryParse(token, out SessionToken? state, out string? problem))
+            throw new FormatException($"the session token is not valid: {problem}");
+        return new Session(state, changed);
+    }
 
     /// <summary>Starts a session in which every call fails, not just the first, once its table is replaced or loses revisions.</summary>
     internal static Session BeginWithStickyFailure(Action onRejected) =>

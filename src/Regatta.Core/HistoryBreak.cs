@@ -71,11 +71,13 @@ public readonly record struct HistoryBreak(long Revision, long RevisionBeforeBre
     /// Returns how long to wait before proposing a history break, at most 0.1 s. The wait lets <c>RevisionClock</c>, which converts the
     /// time to a revision, catch up with the break's revision. Otherwise repeated breaks would run further and further ahead of that clock.
     /// </summary>
-    public static TimeSpan GetProposalDelay(long revision, DateTimeOffset now, long clockOffset) =>
-        revision - RevisionClock.RevisionAt(now) - clockOffset is > 0 and <= RevisionClock.MaxSkewRevisions + SmallRevisionJump
-            and var revisionsAhead
-            ? RevisionClock.ToDuration(Math.Min(revisionsAhead, SmallRevisionJump))
-            : TimeSpan.Zero;
+    public static TimeSpan GetProposalDelay(long revision, DateTimeOffset now, long clockOffset)
+    {
+        if (revision - RevisionClock.RevisionAt(now) - clockOffset is > 0 and <= RevisionClock.MaxSkewRevisions + SmallRevisionJump
+            and var revisionsAhead)
+            return RevisionClock.ToDuration(Math.Min(revisionsAhead, SmallRevisionJump));
+        return TimeSpan.Zero;
+    }
 
     /// <summary>
     /// Whether this break skipped the given revision. A client that saw such a revision saw a write that the recovery discarded.

@@ -53,12 +53,18 @@ public sealed class KeyCountCache
             }
         }
 
-        return byRange is null ? [] : byRange == byRevision ? [byRange] : [byRevision!, byRange];
+        if (byRange is null)
+            return [];
+        if (byRange == byRevision)
+            return [byRange];
+        return [byRevision!, byRange];
 
-        static int CompareRange(CachedKeyCount candidate, CachedKeyCount other) =>
-            candidate.Keys.CompareEnd(other.Keys) is not 0 and var order
-                ? order
-                : candidate.Keys.Start.Span.SequenceCompareTo(other.Keys.Start.Span);
+        static int CompareRange(CachedKeyCount candidate, CachedKeyCount other)
+        {
+            if (candidate.Keys.CompareEnd(other.Keys) is not 0 and var order)
+                return order;
+            return candidate.Keys.Start.Span.SequenceCompareTo(other.Keys.Start.Span);
+        }
 
         int CompareRevision(CachedKeyCount candidate, CachedKeyCount other) =>
             Math.Abs(other.Revision - revision).CompareTo(Math.Abs(candidate.Revision - revision));

@@ -72,8 +72,14 @@ public readonly struct KeyRange
     }
 
     /// <summary>An open end is the greatest. Do not call it with single-key ranges.</summary>
-    internal int CompareEnd(KeyRange other) => Kind == other.Kind ? End.Span.SequenceCompareTo(other.End.Span)
-        : Kind == KeyRangeKind.From ? 1 : -1;
+    internal int CompareEnd(KeyRange other)
+    {
+        if (Kind == other.Kind)
+            return End.Span.SequenceCompareTo(other.End.Span);
+        if (Kind == KeyRangeKind.From)
+            return 1;
+        return -1;
+    }
 
     public KeyRange StartingAt(ReadOnlyMemory<byte> start) => Kind == KeyRangeKind.From ? From(start) : Interval(start, End);
 }

@@ -27,9 +27,9 @@ public sealed partial class BootClock : TimeProvider
         if (!IsSupported)
             return base.GetTimestamp();
         // The call fails only on kernels older than Linux 2.6.39, which lack CLOCK_BOOTTIME.
-        return ReadClock(BootTimeClockId, out TimeSpec now) == 0
-            ? (now.Seconds * NanosecondsPerSecond) + now.Nanoseconds
-            : throw new PlatformNotSupportedException("The kernel has no CLOCK_BOOTTIME.");
+        if (ReadClock(BootTimeClockId, out TimeSpec now) != 0)
+            throw new PlatformNotSupportedException("The kernel has no CLOCK_BOOTTIME.");
+        return (now.Seconds * NanosecondsPerSecond) + now.Nanoseconds;
     }
 
     public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period) =>

@@ -115,10 +115,9 @@ public static class FileSystem
             return new DriveInfo(file).DriveFormat is "apfs" or "hfs" ? LibC.MacTryGetFileId(file) : null;
         try
         {
-            return LibC.TryGetStatus(file, InodeMask | BirthTimeMask, out LibC.FileStatus status)
-                && (status.Mask & BirthTimeMask) != 0
-                ? $"{status.Inode} {status.BirthSeconds}.{status.BirthNanoseconds:d9}"
-                : null;
+            if (LibC.TryGetStatus(file, InodeMask | BirthTimeMask, out LibC.FileStatus status) && (status.Mask & BirthTimeMask) != 0)
+                return $"{status.Inode} {status.BirthSeconds}.{status.BirthNanoseconds:d9}";
+            return null;
         }
         catch (EntryPointNotFoundException)
         {

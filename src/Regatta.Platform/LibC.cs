@@ -33,9 +33,12 @@ internal static partial class LibC
     private static int ReadOnlyCloseOnExec => OperatingSystem.IsMacOS() ? 0x100_0000 : 0x8_0000;
 
     /// <summary>Unlike .NET's file APIs, this can open directories and locked files.</summary>
-    internal static SafeFileHandle OpenToRead(string path) => Open(path, ReadOnlyCloseOnExec) is >= 0 and int descriptor
-        ? new SafeFileHandle(descriptor, ownsHandle: true)
-        : throw SystemError.CreateException("open", path);
+    internal static SafeFileHandle OpenToRead(string path)
+    {
+        if (Open(path, ReadOnlyCloseOnExec) is >= 0 and int descriptor)
+            return new SafeFileHandle(descriptor, ownsHandle: true);
+        throw SystemError.CreateException("open", path);
+    }
 
     /// <summary>Reads a file's metadata with <c>statx</c>. Linux only.</summary>
     internal static bool TryGetStatus(string path, uint mask, out FileStatus status) =>
@@ -45,9 +48,9 @@ internal static partial class LibC
     {
         // struct attrlist has the number of groups, and a mask for each. The reply has its length in 4 bytes, and the id in 8.
         Span<byte> reply = stackalloc byte[12];
-        return MacGetAttributes(path, [MacAttributeGroups, MacAttributeFileId, 0, 0, 0, 0], reply, (nuint)reply.Length, 0) == 0
-            ? Convert.ToHexString(reply[4..])
-            : null;
+        if (MacGetAttributes(path, [MacAttributeGroups, MacAttributeFileId, 0, 0, 0, 0], reply, (nuint)reply.Length, 0) != 0)
+            return null;
+        return Convert.ToHexString(reply[4..]);
     }
 
     [LibraryImport("libc", EntryPoint = "fsync", SetLastError = true)]

@@ -21,9 +21,9 @@ public static class ThisProcess
     {
         if (OperatingSystem.IsWindows())
             return WindowsMaxOpenFiles;
-        return LibC.GetLimit(LibC.RlimitNoFile, out LibC.ResourceLimit limit) == 0
-            ? (long)Math.Min(limit.Soft, long.MaxValue)
-            : throw SystemError.CreateException("getrlimit", "open files");
+        if (LibC.GetLimit(LibC.RlimitNoFile, out LibC.ResourceLimit limit) != 0)
+            throw SystemError.CreateException("getrlimit", "open files");
+        return (long)Math.Min(limit.Soft, long.MaxValue);
     }
 
     /// <summary>Handles SIGHUP instead of ending the process. Call it only once.</summary>

@@ -62,9 +62,9 @@ internal sealed class DotNextConsensus : IConsensus
     {
         try
         {
-            return _group.IsLeader && _stallDetector.IsStalled(_group.LastBroadcastAt)
-                ? "commits nothing although its log is synced; restart the node."
-                : null;
+            if (_group.IsLeader && _stallDetector.IsStalled(_group.LastBroadcastAt))
+                return "commits nothing although its log is synced; restart the node.";
+            return null;
         }
         catch (Exception e)
         {
@@ -182,10 +182,12 @@ internal sealed class DotNextConsensus : IConsensus
     }
 
     /// <returns>The heartbeat, or null if this node is not the leader or no heartbeat is due.</returns>
-    public Heartbeat? CreateHeartbeat(long node, long now) =>
-        _group.IsHeartbeatDue(node, now) && _log.LastElectedTerm is var term && _entryLog.GetIndexesInTerm(term) is { } end
-            ? new Heartbeat(_groupId, term, end.LastIndex, end.CommitIndex)
-            : null;
+    public Heartbeat? CreateHeartbeat(long node, long now)
+    {
+        if (_group.IsHeartbeatDue(node, now) && _log.LastElectedTerm is var term && _entryLog.GetIndexesInTerm(term) is { } end)
+            return new Heartbeat(_groupId, term, end.LastIndex, end.CommitIndex);
+        return null;
+    }
 
     /// <returns>True if heartbeats may be sent: this node leads and its replication works.</returns>
     public bool Tick(long now)

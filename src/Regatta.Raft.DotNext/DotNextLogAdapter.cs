@@ -157,9 +157,9 @@ internal sealed class DotNextLogAdapter(string baseLogDirectory, EntryLog entrie
         ILogEntryConsumer<IRaftLogEntry, TResult> reader, long startIndex, long endIndex, CancellationToken token)
     {
         LogReadResult read = entries.Read(startIndex, endIndex, isExact: reader.LogEntryMetadataOnly);
-        return read.Entries is { } batch
-            ? reader.ReadAsync<StoredLogEntry, EntryBatch>(new EntryBatch(batch, startIndex, endIndex), null, token)
-            : reader.ReadAsync<SnapshotEntry, SnapshotEntry[]>([new SnapshotEntry(read.SnapshotTerm)], read.SnapshotIndex, token);
+        if (read.Entries is { } batch)
+            return reader.ReadAsync<StoredLogEntry, EntryBatch>(new EntryBatch(batch, startIndex, endIndex), null, token);
+        return reader.ReadAsync<SnapshotEntry, SnapshotEntry[]>([new SnapshotEntry(read.SnapshotTerm)], read.SnapshotIndex, token);
     }
 
     ValueTask<TResult> IAuditTrail<IRaftLogEntry>.ReadAsync<TResult>(
@@ -171,10 +171,12 @@ internal sealed class DotNextLogAdapter(string baseLogDirectory, EntryLog entrie
         ReadEntriesAsync(reader, startIndex, endIndex, token);
 
     private static ValueTask<byte[]> ToRecordAsync<TEntry>(TEntry entry, CancellationToken token)
-        where TEntry : IRaftLogEntry =>
-        entry.TryGetMemory(out ReadOnlyMemory<byte> payload)
-            ? new ValueTask<byte[]>(LogRecord.Create(entry.Term, entry.IsConfiguration, payload.Span))
-            : ToLogRecordAsync(entry, token);
+        where TEntry : IRaftLogEntry
+    {
+        if (entry.TryGetMemory(out ReadOnlyMemory<byte> payload))
+            return new ValueTask<byte[]>(LogRecord.Create(entry.Term, entry.IsConfiguration, payload.Span));
+        return ToLogRecordAsync(entry, token);
+    }
 
     private static async ValueTask<byte[]> ToLogRecordAsync<TEntry>(TEntry entry, CancellationToken token)
         where TEntry : IRaftLogEntry

@@ -125,9 +125,9 @@ internal sealed partial class GroupMemberProxy
     private IPeer GetAvailablePeer()
     {
         IPeer target = GetPeer();
-        return target.IsConnected && !(Volatile.Read(ref _wasUnresponsive) && IsUnresponsive(target))
-            ? target
-            : throw new MemberUnavailableException(this);
+        if (target.IsConnected && !(Volatile.Read(ref _wasUnresponsive) && IsUnresponsive(target)))
+            return target;
+        throw new MemberUnavailableException(this);
     }
 
     private async Task<ReadOnlyMemory<byte>> CallWithDeadlineAsync(IPeer target, PeerMethod method, byte[] request, CancellationToken token)
@@ -162,10 +162,12 @@ internal sealed partial class GroupMemberProxy
     /// the second, the size limit cut the request short and the group has more than three members. DotNext commits the median index of the
     /// replies received so far, and a majority might not have reached that index.
     /// </remarks>
-    private HeartbeatResult AdjustResult(HeartbeatResult result, bool isPartial, bool isCurrentTerm) =>
-        result == HeartbeatResult.ReplicatedWithLeaderTerm && ((isPartial && context.MemberCount > 3) || !isCurrentTerm)
-            ? HeartbeatResult.Replicated
-            : result;
+    private HeartbeatResult AdjustResult(HeartbeatResult result, bool isPartial, bool isCurrentTerm)
+    {
+        if (result == HeartbeatResult.ReplicatedWithLeaderTerm && ((isPartial && context.MemberCount > 3) || !isCurrentTerm))
+            return HeartbeatResult.Replicated;
+        return result;
+    }
 
     /// <param name="IsPartial">Whether the size limit kept the request from carrying all the entries that DotNext wanted to send.</param>
     /// <param name="LastTerm">The term of the request's last entry, or its prevLogTerm if it had no entries.</param>
@@ -204,10 +206,12 @@ internal sealed partial class GroupMemberProxy
     {
         public async ValueTask<AppendOutcome?> ReadAsync<TEntry, TList>(TList entries, long? snapshotIndex, CancellationToken token)
             where TEntry : notnull, IRaftLogEntry
-            where TList : notnull, IReadOnlyList<TEntry> =>
-            snapshotIndex is null && log.Entries.Term == term
-                ? await member.SendAsync<TEntry, TList>(term, entries, prevIndex, prevTerm, commit, token).ConfigureAwait(false)
-                : null;
+            where TList : notnull, IReadOnlyList<TEntry>
+        {
+            if (snapshotIndex is null && log.Entries.Term == term)
+                return await member.SendAsync<TEntry, TList>(term, entries, prevIndex, prevTerm, commit, token).ConfigureAwait(false);
+            return null;
+        }
     }
 
     private sealed class TermReader : ILogEntryConsumer<IRaftLogEntry, long>

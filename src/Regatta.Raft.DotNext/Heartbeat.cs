@@ -42,8 +42,8 @@ internal readonly record struct HeartbeatReply(long Term, bool IsAccepted)
     {
         HeartbeatReply[] replies = [.. PeerMessageCodec.DecodeRows(message, FieldCount)
             .Select(static row => new HeartbeatReply(row[0], row[1] == 1))];
-        return replies.Length == count
-            ? replies
-            : throw new InvalidDataException($"A message between nodes answers {replies.Length} heartbeats, and there were {count}.");
+        if (replies.Length != count)
+            throw new InvalidDataException($"A message between nodes answers {replies.Length} heartbeats, and there were {count}.");
+        return replies;
     }
 }

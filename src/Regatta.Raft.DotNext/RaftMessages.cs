@@ -132,10 +132,12 @@ internal static class RaftMessages
     }
 
     private static ReadOnlyMemory<byte> GetPayload<TEntry>(TEntry entry)
-        where TEntry : IRaftLogEntry =>
-        entry.TryGetMemory(out ReadOnlyMemory<byte> payload)
-            ? payload
-            : throw new InvalidOperationException("An entry of the log has no bytes.");
+        where TEntry : IRaftLogEntry
+    {
+        if (!entry.TryGetMemory(out ReadOnlyMemory<byte> payload))
+            throw new InvalidOperationException("An entry of the log has no bytes.");
+        return payload;
+    }
 
     private static ReceivedEntry ReadEntry(ReadOnlyMemory<byte> message, ref int offset)
     {
@@ -147,13 +149,15 @@ internal static class RaftMessages
             throw PeerMessageCodec.Malformed("an entry is truncated");
         ReadOnlyMemory<byte> record = message.Slice(offset, (int)bytes);
         offset += (int)bytes;
-        return LogRecord.HasKnownFormat(record.Span)
-            ? new ReceivedEntry(record)
-            : throw PeerMessageCodec.Malformed("an entry has an unknown format");
+        if (!LogRecord.HasKnownFormat(record.Span))
+            throw PeerMessageCodec.Malformed("an entry has an unknown format");
+        return new ReceivedEntry(record);
     }
 
-    private static HeartbeatResult DecodeResult(long number) =>
-        number is >= 0 and <= byte.MaxValue && Enum.IsDefined((HeartbeatResult)number)
-            ? (HeartbeatResult)number
-            : throw PeerMessageCodec.Malformed($"result {number} is unknown");
+    private static HeartbeatResult DecodeResult(long number)
+    {
+        if (number is >= 0 and <= byte.MaxValue && Enum.IsDefined((HeartbeatResult)number))
+            return (HeartbeatResult)number;
+        throw PeerMessageCodec.Malformed($"result {number} is unknown");
+    }
 }

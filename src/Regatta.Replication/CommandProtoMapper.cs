@@ -64,9 +64,9 @@ public static class CommandProtoMapper
     /// <exception cref="InvalidDataException">No single command has the same effect, as for a SEQUENCE.</exception>
     public static TableCommand FromGoProto(Command message)
     {
-        return message is { Type: Command.Types.CommandType.Txn, Txn: { } txn }
-            ? new TxnCommand([.. txn.Compare.Select(ReadGoCompare)], ReadKnown(txn.Success), ReadKnown(txn.Failure))
-            : FromProto(message);
+        if (message is { Type: Command.Types.CommandType.Txn, Txn: { } txn })
+            return new TxnCommand([.. txn.Compare.Select(ReadGoCompare)], ReadKnown(txn.Success), ReadKnown(txn.Failure));
+        return FromProto(message);
 
         static ImmutableArray<TxnOp> ReadKnown(IEnumerable<RequestOp> operations) =>
             [.. operations.Select(TxnProtoReader.ReadOperation).OfType<TxnOp>()];
@@ -83,9 +83,9 @@ public static class CommandProtoMapper
         {
             case { Type: Command.Types.CommandType.Dummy, Epoch: { } marker }:
                 Incarnation incarnation = IncarnationOf(marker);
-                return message.IsBreak
-                    ? new BreakCommand((long)Math.Min(message.LeaderIndex, long.MaxValue), FromProto(marker.Epoch), incarnation)
-                    : new EpochCommand(FromProto(marker.Epoch), incarnation);
+                if (message.IsBreak)
+                    return new BreakCommand((long)Math.Min(message.LeaderIndex, long.MaxValue), FromProto(marker.Epoch), incarnation);
+                return new EpochCommand(FromProto(marker.Epoch), incarnation);
             case { Type: Command.Types.CommandType.Release, Epoch: { } marker, Release: { } release }:
                 return FromProto(release, marker, (long)Math.Min(message.LeaderIndex, long.MaxValue));
             case { Type: Command.Types.CommandType.Dummy }:
@@ -120,9 +120,12 @@ public static class CommandProtoMapper
     public static ByteString Id(Guid id) => ByteString.CopyFrom(id.ToByteArray(bigEndian: true));
 
     /// <exception cref="InvalidDataException">The id is not 16 bytes long.</exception>
-    public static Guid Id(ByteString id) => id.Length == 16
-        ? new Guid(id.Span, bigEndian: true)
-        : throw new InvalidDataException("an id in a message of another site does not have 16 bytes");
+    public static Guid Id(ByteString id)
+    {
+        if (id.Length != 16)
+            throw new InvalidDataException("an id in a message of another site does not have 16 bytes");
+        return new Guid(id.Span, bigEndian: true);
+    }
 
     /// <summary>
     /// Returns the <c>range_end</c> field that encodes a key range. This is the inverse of <see cref="KeyRange.FromWire"/>.
@@ -136,10 +139,14 @@ public static class CommandProtoMapper
 
     // In a replicated command, only an absent range_end means a single key. This differs from client requests, where an empty range_end
     // also means a single key.
-    private static KeyRange ReadRange(ByteString key, Command message) =>
-        !message.HasRangeEnd ? KeyRange.Single(key.Memory)
-        : message.RangeEnd == OpenRangeEnd ? KeyRange.From(key.Memory)
-        : KeyRange.Interval(key.Memory, message.RangeEnd.Memory);
+    private static KeyRange ReadRange(ByteString key, Command message)
+    {
+        if (!message.HasRangeEnd)
+            return KeyRange.Single(key.Memory);
+        if (message.RangeEnd == OpenRangeEnd)
+            return KeyRange.From(key.Memory);
+        return KeyRange.Interval(key.Memory, message.RangeEnd.Memory);
+    }
 
     private static BegunEpoch ToProto(SiteEpoch epoch, Incarnation incarnation) =>
         new() { Epoch = ToProto(epoch), HistoryId = Id(incarnation.History), Incarnation = (ulong)incarnation.Number };
@@ -182,16 +189,21 @@ public static class CommandProtoMapper
             ?? throw new InvalidDataException("a transaction of the leader site has an operation of an unknown kind"))];
 
     /// <summary>Returns null unless the operation is a put with a lease.</summary>
-    private static TxnOp.Put? ReadLeasedPut(RequestOp operation) => operation.RequestPut is { Lease: not 0, LeaseTtl: > 0 } put
-        ? new TxnOp.Put(put.Key.Memory, put.Value.Memory, WantPrevious: false) { LeaseId = put.Lease, LeaseTtl = put.LeaseTtl }
-        : null;
+    private static TxnOp.Put? ReadLeasedPut(RequestOp operation)
+    {
+        if (operation.RequestPut is not { Lease: not 0, LeaseTtl: > 0 } put)
+            return null;
+        return new TxnOp.Put(put.Key.Memory, put.Value.Memory, WantPrevious: false) { LeaseId = put.Lease, LeaseTtl = put.LeaseTtl };
+    }
 
     // Converts a condition of a replicated transaction. Only Go Regatta replicates conditions, so its rules apply: anything other than a
     // comparison of values means "the key exists".
-    private static Compare ReadGoCompare(WireCompare compare) =>
-        compare is { Target: WireCompare.Types.CompareTarget.Value, HasValue: true } && Enum.IsDefined(compare.Result)
-            ? TxnProtoReader.ReadCompare(compare)
-            : TxnProtoReader.ReadCompare(new WireCompare { Key = compare.Key, RangeEnd = compare.RangeEnd });
+    private static Compare ReadGoCompare(WireCompare compare)
+    {
+        if (compare is { Target: WireCompare.Types.CompareTarget.Value, HasValue: true } && Enum.IsDefined(compare.Result))
+            return TxnProtoReader.ReadCompare(compare);
+        return TxnProtoReader.ReadCompare(new WireCompare { Key = compare.Key, RangeEnd = compare.RangeEnd });
+    }
 
     private static RequestOp ToRequestOp(TxnOp operation) => operation switch
     {

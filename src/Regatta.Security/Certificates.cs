@@ -185,7 +185,9 @@ public sealed class Certificates
             using RSA? rsa = certificate.GetRSAPublicKey();
             bool isValid = ecdsa?.VerifyData(data, signature, HashAlgorithmName.SHA256)
                 ?? rsa?.VerifyData(data, signature, HashAlgorithmName.SHA256, RSASignaturePadding.Pss) ?? false;
-            return isValid ? certificate : throw new CertificateException("the signature does not match the announcement");
+            if (!isValid)
+                throw new CertificateException("the signature does not match the announcement");
+            return certificate;
         }
         catch (CryptographicException e)
         {
@@ -200,13 +202,13 @@ public sealed class Certificates
     {
         using X509Chain chain = new() { ChainPolicy = CreateChainPolicy() };
         chain.ChainPolicy.ExtraStore.AddRange(_localCertificateContext?.IntermediateCertificates.ToArray() ?? []);
-        return _localCertificateContext is not null && chain.Build(_localCertificateContext.TargetCertificate)
-            ? chain.ChainElements[^1].Certificate.RawData
-            : throw new CertificateException(_localCertificateContext is null
-                ? "this node has no certificate for replication; set tls.cert or replication.cert-filename"
-                : "this node's replication certificate failed verification "
-                    + $"({string.Join(", ", chain.ChainStatus.Select(static status => status.Status))}); "
-                    + "check tls.cert and tls.ca (or replication.cert-filename and replication.ca-filename, if set)");
+        if (_localCertificateContext is not null && chain.Build(_localCertificateContext.TargetCertificate))
+            return chain.ChainElements[^1].Certificate.RawData;
+        throw new CertificateException(_localCertificateContext is null
+            ? "this node has no certificate for replication; set tls.cert or replication.cert-filename"
+            : "this node's replication certificate failed verification "
+                + $"({string.Join(", ", chain.ChainStatus.Select(static status => status.Status))}); "
+                + "check tls.cert and tls.ca (or replication.cert-filename and replication.ca-filename, if set)");
     }
 
     internal bool Trusts(byte[] authorityKey) => _authorityKeys?.Any(key => key.AsSpan().SequenceEqual(authorityKey)) ?? true;
@@ -321,9 +323,9 @@ public sealed class Certificates
             throw new CertificateException($"the certificate '{file}' cannot be read: {e.Message}", e);
         }
 
-        return certificates.Count > 0
-            ? certificates
-            : throw new CertificateException($"'{file}' has no certificate in PEM format (-----BEGIN CERTIFICATE-----)");
+        if (certificates.Count > 0)
+            return certificates;
+        throw new CertificateException($"'{file}' has no certificate in PEM format (-----BEGIN CERTIFICATE-----)");
     }
 
     private X509ChainPolicy CreateChainPolicy()

@@ -17,9 +17,9 @@ internal static class PeerCertificateValidator
         string subject = $"the certificate of {CertificateNames.Subject(peer)}";
         if (errors.HasFlag(SslPolicyErrors.RemoteCertificateChainErrors))
             return $"{subject} {DescribeChainError(chain)}";
-        return errors.HasFlag(SslPolicyErrors.RemoteCertificateNameMismatch)
-            ? $"{subject} is not for '{expectedHost}'; it is for {CertificateNames.Of(peer)}"
-            : null;
+        if (!errors.HasFlag(SslPolicyErrors.RemoteCertificateNameMismatch))
+            return null;
+        return $"{subject} is not for '{expectedHost}'; it is for {CertificateNames.Of(peer)}";
     }
 
     /// <returns>A phrase such as "expired on ...", or null if the certificate is valid at the given time.</returns>
@@ -27,9 +27,9 @@ internal static class PeerCertificateValidator
     {
         if (now.UtcDateTime > certificate.NotAfter.ToUniversalTime())
             return $"expired on {FormatTime(certificate.NotAfter)}";
-        return now.UtcDateTime < certificate.NotBefore.ToUniversalTime()
-            ? $"is not valid before {FormatTime(certificate.NotBefore)}; is this machine's clock right?"
-            : null;
+        if (now.UtcDateTime < certificate.NotBefore.ToUniversalTime())
+            return $"is not valid before {FormatTime(certificate.NotBefore)}; is this machine's clock right?";
+        return null;
     }
 
     private static string DescribeChainError(X509Chain? chain)
@@ -45,9 +45,9 @@ internal static class PeerCertificateValidator
 
         if ((flags & (X509ChainStatusFlags.PartialChain | X509ChainStatusFlags.UntrustedRoot)) != 0)
             return "is not signed by a trusted CA";
-        return flags.HasFlag(X509ChainStatusFlags.NotValidForUsage)
-            ? "has the wrong extended key usage: a client needs clientAuth, and a server serverAuth"
-            : $"is not valid: {string.Join(" ", chain?.ChainStatus.Select(static status => status.StatusInformation.Trim()) ?? [])}";
+        if (flags.HasFlag(X509ChainStatusFlags.NotValidForUsage))
+            return "has the wrong extended key usage: a client needs clientAuth, and a server serverAuth";
+        return $"is not valid: {string.Join(" ", chain?.ChainStatus.Select(static status => status.StatusInformation.Trim()) ?? [])}";
     }
 
     private static string FormatTime(DateTime time) =>

@@ -44,10 +44,12 @@ internal static class UntrustedText
     public static bool IsSafeName(string name) => SanitizeLine(name, MaxNameLength) == name;
 
     /// <summary>Quotes a word for a POSIX shell, if it needs quotes.</summary>
-    public static string ShellQuote(string word) =>
-        word.Length > 0 && word.All(static letter => char.IsAsciiLetterOrDigit(letter) || "-_.,:/@".Contains(letter))
-            ? word
-            : $"'{word.Replace("'", "'\"'\"'", StringComparison.Ordinal)}'";
+    public static string ShellQuote(string word)
+    {
+        if (word.Length > 0 && word.All(static letter => char.IsAsciiLetterOrDigit(letter) || "-_.,:/@".Contains(letter)))
+            return word;
+        return $"'{word.Replace("'", "'\"'\"'", StringComparison.Ordinal)}'";
+    }
 
     /// <summary>
     /// Returns a name as an argument of a suggested command. Returns the placeholder NAME if the command could take the name for an option

@@ -46,8 +46,12 @@ internal static class TableName
     }
 
     // Show unprintable characters as code points, because the message goes to terminals and logs.
-    private static string DescribeCharacter(string name, int index) =>
-        name[index] is > ' ' and <= '~' ? $"'{name[index]}'"
-        : Rune.TryGetRuneAt(name, index, out Rune rune) ? $"U+{rune.Value:X4}"
-        : "not text";
+    private static string DescribeCharacter(string name, int index)
+    {
+        if (name[index] is > ' ' and <= '~')
+            return $"'{name[index]}'";
+        if (Rune.TryGetRuneAt(name, index, out Rune rune))
+            return $"U+{rune.Value:X4}";
+        return "not text";
+    }
 }

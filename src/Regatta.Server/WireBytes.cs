@@ -21,9 +21,12 @@ internal static class WireBytes
     }
 
     /// <exception cref="IOException">The field is not exactly 16 bytes long.</exception>
-    public static UInt128 DecodeHash(ByteString bytes) => bytes.Length == ChainHash.SizeInBytes
-        ? BinaryPrimitives.ReadUInt128BigEndian(bytes.Span)
-        : throw new IOException("a node's answer holds a malformed hash");
+    public static UInt128 DecodeHash(ByteString bytes)
+    {
+        if (bytes.Length != ChainHash.SizeInBytes)
+            throw new IOException("a node's answer holds a malformed hash");
+        return BinaryPrimitives.ReadUInt128BigEndian(bytes.Span);
+    }
 
     public static ChainHash? DecodeChainHash(ByteString bytes) => bytes.IsEmpty ? null : new ChainHash(DecodeHash(bytes));
 }

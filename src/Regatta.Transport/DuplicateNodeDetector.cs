@@ -57,9 +57,12 @@ internal sealed class DuplicateNodeDetector(long nodeId, EndPoint? remote, Outbo
         return $"Node {nodeId} is already connected from {FormatHost(remote)}. If two machines run as that node, stop the copy.";
     }
 
-    private static string FormatHost(EndPoint? endPoint) => endPoint is IPEndPoint { Address: var address }
-        ? (address.IsIPv4MappedToIPv6 ? address.MapToIPv4() : address).ToString()
-        : "an unknown address";
+    private static string FormatHost(EndPoint? endPoint)
+    {
+        if (endPoint is IPEndPoint { Address: var address })
+            return (address.IsIPv4MappedToIPv6 ? address.MapToIPv4() : address).ToString();
+        return "an unknown address";
+    }
 
     private sealed record RefusedDials(long FirstAt, long LastAt, EndPoint? DialerEndPoint);
 }

@@ -92,10 +92,13 @@ internal sealed class Handshake(PeerNetworkOptions options, IReadOnlyDictionary<
         (frame, byte[] proof) = await ReadAsync(cancellationToken).ConfigureAwait(false);
         if (frame.Kind != FrameKind.Accepted)
             return new HandshakeOutcome(hello.NodeId, "did not complete the handshake between nodes");
-        return isAuthenticated && !key!.VerifyProof(proof, ProofPurpose.Confirmation, [.. helloBytes, .. welcome])
-            ? new HandshakeOutcome(
-                hello.NodeId, "is refused: It replays a recorded handshake, and does not know the key of this site.")
-            : new HandshakeOutcome(hello.NodeId, null);
+        if (isAuthenticated && !key!.VerifyProof(proof, ProofPurpose.Confirmation, [.. helloBytes, .. welcome]))
+        {
+            return new HandshakeOutcome(
+                hello.NodeId, "is refused: It replays a recorded handshake, and does not know the key of this site.");
+        }
+
+        return new HandshakeOutcome(hello.NodeId, null);
     }
 
     private static byte[] EncodeTruncated(string text)
@@ -128,9 +131,9 @@ internal sealed class Handshake(PeerNetworkOptions options, IReadOnlyDictionary<
         if (peer.ExpectedNodeId != options.NodeId)
             return $"Node {peer.ExpectedNodeId} is expected here, but this is node {options.NodeId}. "
                 + "Check that raft.initial-members gives each node its own address.";
-        return peer.NodeId > options.NodeId
-            ? $"Node {peer.NodeId} must not dial node {options.NodeId}: the one with the lower id dials."
-            : null;
+        if (peer.NodeId > options.NodeId)
+            return $"Node {peer.NodeId} must not dial node {options.NodeId}: the one with the lower id dials.";
+        return null;
     }
 
     private string? ValidateCertificate(Hello peer, X509Certificate2? certificate)
@@ -138,10 +141,10 @@ internal sealed class Handshake(PeerNetworkOptions options, IReadOnlyDictionary<
         if (certificate is null)
             return null;
         string[] hosts = [.. options.GetAddresses(peer.NodeId).Select(PeerAddress.GetHost).Distinct()];
-        return hosts.Any(host => certificate.MatchesHostname(host, allowWildcards: true, allowCommonName: false))
-            ? null
-            : $"Its certificate is for {CertificateNames.Of(certificate)}, and not for {string.Join(" or ", hosts)}, "
-                + $"the host of node {peer.NodeId} in this site.";
+        if (hosts.Any(host => certificate.MatchesHostname(host, allowWildcards: true, allowCommonName: false)))
+            return null;
+        return $"Its certificate is for {CertificateNames.Of(certificate)}, and not for {string.Join(" or ", hosts)}, "
+            + $"the host of node {peer.NodeId} in this site.";
     }
 
     /// <summary>

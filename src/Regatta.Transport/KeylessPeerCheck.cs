@@ -40,11 +40,11 @@ internal sealed class KeylessPeerCheck(PeerNetworkOptions options, IReadOnlyDict
                 + $"and the address of node {nodeId} cannot be looked up: {e.Message}";
         }
 
-        return addresses.Any(address => IsSame(address, source))
-            ? null
-            : $"It cannot prove that it is node {nodeId} (one side has an empty data directory), "
-                + $"and {source} is not an address of node {nodeId}: {member} resolves to "
-                + $"{string.Join(", ", addresses.Select(static address => address.ToString()))}. Make that name resolve to {source}, too.";
+        if (addresses.Any(address => IsSame(address, source)))
+            return null;
+        return $"It cannot prove that it is node {nodeId} (one side has an empty data directory), "
+            + $"and {source} is not an address of node {nodeId}: {member} resolves to "
+            + $"{string.Join(", ", addresses.Select(static address => address.ToString()))}. Make that name resolve to {source}, too.";
     }
 
     /// <summary>All loopback addresses count as equal, because a local peer can connect from any of them.</summary>

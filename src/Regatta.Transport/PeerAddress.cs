@@ -19,9 +19,9 @@ internal static class PeerAddress
         (string host, int port) = Split(address);
         if (host == "localhost")
             return new IPEndPoint(IPAddress.Loopback, port);
-        return IPAddress.TryParse(host, out IPAddress? ip)
-            ? new IPEndPoint(ip, port)
-            : throw new ArgumentException($"'{address}' must have a numeric address, or localhost", nameof(address));
+        if (!IPAddress.TryParse(host, out IPAddress? ip))
+            throw new ArgumentException($"'{address}' must have a numeric address, or localhost", nameof(address));
+        return new IPEndPoint(ip, port);
     }
 
     /// <summary>The host part of an address, without the port or IPv6 brackets.</summary>

@@ -56,10 +56,12 @@ internal sealed class PeerConnection : IDisposable
 
     /// <inheritdoc cref="DuplicateNodeDetector.GetRefusalReasonAsync"/>
     /// <remarks>A working connection is silent for at most two ping intervals, so after three it needs no check.</remarks>
-    public Task<string?> GetRefusalReasonAsync(EndPoint? dialler, CancellationToken cancellationToken) =>
-        TimeSinceLastMessage < 3 * _options.PingInterval
-            ? _cloneCheck.GetRefusalReasonAsync(dialler, cancellationToken)
-            : Task.FromResult<string?>(null);
+    public Task<string?> GetRefusalReasonAsync(EndPoint? dialler, CancellationToken cancellationToken)
+    {
+        if (TimeSinceLastMessage < 3 * _options.PingInterval)
+            return _cloneCheck.GetRefusalReasonAsync(dialler, cancellationToken);
+        return Task.FromResult<string?>(null);
+    }
 
     /// <summary>Fails all RPCs in flight and signals <see cref="RunAsync"/> to close the socket. Closing again has no effect.</summary>
     public void Close(string reason)

@@ -19,10 +19,12 @@ internal sealed class PeerLink(long nodeId, Action<PeerLink> onChanged) : IPeer
     public TimeSpan TimeSinceLastMessage => Volatile.Read(ref _connection)?.TimeSinceLastMessage ?? TimeSpan.MaxValue;
 
     public Task<ReadOnlyMemory<byte>> CallAsync(
-        long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
-        Volatile.Read(ref _connection) is { } connection
-            ? connection.Outbox.CallAsync(group, method, request, cancellationToken)
-            : Outbox.Unavailable(nodeId, "there is no connection to it");
+        long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    {
+        if (Volatile.Read(ref _connection) is { } connection)
+            return connection.Outbox.CallAsync(group, method, request, cancellationToken);
+        return Outbox.Unavailable(nodeId, "there is no connection to it");
+    }
 
     public void Post(PeerMethod method, ReadOnlyMemory<byte> message) => Volatile.Read(ref _connection)?.Outbox.Post(method, message);
 

@@ -90,10 +90,14 @@ internal sealed record PeerNetworkOptions
     /// The addresses to try for a node: the one in the member list, then the configured one if it differs. Empty if the node is not a
     /// member.
     /// </summary>
-    public string[] GetAddresses(long nodeId) =>
-        !Members.TryGetValue(nodeId, out string? address) ? []
-        : ConfiguredAddresses.TryGetValue(nodeId, out string? configured) && configured != address ? [address, configured]
-        : [address];
+    public string[] GetAddresses(long nodeId)
+    {
+        if (!Members.TryGetValue(nodeId, out string? address))
+            return [];
+        if (ConfiguredAddresses.TryGetValue(nodeId, out string? configured) && configured != address)
+            return [address, configured];
+        return [address];
+    }
 
     /// <summary>
     /// Returns the endpoint to dial for a node: the parsed address, unless a test overrides it with <c>AddressOverride</c>.

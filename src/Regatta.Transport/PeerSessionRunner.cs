@@ -83,10 +83,10 @@ internal sealed class PeerSessionRunner(
             }
 
             Handshake handshake = new(options, links, socket);
-            return dialledId is { } expectedId
-                ? await handshake.DialAsync(expectedId, linked.Token).ConfigureAwait(false)
-                : await handshake.AcceptAsync(socket.RemoteEndPoint, tls?.RemoteCertificate, _keylessCheck, linked.Token)
-                    .ConfigureAwait(false);
+            if (dialledId is { } expectedId)
+                return await handshake.DialAsync(expectedId, linked.Token).ConfigureAwait(false);
+            return await handshake.AcceptAsync(socket.RemoteEndPoint, tls?.RemoteCertificate, _keylessCheck, linked.Token)
+                .ConfigureAwait(false);
         }
         catch (Exception e)
         {

@@ -34,9 +34,9 @@ internal static class Welcome
             return "does not speak the protocol between nodes; check that this is its raft.address";
         // Accept a peer that sends no HMAC, because a node with an empty disk does not know the site's shared secret. The address that we
         // dialled already tells us who the peer is.
-        return key is null || bytes[NonceBytes] == 0
-            || key.VerifyProof(bytes[(NonceBytes + 1)..], ProofPurpose.Listener, [.. hello, .. bytes[..NonceBytes]])
-            ? null
-            : "does not know the key of this site: another program answers there, or the node's data directory belongs to another site";
+        if (key is null || bytes[NonceBytes] == 0
+            || key.VerifyProof(bytes[(NonceBytes + 1)..], ProofPurpose.Listener, [.. hello, .. bytes[..NonceBytes]]))
+            return null;
+        return "does not know the key of this site: another program answers there, or the node's data directory belongs to another site";
     }
 }

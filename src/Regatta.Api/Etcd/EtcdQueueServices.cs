@@ -36,16 +36,20 @@ internal sealed class EtcdElectionService(EtcdTableIdentity table, LockAndElecti
         return new CampaignResponse { Header = table.CreateResponseHeader(header), Leader = key };
     }
 
-    public override async Task<ProclaimResponse> Proclaim(ProclaimRequest request, ServerCallContext context) =>
-        await queue.ProclaimAsync(
-            IncomingGrpcCall.Of(context), table.Name, ToQueuePosition(request.Leader), request.Value.Memory) is { } header
-            ? new ProclaimResponse { Header = table.CreateResponseHeader(header) }
-            : throw new ServerException(ErrorKind.Unknown, "election: not leader");
+    public override async Task<ProclaimResponse> Proclaim(ProclaimRequest request, ServerCallContext context)
+    {
+        if (await queue.ProclaimAsync(
+            IncomingGrpcCall.Of(context), table.Name, ToQueuePosition(request.Leader), request.Value.Memory) is { } header)
+            return new ProclaimResponse { Header = table.CreateResponseHeader(header) };
+        throw new ServerException(ErrorKind.Unknown, "election: not leader");
+    }
 
-    public override async Task<LeaderResponse> Leader(LeaderRequest request, ServerCallContext context) =>
-        await queue.GetHolderAsync(IncomingGrpcCall.Of(context), table.Name, request.Name) is (var header, { } leader)
-            ? ToLeaderResponse(header, leader)
-            : throw new ServerException(ErrorKind.Unknown, "election: no leader");
+    public override async Task<LeaderResponse> Leader(LeaderRequest request, ServerCallContext context)
+    {
+        if (await queue.GetHolderAsync(IncomingGrpcCall.Of(context), table.Name, request.Name) is not (var header, { } leader))
+            throw new ServerException(ErrorKind.Unknown, "election: no leader");
+        return ToLeaderResponse(header, leader);
+    }
 
     public override async Task Observe(LeaderRequest request, IServerStreamWriter<LeaderResponse> responseStream, ServerCallContext context)
     {

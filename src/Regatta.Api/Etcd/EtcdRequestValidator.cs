@@ -71,10 +71,12 @@ internal static class EtcdRequestValidator
         private readonly HashSet<ByteString> _putKeys = [];
         private readonly List<KeyRange> _deletedRanges = [];
 
-        public static ServerError? Check(TxnRequest request) =>
-            new TxnDuplicateKeyDetector().TryAddWrites(request.Success) && new TxnDuplicateKeyDetector().TryAddWrites(request.Failure)
-                ? null
-                : DuplicateKey;
+        public static ServerError? Check(TxnRequest request)
+        {
+            if (new TxnDuplicateKeyDetector().TryAddWrites(request.Success) && new TxnDuplicateKeyDetector().TryAddWrites(request.Failure))
+                return null;
+            return DuplicateKey;
+        }
 
         private bool TryAddWrites(RepeatedField<RequestOp> operations)
         {

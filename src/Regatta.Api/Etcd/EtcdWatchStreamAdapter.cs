@@ -374,9 +374,14 @@ internal sealed class EtcdWatchStreamAdapter(
         /// Returns the event's prev_kv: the key's state before the event's revision, or null if that state is compacted. Earlier writes to
         /// the key within the same revision are ignored.
         /// </summary>
-        private KeyValue? GetPrevKv(WatchEvent change) => change.Previous is not { } previous || change.Revision <= compactRevision ? null
-            : previous.Header.ModRevision < change.Revision ? EtcdResponseMapper.ToKeyValue(previous)
-            : _bufferedEvents.Find(
+        private KeyValue? GetPrevKv(WatchEvent change)
+        {
+            if (change.Previous is not { } previous || change.Revision <= compactRevision)
+                return null;
+            if (previous.Header.ModRevision < change.Revision)
+                return EtcdResponseMapper.ToKeyValue(previous);
+            return _bufferedEvents.Find(
                 earlier => earlier.Kv.ModRevision == change.Revision && earlier.Kv.Key.Span.SequenceEqual(change.Key.Span))?.PrevKv;
+        }
     }
 }

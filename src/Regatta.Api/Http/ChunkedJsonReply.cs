@@ -57,9 +57,9 @@ internal sealed class ChunkedJsonReply : NonSeekableStream
         if (http.RequestAborted.IsCancellationRequested)
             return Task.CompletedTask;
         (http.Response.ContentType, http.Response.ContentLength) = (HttpBodies.JsonContentType, Bytes);
-        return _mayCompress && HttpCompression.NegotiateGzip(http, Bytes)
-            ? HttpCompression.CompressAsync(http, _chunks, Drain)
-            : WriteAsync(http, [], [], http.RequestAborted);
+        if (_mayCompress && HttpCompression.NegotiateGzip(http, Bytes))
+            return HttpCompression.CompressAsync(http, _chunks, Drain);
+        return WriteAsync(http, [], [], http.RequestAborted);
     }
 
     public Task SendStreamPartAsync(HttpContext http, string contentType, byte[] prefix, byte[] suffix, CancellationToken cancellationToken)

@@ -38,8 +38,9 @@ internal sealed class ConnectRpcProtocol : IJsonGatewayProtocol
         // Require a JSON content type to block cross-site requests. A browser sends such a request only after a CORS preflight, which this
         // server refuses.
         string type = isStream ? StreamContentType : HttpBodies.JsonContentType;
-        return http.Request.ContentType?.Split(';')[0].Trim() == type ? null : ServerError.Invalid(
-            $"the content-type header must be {type} for this method");
+        if (http.Request.ContentType?.Split(';')[0].Trim() == type)
+            return null;
+        return ServerError.Invalid($"the content-type header must be {type} for this method");
     }
 
     public IEnumerable<ReadOnlyMemory<byte>> SplitRequests(byte[] body)

@@ -96,11 +96,18 @@ internal sealed class EtcdHttpApi(
 
     /// <param name="needsLeader">False for a liveness check, which fails only while the node is shutting down.</param>
     /// <returns>The reason why the health check fails, or null if it passes.</returns>
-    private string? GetHealthError(string table, bool needsLeader) => readiness.IsStopping ? ServerError.Stopping.Message
-        : !needsLeader ? null
-        : !leaders.HasLeader(ByteString.CopyFromUtf8(table)) ? "RAFT NO LEADER"
-        : readiness.IsReady(table) != true ? "the table is not ready; /readyz at rest.address says why"
-        : null;
+    private string? GetHealthError(string table, bool needsLeader)
+    {
+        if (readiness.IsStopping)
+            return ServerError.Stopping.Message;
+        if (!needsLeader)
+            return null;
+        if (!leaders.HasLeader(ByteString.CopyFromUtf8(table)))
+            return "RAFT NO LEADER";
+        if (readiness.IsReady(table) == true)
+            return null;
+        return "the table is not ready; /readyz at rest.address says why";
+    }
 
     /// <summary>
     /// Serves /metrics only to callers with read access, because the metrics reveal the names of all tables and ordinary clients can reach
@@ -109,8 +116,8 @@ internal sealed class EtcdHttpApi(
     private Task ServeMetricsAsync(HttpContext http, string table, PortCallPolicy port)
     {
         IncomingGrpcCall call = new(port, new JsonCallContext(http, "/metrics", time.GetUtcNow()));
-        return access.CheckAndAudit(call, [RequiredAccess.OnAnyKey(AccessRights.Read, table)]) is { } refusal
-            ? Gateway.SendErrorAsync(http, refusal.ToRpcException())
-            : metrics(http);
+        if (access.CheckAndAudit(call, [RequiredAccess.OnAnyKey(AccessRights.Read, table)]) is { } refusal)
+            return Gateway.SendErrorAsync(http, refusal.ToRpcException());
+        return metrics(http);
     }
 }

@@ -41,10 +41,13 @@ internal sealed class GrpcJsonGateway(
 
     public bool HandlesPath(string path) => _handlersByPath.ContainsKey(path);
 
-    public Task ServeAsync(HttpContext http) => _handlersByPath.TryGetValue(http.Request.Path.Value ?? "", out RequestDelegate? call)
-        ? call(http)
-        : protocol.SendErrorAsync(http, new ServerError(
+    public Task ServeAsync(HttpContext http)
+    {
+        if (_handlersByPath.TryGetValue(http.Request.Path.Value ?? "", out RequestDelegate? call))
+            return call(http);
+        return protocol.SendErrorAsync(http, new ServerError(
             ErrorKind.UnknownMethod, $"unknown method {http.Request.Path}; use a path such as {protocol.ExamplePath}").ToRpcException());
+    }
 
     public override void AddMethod<TRequest, TResponse>(Method<TRequest, TResponse> method, UnaryServerMethod<TRequest, TResponse>? handler)
     {
@@ -164,11 +167,11 @@ internal sealed class GrpcJsonGateway(
         try
         {
             IMessage request = parser.Parse(json, type);
-            return request.CalculateSize() <= maxRequestBytes
-                ? (T)request
-                : throw new ServerError(
-                    ErrorKind.RequestTooLarge,
-                    $"the request is larger than {maxRequestBytes} bytes (limits.max-request-bytes)").ToRpcException();
+            if (request.CalculateSize() <= maxRequestBytes)
+                return (T)request;
+            throw new ServerError(
+                ErrorKind.RequestTooLarge,
+                $"the request is larger than {maxRequestBytes} bytes (limits.max-request-bytes)").ToRpcException();
         }
         catch (Exception e) when (e is InvalidProtocolBufferException or InvalidJsonException or JsonException or FormatException)
         {

@@ -18,7 +18,9 @@ internal sealed class HostHeaderAllowlist(IReadOnlyList<string> names)
     {
         bool isChecked =
             names.Count > 0 || (!http.Request.IsHttps && http.Connection.LocalIpAddress is { } local && IPAddress.IsLoopback(local));
-        return !isChecked || Allows(http.Request.Host.Host) ? null : new ServerError(ErrorKind.PermissionDenied,
+        if (!isChecked || Allows(http.Request.Host.Host))
+            return null;
+        return new ServerError(ErrorKind.PermissionDenied,
             $"the host name '{http.Request.Host.Host}' is not allowed (protection against DNS rebinding); use localhost or an IP address, "
                 + "or add the name to rest.allowed-hosts");
     }

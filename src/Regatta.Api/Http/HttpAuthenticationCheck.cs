@@ -14,7 +14,12 @@ internal static class HttpAuthenticationCheck
     /// Returns an error if the HTTP caller is unauthenticated; otherwise null. Used when the gRPC port requires client certificates, so
     /// that clients cannot avoid authentication by switching to HTTP.
     /// </summary>
-    public static ServerError? CheckAuthenticated(Caller caller) =>
-        caller.IsAuthenticated ? null
-        : caller.RefusalReason is { } problem ? new ServerError(ErrorKind.IdentityRefused, problem) : TokenRequired;
+    public static ServerError? CheckAuthenticated(Caller caller)
+    {
+        if (caller.IsAuthenticated)
+            return null;
+        if (caller.RefusalReason is { } problem)
+            return new ServerError(ErrorKind.IdentityRefused, problem);
+        return TokenRequired;
+    }
 }

@@ -35,10 +35,12 @@ internal static class HttpCompression
         double quality = QualityOf(accepted, Gzip) ?? QualityOf(accepted, "*") ?? 0;
         return quality > 0 && quality >= (QualityOf(accepted, "identity") ?? QualityOf(accepted, "*") ?? 0);
 
-        static double? QualityOf(IList<StringWithQualityHeaderValue> accepted, string name) =>
-            accepted.FirstOrDefault(coding => coding.Value.Equals(name, StringComparison.OrdinalIgnoreCase)) is { } match
-                ? match.Quality ?? 1
-                : null;
+        static double? QualityOf(IList<StringWithQualityHeaderValue> accepted, string name)
+        {
+            if (accepted.FirstOrDefault(coding => coding.Value.Equals(name, StringComparison.OrdinalIgnoreCase)) is not { } match)
+                return null;
+            return match.Quality ?? 1;
+        }
     }
 
     /// <summary>Gives a 304 the Vary and the form of the ETag that the client's copy has.</summary>

@@ -68,13 +68,16 @@ internal static class RestServer
     {
         IReadOnlyList<string> reasons = node.Readiness.GetNotReadyReasons(includeDisk: context.Request.Query["exclude"] != "disk");
         bool isUnauthenticated = node.CheckListingAccess(context) is not null;
-        return reasons.Count == 0
-            ? SendTextAsync(
+        if (reasons.Count == 0)
+        {
+            return SendTextAsync(
                 context, StatusCodes.Status200OK,
-                isUnauthenticated ? "ready\n" : JoinLines(["ready", .. node.Readiness.GetWarnings()]) + node.DescribeStalestTables())
-            : SendTextAsync(
-                context, StatusCodes.Status503ServiceUnavailable,
-                JoinLines(isUnauthenticated ? ["not ready; send a token or a client certificate to see why"] : reasons));
+                isUnauthenticated ? "ready\n" : JoinLines(["ready", .. node.Readiness.GetWarnings()]) + node.DescribeStalestTables());
+        }
+
+        return SendTextAsync(
+            context, StatusCodes.Status503ServiceUnavailable,
+            JoinLines(isUnauthenticated ? ["not ready; send a token or a client certificate to see why"] : reasons));
     }
 
     private static Task ServeMetricsAsync(HttpContext context, RestHandlers node)

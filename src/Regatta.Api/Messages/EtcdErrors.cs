@@ -55,10 +55,12 @@ internal static class EtcdErrors
     /// <summary>
     /// Authentication and permission errors are formatted the way Go prints a gRPC status, because etcd's clients expect exactly that text.
     /// </summary>
-    public static string CancelReasonOf(ServerError error) =>
-        error.GeneralKind is ErrorKind.Unauthenticated or ErrorKind.PermissionDenied && StatusOf(error) is var status
-            ? $"rpc error: code = {status.StatusCode} desc = {status.Detail}"
-            : error.Message;
+    public static string CancelReasonOf(ServerError error)
+    {
+        if (error.GeneralKind is ErrorKind.Unauthenticated or ErrorKind.PermissionDenied && StatusOf(error) is var status)
+            return $"rpc error: code = {status.StatusCode} desc = {status.Detail}";
+        return error.Message;
+    }
 
     public static Status StatusOf(ServerError error) => StatusByKind.GetValueOrDefault(error.Kind) ?? V1Errors.StatusOf(error);
 }

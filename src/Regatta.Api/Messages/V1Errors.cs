@@ -43,6 +43,12 @@ internal static class V1Errors
     }
 
     /// <param name="kind">The number to convert. If it is 0 or unknown, the kind is derived from the gRPC status code.</param>
-    public static ErrorKind KindOf(int kind, int code) =>
-        Enum.IsDefined((ErrorKind)kind) ? (ErrorKind)kind : Enum.IsDefined((ErrorKind)code) ? (ErrorKind)code : ErrorKind.Unknown;
+    public static ErrorKind KindOf(int kind, int code)
+    {
+        if (Enum.IsDefined((ErrorKind)kind))
+            return (ErrorKind)kind;
+        if (Enum.IsDefined((ErrorKind)code))
+            return (ErrorKind)code;
+        return ErrorKind.Unknown;
+    }
 }

@@ -39,14 +39,19 @@ internal static class V1RequestMapper
             request.Revision <= long.MaxValue ? (long)request.Revision : throw InvalidArgumentError("revision must be at most 2^63-1"));
     }
 
-    public static FreshnessRequirement GetReadConsistency(RangeRequest request) =>
-        request is { Linearizable: true, Consistency: Consistency.Local }
-            ? GetLinearizableConsistency(request.MinRevision, request.MaxStalenessMs)
-            : GetReadConsistency(request.Consistency, request.MinRevision, request.MaxStalenessMs);
+    public static FreshnessRequirement GetReadConsistency(RangeRequest request)
+    {
+        if (request is { Linearizable: true, Consistency: Consistency.Local })
+            return GetLinearizableConsistency(request.MinRevision, request.MaxStalenessMs);
+        return GetReadConsistency(request.Consistency, request.MinRevision, request.MaxStalenessMs);
+    }
 
-    public static FreshnessRequirement GetReadConsistency(TxnRequest request) => request.HasConsistency
-        ? GetReadConsistency(request.Consistency, request.MinRevision, maxStalenessMs: 0)
-        : GetLinearizableConsistency(request.MinRevision, maxStalenessMs: 0);
+    public static FreshnessRequirement GetReadConsistency(TxnRequest request)
+    {
+        if (request.HasConsistency)
+            return GetReadConsistency(request.Consistency, request.MinRevision, maxStalenessMs: 0);
+        return GetLinearizableConsistency(request.MinRevision, maxStalenessMs: 0);
+    }
 
     public static TxnCommand ToCommand(TxnRequest request) =>
         new(
@@ -125,9 +130,9 @@ internal static class V1RequestMapper
             WireCompare.TargetUnionOneofCase.Count => compare.Target == WireTarget.Count,
             _ => compare.Target == WireTarget.Mod,
         };
-        return isConsistent
-            ? TxnProtoReader.ReadCompare(compare)
-            : throw InvalidArgumentError($"compare[{position}]: target and target_union must name the same property");
+        if (!isConsistent)
+            throw InvalidArgumentError($"compare[{position}]: target and target_union must name the same property");
+        return TxnProtoReader.ReadCompare(compare);
     }
 
     private static ImmutableArray<TxnOp> ToTxnOperations(RepeatedField<RequestOp> operations, string branch) =>

@@ -193,9 +193,9 @@ internal sealed class GrpcLeaderSiteForwarder(
         Marshaller<IMessage> marshaller = new(
             static (message, output) => output.Complete(message.ToByteArray()), ParserOf(descriptor.OutputType.Parser));
         Method<IMessage, IMessage> method = new(MethodType.Unary, descriptor.Service.FullName, descriptor.Name, marshaller, marshaller);
-        return request is ReleaseDiffRequest
-            ? (await calls.ReadAsync(call, Send, deadline)).Reply
-            : await calls.WriteAsync(call, Send, deadline);
+        if (request is ReleaseDiffRequest)
+            return (await calls.ReadAsync(call, Send, deadline)).Reply;
+        return await calls.WriteAsync(call, Send, deadline);
 
         AsyncUnaryCall<IMessage> Send(CallInvoker node, CallOptions options) => node.AsyncUnaryCall(method, host: null, options, request);
 
@@ -209,18 +209,23 @@ internal sealed class GrpcLeaderSiteForwarder(
         return (node, options) => new Protocol.V1Ext.Etcd.EtcdClient(node).CallAsync(request, options);
     }
 
-    private static EtcdReply ThrowOnError(EtcdReply reply) => reply.Error is { } error
-        ? throw new ServerException(V1Errors.KindOf(error.Kind, error.Code), UntrustedText.SanitizeLines(error.Reason))
-        : reply;
+    private static EtcdReply ThrowOnError(EtcdReply reply)
+    {
+        if (reply.Error is { } error)
+            throw new ServerException(V1Errors.KindOf(error.Kind, error.Code), UntrustedText.SanitizeLines(error.Reason));
+        return reply;
+    }
 
     /// <summary>
     /// Returns the reply's header, with the revision at which the operation ran. That revision comes from the etcd response inside the
     /// reply, because the reply's own header reports the table's newest revision, which can be later.
     /// </summary>
-    private static ReplyHeader HeaderOf(EtcdReply reply) =>
-        (reply.Range?.Header ?? reply.Put?.Header ?? reply.Txn?.Header ?? reply.LeaseRevoke?.Header) is { } inner
-            ? V1ResponseMapper.FromProto(reply.Header) with { Revision = inner.Revision }
-            : V1ResponseMapper.FromProto(reply.Header);
+    private static ReplyHeader HeaderOf(EtcdReply reply)
+    {
+        if ((reply.Range?.Header ?? reply.Put?.Header ?? reply.Txn?.Header ?? reply.LeaseRevoke?.Header) is { } inner)
+            return V1ResponseMapper.FromProto(reply.Header) with { Revision = inner.Revision };
+        return V1ResponseMapper.FromProto(reply.Header);
+    }
 
     private async Task<EtcdReply> ReadAsync(ForwardedCall call, EtcdCall request, CallDeadline deadline) =>
         ThrowOnError((await calls.ReadAsync(call, EtcdMethod(call, request), deadline)).Reply);

@@ -32,9 +32,9 @@ internal sealed partial class GrpcRemoteSites
             {
                 RangeResponse reply = await new KV.KVClient(route.Invoker).RangeAsync(
                     read, deadline: sites.DeadlineAfter(ResponseTimeout), cancellationToken: cancellationToken);
-                return reply.Header?.ShardId is > 0 and <= long.MaxValue and var shard
-                    ? (long)shard
-                    : throw new LeaderSiteException(LeaderSiteFailure.Refused, "the leader site's answer to a read has no shard ID");
+                if (reply.Header?.ShardId is > 0 and <= long.MaxValue and var shard)
+                    return (long)shard;
+                throw new LeaderSiteException(LeaderSiteFailure.Refused, "the leader site's answer to a read has no shard ID");
             }
             catch (RpcException e)
             {
@@ -75,7 +75,9 @@ internal sealed partial class GrpcRemoteSites
         {
             try
             {
-                return await call.ResponseStream.MoveNext(token) ? ReplicationMessageMapper.ToGoItem(call.ResponseStream.Current) : null;
+                if (!await call.ResponseStream.MoveNext(token))
+                    return null;
+                return ReplicationMessageMapper.ToGoItem(call.ResponseStream.Current);
             }
             catch (InvalidDataException e)
             {

@@ -35,7 +35,9 @@ internal sealed class LeaderSiteCallRouter(
     public ChannelRoute NextRoute()
     {
         _attemptStartedAt = time.GetTimestamp();
-        return CurrentChannels.Count > 0 ? WithRelayHeader(CurrentChannels.Current) : throw ServerError.NotLeaderSite.ToException();
+        if (CurrentChannels.Count > 0)
+            return WithRelayHeader(CurrentChannels.Current);
+        throw ServerError.NotLeaderSite.ToException();
     }
 
     /// <summary>Returns the route to the next node of the same site, or null if the site has only one node.</summary>
@@ -84,8 +86,10 @@ internal sealed class LeaderSiteCallRouter(
         return _isRelayed = (_hadRelayAtStart || leadership?.Upstream.Relay is not null) && !_hasResponse;
     }
 
-    private ChannelRoute WithRelayHeader(ChannelRoute route) =>
-        _isRelayed
-            ? route with { Invoker = route.Invoker.Intercept(headers => [.. headers, ForwardedCallHeaders.ToHeader(relayOptions)]) }
-            : route;
+    private ChannelRoute WithRelayHeader(ChannelRoute route)
+    {
+        if (_isRelayed)
+            return route with { Invoker = route.Invoker.Intercept(headers => [.. headers, ForwardedCallHeaders.ToHeader(relayOptions)]) };
+        return route;
+    }
 }

@@ -67,8 +67,8 @@ internal sealed partial class LeaderSiteCallRunner
         if (!isBroken && (canRetry || e.StatusCode != StatusCode.Unavailable))
             return V1Errors.FromRemoteRpcException(e).ToException(WriteOutcomes.Of(e));
         string cause = $"the call failed at a relay site: {LeaderSiteChannelFactory.DescribeFailure(e, route.Address)}";
-        return canRetry
-            ? new ServerException(ErrorKind.Unavailable, cause)
-            : new ServerException(ErrorKind.Unknown, $"{cause}; {RaftErrors.UnknownOutcomeMessage}");
+        if (canRetry)
+            return new ServerException(ErrorKind.Unavailable, cause);
+        return new ServerException(ErrorKind.Unknown, $"{cause}; {RaftErrors.UnknownOutcomeMessage}");
     }
 }

@@ -41,7 +41,9 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
                     options.Headers!.Add(ForwardedCallHeaders.WriteMessageHeader, Uri.EscapeDataString(message));
                 using AsyncUnaryCall<TReply> rpc = method(route.Invoker, options);
                 TReply reply = await rpc;
-                return call.IsToGoRegatta || IsRegattaResponse(rpc.GetTrailers()) ? reply : throw WrongSiteError(route);
+                if (call.IsToGoRegatta || IsRegattaResponse(rpc.GetTrailers()))
+                    return reply;
+                throw WrongSiteError(route);
             }
             catch (RpcException e)
             {
@@ -168,11 +170,14 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
             return deadline.ExpiredError("the leader site did not answer in time; " + RaftErrors.UnknownOutcomeMessage);
         if (BrokenCall.Broke(e) || IsClosedLocally(e))
             return new ServerException(ErrorKind.Unknown, $"{cause}; {RaftErrors.UnknownOutcomeMessage}");
-        return e.StatusCode == StatusCode.Unavailable
-            ? new ServerException(
+        if (e.StatusCode == StatusCode.Unavailable)
+        {
+            return new ServerException(
                 ErrorKind.Unknown,
-                $"the leader site returned an error: {V1Errors.FromRemoteRpcException(e).Message}; {RaftErrors.UnknownOutcomeMessage}")
-            : ToClientError(e, route, call);
+                $"the leader site returned an error: {V1Errors.FromRemoteRpcException(e).Message}; {RaftErrors.UnknownOutcomeMessage}");
+        }
+
+        return ToClientError(e, route, call);
     }
 
     private static ServerException WrongSiteError(ChannelRoute route) => new(
@@ -181,11 +186,16 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
             + "which does not replicate from that server; check this site's replication.leader-address",
         WriteOutcome.Applied);
 
-    private static ServerException ToReadError(RpcException e, ChannelRoute route, ForwardedCall call) =>
-        BrokenCall.NeverSent(e) || BrokenCall.Broke(e) || IsClosedLocally(e)
-            ? new ServerException(
-                ErrorKind.Unavailable, $"{LeaderSiteChannelFactory.DescribeFailure(e, route.Address)}; {RaftErrors.LocalReadsHint}")
-            : ToClientError(e, route, call);
+    private static ServerException ToReadError(RpcException e, ChannelRoute route, ForwardedCall call)
+    {
+        if (BrokenCall.NeverSent(e) || BrokenCall.Broke(e) || IsClosedLocally(e))
+        {
+            return new ServerException(
+                ErrorKind.Unavailable, $"{LeaderSiteChannelFactory.DescribeFailure(e, route.Address)}; {RaftErrors.LocalReadsHint}");
+        }
+
+        return ToClientError(e, route, call);
+    }
 
     private static ServerException ToClientError(RpcException e, ChannelRoute route, ForwardedCall call)
     {

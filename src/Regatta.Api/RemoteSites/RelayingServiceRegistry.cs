@@ -104,8 +104,10 @@ internal sealed class RelayingServiceRegistry(
             bool isClientCall =
                 method.ServiceName is "regatta.v1.KV" or "regatta.v1.Tables" or "regatta.v1ext.Etcd" or "regatta.v1ext.Releases";
             bool isSiteCall = method is { ServiceName: "replication.v1.Metadata", Name: "Probe" or "Break" or "Revoke" or "Meet" };
-            return (isClientCall || isSiteCall)
-                && relayed.ShouldForward(IncomingGrpcCall.Of(context), relay.HopCount, relay.Epoch, isClientCall) ? relay : null;
+            if ((isClientCall || isSiteCall)
+                && relayed.ShouldForward(IncomingGrpcCall.Of(context), relay.HopCount, relay.Epoch, isClientCall))
+                return relay;
+            return null;
         }
     }
 }

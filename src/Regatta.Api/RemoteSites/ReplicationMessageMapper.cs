@@ -92,8 +92,10 @@ internal static class ReplicationMessageMapper
         };
     }
 
-    private static long ToRevision(ulong index) =>
-        index <= long.MaxValue
-            ? (long)index
-            : throw new InvalidDataException($"the leader site sent revision {index}, which is out of range");
+    private static long ToRevision(ulong index)
+    {
+        if (index <= long.MaxValue)
+            return (long)index;
+        throw new InvalidDataException($"the leader site sent revision {index}, which is out of range");
+    }
 }

@@ -98,9 +98,9 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
                 return callTask;
             }
 
-            return isUnauthenticated
-                ? connection.Owner.UnauthenticatedLimiter.TrackAsync(context, memory.AwaitAndReleaseAsync(callTask))
-                : memory.AwaitAndReleaseAsync(callTask);
+            if (isUnauthenticated)
+                return connection.Owner.UnauthenticatedLimiter.TrackAsync(context, memory.AwaitAndReleaseAsync(callTask));
+            return memory.AwaitAndReleaseAsync(callTask);
         }
         finally
         {

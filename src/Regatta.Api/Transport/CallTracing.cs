@@ -50,8 +50,10 @@ internal static class CallTracing
             span.SetStatus(ActivityStatusCode.Error, error.Status.Detail);
     }
 
-    private static object? GetProtobufField(object message, string name) =>
-        message is IMessage protobuf && protobuf.Descriptor.FindFieldByName(name) is FieldDescriptor field
-            ? field.Accessor.GetValue(protobuf)
-            : null;
+    private static object? GetProtobufField(object message, string name)
+    {
+        if (message is IMessage protobuf && protobuf.Descriptor.FindFieldByName(name) is FieldDescriptor field)
+            return field.Accessor.GetValue(protobuf);
+        return null;
+    }
 }

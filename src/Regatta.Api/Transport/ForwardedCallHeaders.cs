@@ -94,13 +94,13 @@ internal static class ForwardedCallHeaders
     {
         if (!headers.TryGetValue(RelayHeader, out StringValues values))
             return null;
-        return values.ToString().Split('.') is [var relays, var kind, var epoch, var site, var by]
+        if (values.ToString().Split('.') is [var relays, var kind, var epoch, var site, var by]
             && int.TryParse(relays, NumberStyles.None, CultureInfo.InvariantCulture, out int count)
             && long.TryParse(epoch, NumberStyles.None, CultureInfo.InvariantCulture, out long number)
-            && Guid.TryParse(site, out Guid siteId) && Guid.TryParse(by, out Guid promotedBy)
-            ? new CallRelayOptions(count, kind == IdempotentRelayKind, new SiteEpoch(number, siteId, promotedBy))
-            : throw ServerError.Invalid(
-                $"the header {RelayHeader} is malformed; it is only for calls between sites, so clients should leave it out").ToException();
+            && Guid.TryParse(site, out Guid siteId) && Guid.TryParse(by, out Guid promotedBy))
+            return new CallRelayOptions(count, kind == IdempotentRelayKind, new SiteEpoch(number, siteId, promotedBy));
+        throw ServerError.Invalid(
+            $"the header {RelayHeader} is malformed; it is only for calls between sites, so clients should leave it out").ToException();
     }
 
     /// <summary>
@@ -110,14 +110,14 @@ internal static class ForwardedCallHeaders
     {
         if (!headers.TryGetValue(ReplicatedPositionHeader, out StringValues values))
             return null;
-        return values.ToString().Split('.') is [var incarnation, var revision, var chain]
+        if (values.ToString().Split('.') is [var incarnation, var revision, var chain]
             && long.TryParse(incarnation, NumberStyles.None, CultureInfo.InvariantCulture, out long number)
             && long.TryParse(revision, NumberStyles.None, CultureInfo.InvariantCulture, out long revisionNumber)
-            && UInt128.TryParse(chain, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out UInt128 hash)
-            ? new FollowerPosition(number, revisionNumber, new ChainHash(hash))
-            : throw ServerError.Invalid(
-                $"the header {ReplicatedPositionHeader} is malformed (\"{values}\"); it is only for calls between sites, "
-                    + "so clients should leave it out").ToException();
+            && UInt128.TryParse(chain, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out UInt128 hash))
+            return new FollowerPosition(number, revisionNumber, new ChainHash(hash));
+        throw ServerError.Invalid(
+            $"the header {ReplicatedPositionHeader} is malformed (\"{values}\"); it is only for calls between sites, "
+                + "so clients should leave it out").ToException();
     }
 
     private static Caller ParseCaller(string text)

@@ -20,11 +20,15 @@ internal static class GrpcLibraryErrors
     private const string TooLargeMessage = "Message too large";
 
     /// <returns>Null if the exception was not caused by a bad request, or if it already carries error details.</returns>
-    public static ServerError? Translate(Exception? exception) =>
-        exception is InvalidDataException
-            || (exception is IOException && exception.Message.StartsWith(TooLargeMessage, StringComparison.Ordinal))
-            ? ServerError.Invalid($"the request is not a valid gRPC message: {exception.Message}")
-            : exception is RpcException { Trailers.Count: 0 } refusal ? Translate(refusal.StatusCode, refusal.Status.Detail) : null;
+    public static ServerError? Translate(Exception? exception)
+    {
+        if (exception is InvalidDataException
+            || (exception is IOException && exception.Message.StartsWith(TooLargeMessage, StringComparison.Ordinal)))
+            return ServerError.Invalid($"the request is not a valid gRPC message: {exception.Message}");
+        if (exception is not RpcException { Trailers.Count: 0 } refusal)
+            return null;
+        return Translate(refusal.StatusCode, refusal.Status.Detail);
+    }
 
     /// <summary>
     /// Wraps an endpoint to handle requests that the gRPC library rejects before our handler runs. The wrapper corrects the status code

@@ -29,9 +29,9 @@ internal sealed class HealthService(NodeReadiness readiness, HealthRequestHandle
         if (check.GetLagScore(IncomingGrpcCall.Of(context), request.Service) is { } lag)
             context.ResponseTrailers.Add(
                 EndpointSelector.LagTrailerName, ReadFreshnessGate.CeilingMs(lag).ToString(CultureInfo.InvariantCulture));
-        return status == HealthCheckResponse.Types.ServingStatus.ServiceUnknown
-            ? throw new RpcException(new Status(StatusCode.NotFound, $"'{request.Service}' is neither a table nor a service of this node"))
-            : new HealthCheckResponse { Status = status };
+        if (status == HealthCheckResponse.Types.ServingStatus.ServiceUnknown)
+            throw new RpcException(new Status(StatusCode.NotFound, $"'{request.Service}' is neither a table nor a service of this node"));
+        return new HealthCheckResponse { Status = status };
     }
 
     public override async Task Watch(

@@ -66,9 +66,15 @@ internal sealed class IncomingGrpcCall : Call
 
     public override bool IsFromSite => _portPolicy.IsReplicationPort;
 
-    public override Caller? CallingSite => IsFromSite && _http.Features.Get<ITlsConnectionFeature>() is { } tls
-        ? _http.Features.Get<ClientConnection>()!.GetCertificateSite(tls.ClientCertificate)
-        : null;
+    public override Caller? CallingSite
+    {
+        get
+        {
+            if (IsFromSite && _http.Features.Get<ITlsConnectionFeature>() is { } tls)
+                return _http.Features.Get<ClientConnection>()!.GetCertificateSite(tls.ClientCertificate);
+            return null;
+        }
+    }
 
     public override IReadOnlyList<Caller> ForwardingPath =>
         field ??= CallingSite is { } last ? [.. ForwardedCallHeaders.ReadRelayPath(Headers), last] : [];
@@ -89,9 +95,15 @@ internal sealed class IncomingGrpcCall : Call
 
     public override ReadRateCounter StagedReadRate => ReplyMemory.Connection.StagedTableReadRate;
 
-    public override Caller Identity => IsFromSite
-        ? ForwardedCallHeaders.ReadCaller(Headers)
-        : _http.Features.Get<ClientConnection>()!.GetCertificateCaller(_http.Connection.ClientCertificate);
+    public override Caller Identity
+    {
+        get
+        {
+            if (IsFromSite)
+                return ForwardedCallHeaders.ReadCaller(Headers);
+            return _http.Features.Get<ClientConnection>()!.GetCertificateCaller(_http.Connection.ClientCertificate);
+        }
+    }
 
     public override FollowerPosition? FollowerPosition => ForwardedCallHeaders.ReadReplicatedPosition(Headers);
 
@@ -162,10 +174,12 @@ internal sealed class IncomingGrpcCall : Call
         return _portPolicy.RefreshSigningKeysAsync(_context);
     }
 
-    public static string? BearerTokenOf(IHeaderDictionary headers) =>
-        (string?)headers.Authorization is { } header && header.StartsWith(BearerScheme, StringComparison.OrdinalIgnoreCase)
-            ? header[BearerScheme.Length..]
-            : null;
+    public static string? BearerTokenOf(IHeaderDictionary headers)
+    {
+        if ((string?)headers.Authorization is { } header && header.StartsWith(BearerScheme, StringComparison.OrdinalIgnoreCase))
+            return header[BearerScheme.Length..];
+        return null;
+    }
 
     /// <summary>
     /// Returns the bearer token. An etcd port also accepts the forms that etcd clients send: a <c>token</c> header, or an
@@ -186,7 +200,10 @@ internal sealed class IncomingGrpcCall : Call
             _context.ResponseTrailers.Add(_sessionToken.Entry);
     }
 
-    private string FindClientName() => _portPolicy.AuthenticationCheck?.Identify(this) is { Name: { Length: > 0 } name }
-        ? name
-        : ReplyMemory.Connection.RemoteHost;
+    private string FindClientName()
+    {
+        if (_portPolicy.AuthenticationCheck?.Identify(this) is { Name: { Length: > 0 } name })
+            return name;
+        return ReplyMemory.Connection.RemoteHost;
+    }
 }

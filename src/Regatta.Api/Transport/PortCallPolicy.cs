@@ -41,11 +41,13 @@ internal sealed record PortCallPolicy(CallGuard ExceptionTranslator, Func<Server
     /// Refreshes the OpenID Connect issuer's signing keys if the call's token was signed with an unknown key. This is rare, so the task
     /// almost always completes immediately. Never throws.
     /// </summary>
-    public Task RefreshSigningKeysAsync(ServerCallContext context) =>
-        OidcIssuers is not null
-            && IncomingGrpcCall.BearerTokenOf(HttpCallContext.GetHttpContextOf(context).Request.Headers, this) is { } token
-            ? OidcIssuers.RefreshKeysIfNeededAsync(token)
-            : Task.CompletedTask;
+    public Task RefreshSigningKeysAsync(ServerCallContext context)
+    {
+        if (OidcIssuers is not null
+            && IncomingGrpcCall.BearerTokenOf(HttpCallContext.GetHttpContextOf(context).Request.Headers, this) is { } token)
+            return OidcIssuers.RefreshKeysIfNeededAsync(token);
+        return Task.CompletedTask;
+    }
 
     public RpcMethodMiddleware CreateMiddleware(IMethod method) => new(this, ExceptionTranslator.Metrics.ForMethod(method));
 }

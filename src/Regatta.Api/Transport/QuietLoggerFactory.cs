@@ -20,11 +20,14 @@ internal sealed class QuietLoggerFactory(ILoggerFactory loggers) : ILoggerFactor
         "Grpc.AspNetCore.Server",
     ];
 
-    public ILogger CreateLogger(string categoryName) =>
-        SuppressedCategories.Any(prefix => categoryName.StartsWith(prefix, StringComparison.Ordinal))
-            ? NullLogger.Instance
-            : categoryName.StartsWith("Regatta.", StringComparison.Ordinal) ? loggers.CreateLogger(categoryName)
-            : new MinLevelLogger(loggers.CreateLogger(categoryName));
+    public ILogger CreateLogger(string categoryName)
+    {
+        if (SuppressedCategories.Any(prefix => categoryName.StartsWith(prefix, StringComparison.Ordinal)))
+            return NullLogger.Instance;
+        if (categoryName.StartsWith("Regatta.", StringComparison.Ordinal))
+            return loggers.CreateLogger(categoryName);
+        return new MinLevelLogger(loggers.CreateLogger(categoryName));
+    }
 
     public void AddProvider(ILoggerProvider provider) => throw new NotSupportedException("Add providers to the node's own logger factory.");
 

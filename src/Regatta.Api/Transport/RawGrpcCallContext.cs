@@ -12,7 +12,13 @@ internal sealed class RawGrpcCallContext(HttpContext http, string method, DateTi
     }
 
     // Formats the client's address for the audit log, in the same way as the gRPC library.
-    protected override string PeerCore => Http.Connection.RemoteIpAddress is { AddressFamily: AddressFamily.InterNetworkV6 } address
-        ? $"ipv6:[{address}]:{Http.Connection.RemotePort}"
-        : $"ipv4:{Http.Connection.RemoteIpAddress}:{Http.Connection.RemotePort}";
+    protected override string PeerCore
+    {
+        get
+        {
+            if (Http.Connection.RemoteIpAddress is { AddressFamily: AddressFamily.InterNetworkV6 } address)
+                return $"ipv6:[{address}]:{Http.Connection.RemotePort}";
+            return $"ipv4:{Http.Connection.RemoteIpAddress}:{Http.Connection.RemotePort}";
+        }
+    }
 }

@@ -19,9 +19,9 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
         where TResponse : class
     {
         Task prepareTask = port.RefreshSigningKeysAsync(context);
-        return prepareTask.IsCompleted && !CallTracing.IsEnabled
-            ? ServeAsync(handler, request, context)
-            : TraceAsync(prepareTask, handler, request, context);
+        if (prepareTask.IsCompleted && !CallTracing.IsEnabled)
+            return ServeAsync(handler, request, context);
+        return TraceAsync(prepareTask, handler, request, context);
     }
 
     public async Task RunAsync(Func<Task> handler, ServerCallContext context)

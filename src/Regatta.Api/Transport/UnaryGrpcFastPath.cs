@@ -94,9 +94,9 @@ internal sealed class UnaryGrpcFastPath(PortCallPolicy port, ClientConnections c
         if (timeout is null)
             return DateTime.MaxValue;
         long nanoseconds = timeout switch { [.., 'S'] => 1_000_000_000, [.., 'm'] => 1_000_000, [.., 'u'] => 1000, [.., 'n'] => 1, _ => 0 };
-        return nanoseconds > 0 && int.TryParse(timeout.AsSpan()[..^1], NumberStyles.None, provider: null, out int count) && count > 0
-            ? connections.Time.GetUtcNow().UtcDateTime.AddTicks(count * nanoseconds / TimeSpan.NanosecondsPerTick)
-            : null;
+        if (nanoseconds > 0 && int.TryParse(timeout.AsSpan()[..^1], NumberStyles.None, provider: null, out int count) && count > 0)
+            return connections.Time.GetUtcNow().UtcDateTime.AddTicks(count * nanoseconds / TimeSpan.NanosecondsPerTick);
+        return null;
     }
 
     private T? TryParseRequest<T>(PipeReader body, Marshaller<T> marshaller)

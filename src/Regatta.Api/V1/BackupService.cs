@@ -81,8 +81,12 @@ internal sealed class BackupService(
         }
     }
 
-    private static async Task<T> ReadNextAsync<T>(IAsyncStreamReader<T> requests, TimeProvider time, CancellationToken token) =>
-        await requests.MoveNextOrTimeoutAsync(time, token) ? requests.Current : throw StreamEndedEarlyError.ToException();
+    private static async Task<T> ReadNextAsync<T>(IAsyncStreamReader<T> requests, TimeProvider time, CancellationToken token)
+    {
+        if (!await requests.MoveNextOrTimeoutAsync(time, token))
+            throw StreamEndedEarlyError.ToException();
+        return requests.Current;
+    }
 
     /// <summary>
     /// Reads a backup's files from the client during a restore, by requesting one byte range at a time over the call's stream.
@@ -107,9 +111,9 @@ internal sealed class BackupService(
                     new RestoreResponse { Part = new FilePart { File = (uint)file, Offset = (ulong)offset, Count = (uint)count } }, token);
                 RestoreRequest message = await ReadNextAsync(requests, time, token);
                 _isStreamBroken = false;
-                return message.RequestCase == RestoreRequest.RequestOneofCase.Data
-                    ? message.Data.Memory
-                    : throw MissingDataMessageError.ToException();
+                if (message.RequestCase != RestoreRequest.RequestOneofCase.Data)
+                    throw MissingDataMessageError.ToException();
+                return message.Data.Memory;
             }
             finally
             {

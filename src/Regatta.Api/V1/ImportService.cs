@@ -32,8 +32,12 @@ internal sealed class ImportService(TableImports imports, ImportSnapshotLoader l
     public override Task<ImportStatus> Finish(ImportFinishRequest request, ServerCallContext context) =>
         imports.FinishAsync(IncomingGrpcCall.Of(context), request);
 
-    private async Task<T> ReadNextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token) =>
-        await requests.MoveNextOrTimeoutAsync(time, token) ? requests.Current : throw IncompleteStreamError.ToException();
+    private async Task<T> ReadNextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token)
+    {
+        if (!await requests.MoveNextOrTimeoutAsync(time, token))
+            throw IncompleteStreamError.ToException();
+        return requests.Current;
+    }
 
     /// <summary>Runs the handler of a streaming import call, and sends its final status to the client.</summary>
     /// <param name="serve">The handler. It receives the first request, and a function that asks the client for the next one.</param>

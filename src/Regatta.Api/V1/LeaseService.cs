@@ -10,8 +10,12 @@ namespace Regatta.Api.V1;
 
 internal sealed class LeaseService(LeaseOperations leases, LockAndElectionQueue queue) : Leases.LeasesBase
 {
-    public static long ValidateTtl(long seconds) =>
-        seconds > 0 ? seconds : throw ServerError.Invalid("ttl_seconds must be positive").ToException();
+    public static long ValidateTtl(long seconds)
+    {
+        if (seconds > 0)
+            return seconds;
+        throw ServerError.Invalid("ttl_seconds must be positive").ToException();
+    }
 
     public override async Task<LeaseInfo> Grant(GrantLeaseRequest request, ServerCallContext context)
     {
@@ -58,13 +62,19 @@ internal sealed class LeaseService(LeaseOperations leases, LockAndElectionQueue 
         };
     }
 
-    private static LeaseInfo ToLeaseInfo(long id, LeaseTtlResult lease) => lease.GrantedTtl > 0
-        ? new LeaseInfo
+    private static LeaseInfo ToLeaseInfo(long id, LeaseTtlResult lease)
+    {
+        if (lease.GrantedTtl > 0)
         {
-            Id = id,
-            TtlSeconds = lease.GrantedTtl,
-            LeftSeconds = lease.RemainingTtl,
-            Keys = { lease.Keys.Select(WireBytes.Wrap) },
+            return new LeaseInfo
+            {
+                Id = id,
+                TtlSeconds = lease.GrantedTtl,
+                LeftSeconds = lease.RemainingTtl,
+                Keys = { lease.Keys.Select(WireBytes.Wrap) },
+            };
         }
-        : throw ServerError.LeaseNotFound.ToException();
+
+        throw ServerError.LeaseNotFound.ToException();
+    }
 }

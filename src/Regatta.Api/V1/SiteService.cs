@@ -113,10 +113,10 @@ internal sealed class SiteService(
     private IncomingGrpcCall CheckExpectedSite(ServerCallContext context)
     {
         IncomingGrpcCall call = IncomingGrpcCall.Of(context);
-        return call.ExpectedSite is not { } expected || expected == CommandProtoMapper.Id(leadership.SiteId).ToBase64()
-            ? call
-            : throw ServerError.FailedPrecondition("the call is meant for another site; use an address that leads to only one site")
-                .ToException();
+        if (call.ExpectedSite is not { } expected || expected == CommandProtoMapper.Id(leadership.SiteId).ToBase64())
+            return call;
+        throw ServerError.FailedPrecondition("the call is meant for another site; use an address that leads to only one site")
+            .ToException();
     }
 
     private static SurplusWrite ToMessage(string table, WatchEvent write)

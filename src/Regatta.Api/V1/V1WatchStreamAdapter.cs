@@ -15,9 +15,11 @@ namespace Regatta.Api.V1;
 internal sealed class V1WatchStreamAdapter(IAsyncStreamReader<WatchRequest> requests, IServerStreamWriter<WatchResponse> replies)
     : IWatchConnection
 {
-    public async ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken) => !await requests.MoveNext(cancellationToken)
-        ? null
-        : requests.Current switch
+    public async ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken)
+    {
+        if (!await requests.MoveNext(cancellationToken))
+            return null;
+        return requests.Current switch
         {
             { Create: { } create } when Validate(create) is { } problem =>
                 new WatchCommand.Invalid(create.WatchId, ServerError.Invalid(problem)),
@@ -27,6 +29,7 @@ internal sealed class V1WatchStreamAdapter(IAsyncStreamReader<WatchRequest> requ
             _ => throw ServerError.Invalid(
                 "each message on a watch stream must set one of these fields: 'create', 'cancel' or 'progress'").ToException(),
         };
+    }
 
     public Task SendAsync(WatchMessage message, CancellationToken cancellationToken) =>
         replies.WriteAsync(ToResponse(message), cancellationToken);

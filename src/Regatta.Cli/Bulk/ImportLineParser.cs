@@ -95,9 +95,9 @@ internal sealed class ImportLineParser(ByteString keyPrefix)
     private string? ReadKey(ref Utf8JsonReader reader)
     {
         reader.Read();
-        return reader.TokenType == JsonTokenType.String
-            ? CopyText(ref reader, "key", ref _keyBufferRange)
-            : $"key is not a string; {SyntaxHint}";
+        if (reader.TokenType == JsonTokenType.String)
+            return CopyText(ref reader, "key", ref _keyBufferRange);
+        return $"key is not a string; {SyntaxHint}";
     }
 
     /// <summary>A string stands for its content. Any other JSON is stored exactly as the line has it, so no number is rounded.</summary>

@@ -52,9 +52,9 @@ internal sealed class ImportReport
     {
         string resumeHint = string.Create(
             CultureInfo.InvariantCulture, $"continue with --from-line {_lineErrors[0].Line} (writing a record twice is harmless)");
-        return _lineErrors[0].ExitCode == ExitCode.Failed
-            ? $"fix the cause and {resumeHint}, or skip bad records with --continue"
-            : resumeHint;
+        if (_lineErrors[0].ExitCode == ExitCode.Failed)
+            return $"fix the cause and {resumeHint}, or skip bad records with --continue";
+        return resumeHint;
     }
 
     // Groups consecutive lines with the same error. When a connection breaks, all lines in flight fail for the same reason.

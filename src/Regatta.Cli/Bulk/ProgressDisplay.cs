@@ -45,9 +45,12 @@ internal static class ProgressDisplay
             command, total, () => getProgress().Done,
             () => string.Create(CultureInfo.InvariantCulture, $"{getProgress().Records:N0} records"), work);
 
-    private static ProgressColumn[] CreateColumns(bool hasTotal) => hasTotal
-        ? [new TaskDescriptionColumn(), new ProgressBarColumn(), new PercentageColumn(), new RemainingTimeColumn()]
-        : [new SpinnerColumn(Spinner.Known.Line), new TaskDescriptionColumn(), new ElapsedTimeColumn()];
+    private static ProgressColumn[] CreateColumns(bool hasTotal)
+    {
+        if (hasTotal)
+            return [new TaskDescriptionColumn(), new ProgressBarColumn(), new PercentageColumn(), new RemainingTimeColumn()];
+        return [new SpinnerColumn(Spinner.Known.Line), new TaskDescriptionColumn(), new ElapsedTimeColumn()];
+    }
 
     private static async Task PrintProgressLinesAsync(
         CommandContext command, long? total, Func<long> getCompleted, Func<string> describe, CancellationToken finished)

@@ -58,7 +58,9 @@ internal sealed class SortedImportRecords : IDisposable
                 buffer.Add(new ImportRecord(reader.Current.Key, reader.Current.Value, reader.LinesRead));
             }
         }
-        return reader.Errors is [var error, ..] ? throw MalformedLineError(error.Line, error.Message) : buffer.FlushAndGetRuns();
+        if (reader.Errors is [var error, ..])
+            throw MalformedLineError(error.Line, error.Message);
+        return buffer.FlushAndGetRuns();
 
         CommandException MalformedLineError(long line, string message) =>
             new(ExitCode.Failed, $"{source}, line {line}: {message}", "nothing was changed; fix the line and run the command again");
@@ -120,9 +122,11 @@ internal sealed class SortedImportRecords : IDisposable
     /// <summary>Orders by key. Among equal keys, the last line comes first.</summary>
     private sealed class CursorComparer : IComparer<SortedRunCursor>
     {
-        public int Compare(SortedRunCursor? x, SortedRunCursor? y) =>
-            x!.Current.Key.Span.SequenceCompareTo(y!.Current.Key.Span) is not 0 and var order
-                ? order
-                : y.Current.InputLine.CompareTo(x.Current.InputLine);
+        public int Compare(SortedRunCursor? x, SortedRunCursor? y)
+        {
+            if (x!.Current.Key.Span.SequenceCompareTo(y!.Current.Key.Span) is not 0 and var order)
+                return order;
+            return y.Current.InputLine.CompareTo(x.Current.InputLine);
+        }
     }
 }

@@ -76,11 +76,14 @@ internal static class BackupCommands
                 ]));
             foreach (StoredBackup emptyBackup in backups.Readable.Where(static backup => backup.Manifest.Tables is []))
                 run.Warn($"backup {emptyBackup.Id} has no rows above, because the site had no tables when it was made");
-            return backups.Unreadable.Count == 0
-                ? ExitCode.Ok
-                : throw new CommandException(
+            if (backups.Unreadable.Count != 0)
+            {
+                throw new CommandException(
                     ExitCode.Failed, string.Join("; ", backups.Unreadable.Select(static backup => backup.Problem)),
                     "these backups cannot be restored with this build and key; delete them only if they are damaged");
+            }
+
+            return ExitCode.Ok;
         });
     }
 

@@ -18,9 +18,12 @@ internal sealed class BackupLocationOptions
         "Name of the backup, as shown by `regatta backup list`. Defaults to the complete backup with the newest data.", defaultValue: "");
 
     /// <summary>Formats the time up to which a backup contains all writes. Null if that time is unknown.</summary>
-    public static string? FormatDataTime(StoredBackup backup) => backup.Manifest.AsOf == DateTimeOffset.UnixEpoch
-        ? null
-        : ResultPrinter.FormatTime(backup.Manifest.AsOf);
+    public static string? FormatDataTime(StoredBackup backup)
+    {
+        if (backup.Manifest.AsOf == DateTimeOffset.UnixEpoch)
+            return null;
+        return ResultPrinter.FormatTime(backup.Manifest.AsOf);
+    }
 
     public void AddTo(Command command)
     {
@@ -33,14 +36,20 @@ internal sealed class BackupLocationOptions
         if (BackupStorageFactory.ValidateLocation(run.Get(_locationArgument)) is { } problem)
             throw CommandException.UsageError("the backup location " + problem, "");
         // Reject an empty file name, so that an unset variable in a script cannot silently turn encryption off.
-        return run.Get(_encryptionKeyFileOption) is ""
-            ? throw CommandException.UsageError(
+        if (run.Get(_encryptionKeyFileOption) is "")
+        {
+            throw CommandException.UsageError(
                 $"{_encryptionKeyFileOption.Name} was given an empty file name; name the key file, "
-                + "or omit the option for unencrypted backups")
-            : BackupStorageFactory.Open(run.Get(_locationArgument), run.Get(_encryptionKeyFileOption) ?? "", run.Context.Clock);
+                + "or omit the option for unencrypted backups");
+        }
+
+        return BackupStorageFactory.Open(run.Get(_locationArgument), run.Get(_encryptionKeyFileOption) ?? "", run.Context.Clock);
     }
 
-    public static string? DescribeMissingTables(StoredBackup backup) => backup.Manifest.MissingTables is [_, ..] missing
-        ? $"backup {backup.Id} is incomplete: it lacks the damaged table {string.Join(", ", missing)}"
-        : null;
+    public static string? DescribeMissingTables(StoredBackup backup)
+    {
+        if (backup.Manifest.MissingTables is not [_, ..] missing)
+            return null;
+        return $"backup {backup.Id} is incomplete: it lacks the damaged table {string.Join(", ", missing)}";
+    }
 }

@@ -29,9 +29,9 @@ internal static class CertificateKeyRevocation
         try
         {
             using X509Certificate2 certificate = X509Certificate2.CreateFromPem(FileArgumentReader.ReadText(file));
-            return certificate.Extensions.OfType<X509BasicConstraintsExtension>().Any(static extension => extension.CertificateAuthority)
-                ? throw CommandException.UsageError($"{file} is the certificate of a CA", "to stop trusting a CA, remove it from tls.ca")
-                : CertificateNames.HashOf(certificate.PublicKey);
+            if (certificate.Extensions.OfType<X509BasicConstraintsExtension>().Any(static extension => extension.CertificateAuthority))
+                throw CommandException.UsageError($"{file} is the certificate of a CA", "to stop trusting a CA, remove it from tls.ca");
+            return CertificateNames.HashOf(certificate.PublicKey);
         }
         catch (CryptographicException)
         {

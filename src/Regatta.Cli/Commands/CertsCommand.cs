@@ -77,10 +77,12 @@ internal static class CertsCommand
 
     // Adds localhost to a node certificate's hosts, so that commands on the node's machine can connect over loopback. Skips this for a node
     // with a loopback address, because nodes that share a machine could then impersonate each other.
-    public static string[] WithLoopbackHosts(string[] names) =>
-        IPAddress.TryParse(names[0], out IPAddress? address) && IPAddress.IsLoopback(address)
-            ? names
-            : [.. names, "localhost", "127.0.0.1"];
+    public static string[] WithLoopbackHosts(string[] names)
+    {
+        if (IPAddress.TryParse(names[0], out IPAddress? address) && IPAddress.IsLoopback(address))
+            return names;
+        return [.. names, "localhost", "127.0.0.1"];
+    }
 
     private static void ValidateSubjectNames(List<(string Name, string[] Hosts)> subjects, string root)
     {

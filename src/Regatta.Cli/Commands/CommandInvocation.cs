@@ -62,9 +62,12 @@ internal sealed class CommandInvocation(ParseResult parsed, CommonCliOptions com
     /// <summary>
     /// Clears the screen before a repeating command prints its table again. If the output is not a terminal, prints an empty line instead.
     /// </summary>
-    public Task ClearScreenAsync() => GetFormat(OutputFormat.Table) == OutputFormat.Table
-        ? context.PrintLineAsync(context.OutputIsTerminal ? "\e[H\e[2J" : "")
-        : Task.CompletedTask;
+    public Task ClearScreenAsync()
+    {
+        if (GetFormat(OutputFormat.Table) == OutputFormat.Table)
+            return context.PrintLineAsync(context.OutputIsTerminal ? "\e[H\e[2J" : "");
+        return Task.CompletedTask;
+    }
 
     public void Warn(string message, string hint = "") => CliErrorPrinter.Write(context.StandardError, message, hint);
 

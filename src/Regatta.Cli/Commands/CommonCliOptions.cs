@@ -198,9 +198,9 @@ internal sealed class CommonCliOptions(CommandContext context)
         if (hasCredential || !file.Exists || parsed.GetResult(Endpoints) is null || parsed.CommandResult.Command.Name == LoginCommand.Name)
             return null;
         ClientOptions connection = GetClientOptions(parsed);
-        return file.Read().Find(saved => saved.IsValidFor(connection)) is { } signIn
-            ? signIn with { Nodes = SavedSignIn.GetNodeIdentifiers(connection) }
-            : null;
+        if (file.Read().Find(saved => saved.IsValidFor(connection)) is not { } signIn)
+            return null;
+        return signIn with { Nodes = SavedSignIn.GetNodeIdentifiers(connection) };
     }
 
     public OutputFormat GetFormat(ParseResult parsed, OutputFormat fallback) =>
@@ -267,9 +267,9 @@ internal sealed class CommonCliOptions(CommandContext context)
         CommandContext context, SymbolResult result, string variable, Func<SavedContext, string?> setting, string fallback)
     {
         string? saved = setting(LoadSavedContext(context, result));
-        return saved is not null && result.GetResult("--context") is OptionResult { Implicit: false }
-            ? saved
-            : GetEnvironmentVariable(context, variable, saved ?? fallback);
+        if (saved is not null && result.GetResult("--context") is OptionResult { Implicit: false })
+            return saved;
+        return GetEnvironmentVariable(context, variable, saved ?? fallback);
     }
 
     private static string GetEnvironmentVariable(CommandContext context, string name, string fallback) =>

@@ -52,9 +52,9 @@ internal sealed class ConfirmationPrompt
                 "read the plan above, then add --yes");
         await run.Context.StandardError.WriteAsync($"Type {expectedInput} to confirm: ");
         using StreamReader reader = new(run.Context.Input, leaveOpen: true);
-        return (await reader.ReadLineAsync(token))?.Trim() == expectedInput
-            ? true
-            : throw new CommandException(ExitCode.Failed, $"not confirmed, because you did not type {expectedInput}; nothing was changed");
+        if ((await reader.ReadLineAsync(token))?.Trim() != expectedInput)
+            throw new CommandException(ExitCode.Failed, $"not confirmed, because you did not type {expectedInput}; nothing was changed");
+        return true;
     }
 
     /// <summary>Gets the plan from a dry run at the server, asks for confirmation, and then makes the change.</summary>

@@ -16,9 +16,12 @@ internal sealed class KeyDiffReport(CommandInvocation run, KeyFolder folder, IRe
     public static string FormatChangeCounts(Func<ChangeKind, long> count) =>
         $"{count(ChangeKind.Create)} to create, {count(ChangeKind.Update)} to update, {count(ChangeKind.Delete)} to delete";
 
-    public Task PrintAsync() => run.HasOutputFormat
-        ? run.PrintRowsAsync(OutputColumns, Rows)
-        : run.Context.PrintAsync(output => Encoding.UTF8.GetBytes(FormatDiff(run.Context.OutputIsTerminal), output));
+    public Task PrintAsync()
+    {
+        if (run.HasOutputFormat)
+            return run.PrintRowsAsync(OutputColumns, Rows);
+        return run.Context.PrintAsync(output => Encoding.UTF8.GetBytes(FormatDiff(run.Context.OutputIsTerminal), output));
+    }
 
     /// <returns>True if the caller should make the changes, or false for a dry run.</returns>
     public async Task<bool> ConfirmAsync(ConfirmationPrompt confirmation, IEnumerable<string> plan, bool prompt, CancellationToken token)

@@ -68,17 +68,22 @@ internal static class LimitCommands
     }
 
     private static Task<SiteChange> SetPlacementAsync(
-        CommandInvocation run, string sites, string tables, bool isDryRun, CancellationToken token) =>
-        tables == UnlimitedKeyword
-            ? run.Client.Access.UnsetPlacementAsync(new() { Sites = sites, DryRun = isDryRun }, token)
-            : run.Client.Access.SetPlacementAsync(
-                new() { Placement = new() { Sites = sites, Tables = { CommaList.Split(tables) } }, DryRun = isDryRun }, token);
+        CommandInvocation run, string sites, string tables, bool isDryRun, CancellationToken token)
+    {
+        if (tables == UnlimitedKeyword)
+            return run.Client.Access.UnsetPlacementAsync(new() { Sites = sites, DryRun = isDryRun }, token);
+        return run.Client.Access.SetPlacementAsync(
+            new() { Placement = new() { Sites = sites, Tables = { CommaList.Split(tables) } }, DryRun = isDryRun }, token);
+    }
 
     // Rejects 0: the API treats it as "no limit", whereas an operator who types 0 wants to stop all writes.
-    private static long ParseSize(string text) => ByteSize.TryParse(text, out long size, out _) && size > 0
-        ? size
-        : throw CommandException.UsageError($"\"{text}\" is not a valid size",
+    private static long ParseSize(string text)
+    {
+        if (ByteSize.TryParse(text, out long size, out _) && size > 0)
+            return size;
+        throw CommandException.UsageError($"\"{text}\" is not a valid size",
             $"use a whole number above 0 with a unit, such as 500MiB; for no limit, use \"{UnlimitedKeyword}\"");
+    }
 
     private static WriteRate ParseRate(string identity, string text)
     {

@@ -39,13 +39,17 @@ internal static class LockCommand
             if (run.Get(program) is { Length: > 0 } arguments)
             {
                 int code = await RunAsync(arguments, heldLock, stop.Token);
-                return heldLock.Lost.IsCancellationRequested ? throw LockLostError(run.Get(name)) : code;
+                if (heldLock.Lost.IsCancellationRequested)
+                    throw LockLostError(run.Get(name));
+                return code;
             }
 
             await run.PrintFieldsAsync(("key", ByteEscaping.Escape(heldLock.Key.Span)), ("create_revision", heldLock.CreateRevision));
             await Task.Delay(Timeout.InfiniteTimeSpan, run.Context.Clock, stop.Token)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            return heldLock.Lost.IsCancellationRequested ? throw LockLostError(run.Get(name)) : ExitCode.Ok;
+            if (heldLock.Lost.IsCancellationRequested)
+                throw LockLostError(run.Get(name));
+            return ExitCode.Ok;
         });
     }
 

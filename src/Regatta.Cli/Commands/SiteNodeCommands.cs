@@ -160,7 +160,9 @@ internal static class SiteNodeCommands
         // So use a long timeout, and check the reply before polling.
         using RegattaClient client = LongRunningCall.CreateClient(run, LongRunningCall.TableFetchTimeout);
         ChangeNodeResponse reply = await client.Site.ChangeNodeAsync(node, "", token);
-        return HasLeft(reply.Nodes) ? reply.Nodes : await WaitForNodesAsync(run, HasLeft, token);
+        if (HasLeft(reply.Nodes))
+            return reply.Nodes;
+        return await WaitForNodesAsync(run, HasLeft, token);
 
         bool HasLeft(IEnumerable<SiteNode> nodes) => nodes.All(peer => peer.NodeId != node);
     }
@@ -176,9 +178,12 @@ internal static class SiteNodeCommands
             return nodes;
         });
 
-        string Describe() => nodes.FirstOrDefault(static node => node.State != SiteNode.Types.State.Member) is { } pendingNode
-            ? $"node {pendingNode.NodeId} votes in {pendingNode.Votes} of {pendingNode.Tables} tables"
-            : "waiting for the nodes";
+        string Describe()
+        {
+            if (nodes.FirstOrDefault(static node => node.State != SiteNode.Types.State.Member) is { } pendingNode)
+                return $"node {pendingNode.NodeId} votes in {pendingNode.Votes} of {pendingNode.Tables} tables";
+            return "waiting for the nodes";
+        }
     }
 
     private static Task PrintAsync(CommandInvocation run, IEnumerable<SiteNode> nodes) =>

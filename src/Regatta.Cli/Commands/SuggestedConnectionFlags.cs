@@ -36,10 +36,15 @@ internal sealed class SuggestedConnectionFlags(ParseResult parsed, CommonCliOpti
     public string ForSite(string endpoint) => ForEndpoint(endpoint, isLocalSite: false, SharesAddressWith(endpoint));
 
     /// <summary>Returns the command-line options that connect to the leader site, or null if there are none to suggest.</summary>
-    public string? ForLeaderSite(SitesResponse response) => response.Sites[0].Leads ? CurrentFlagsText
-        : response.Sites.FirstOrDefault(static site => site.Leads) is { Endpoint.Length: > 0 } leader
-            && ForSite(leader.Endpoint) is not ContextPlaceholder and var options ? options
-        : null;
+    public string? ForLeaderSite(SitesResponse response)
+    {
+        if (response.Sites[0].Leads)
+            return CurrentFlagsText;
+        if (response.Sites.FirstOrDefault(static site => site.Leads) is { Endpoint.Length: > 0 } leader
+            && ForSite(leader.Endpoint) is not ContextPlaceholder and var options)
+            return options;
+        return null;
+    }
 
     /// <summary>
     /// Returns the --context options to suggest when no node answers: one for each known context that shares no endpoint with the current
@@ -58,11 +63,18 @@ internal sealed class SuggestedConnectionFlags(ParseResult parsed, CommonCliOpti
     /// Another site can report any address, so the current credential never goes there. A saved context is safe if it is used alone,
     /// because the user chose both its addresses and its credential.
     /// </summary>
-    private string ForEndpoint(string endpoint, bool isLocalSite, Func<IEnumerable<string>, bool> matches) => isLocalSite || !HasCredential
-        ? (FindContexts(matches).FirstOrDefault() ?? $" --endpoints {ShellArgument(endpoint)}{FormatIfSet(common.ContextName)}")
-            + CredentialFlagsText
-        : HasCredentialEnvVar ? ContextPlaceholder
-        : FindContexts(matches, SharesAddressWith(endpoint)).FirstOrDefault(ContextPlaceholder);
+    private string ForEndpoint(string endpoint, bool isLocalSite, Func<IEnumerable<string>, bool> matches)
+    {
+        if (isLocalSite || !HasCredential)
+        {
+            return (FindContexts(matches).FirstOrDefault() ?? $" --endpoints {ShellArgument(endpoint)}{FormatIfSet(common.ContextName)}")
+                + CredentialFlagsText;
+        }
+
+        if (HasCredentialEnvVar)
+            return ContextPlaceholder;
+        return FindContexts(matches, SharesAddressWith(endpoint)).FirstOrDefault(ContextPlaceholder);
+    }
 
     /// <summary>Contexts with the current credential come first, so that a suggestion keeps the user's identity if it can.</summary>
     /// <param name="filters">Each selects contexts by their addresses. Earlier ones are preferred.</param>

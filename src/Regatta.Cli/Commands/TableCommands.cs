@@ -54,9 +54,12 @@ internal static class TableCommands
             await run.Client.Tables.DeleteAsync(table, token);
             await run.PrintFieldsAsync(("deleted", table));
 
-            async Task<string?> FindIdAsync() => confirmation.WillPrompt(run) || confirmation.IsDryRun(run)
-                ? (await run.Client.Tables.ListAsync(token)).Tables.FirstOrDefault(info => info.Name == table)?.Id
-                : null;
+            async Task<string?> FindIdAsync()
+            {
+                if (confirmation.WillPrompt(run) || confirmation.IsDryRun(run))
+                    return (await run.Client.Tables.ListAsync(token)).Tables.FirstOrDefault(info => info.Name == table)?.Id;
+                return null;
+            }
         });
     }
 

@@ -92,11 +92,14 @@ internal sealed class TableAndKeyCompleter(RootCommand root, ParserConfiguration
     /// </summary>
     private static bool IsSafeToSuggest(string name) => !name.StartsWith('-') && !name.Any(static c => char.IsControl(c) || c == '\uFFFD');
 
-    private static (SymbolResult Symbol, string Prefix)? FindSymbolAtCursor(SymbolResult result) => result is CommandResult command
-        ? command.Children.Select(FindSymbolAtCursor).FirstOrDefault(static match => match is not null)
-        : result.Tokens.FirstOrDefault(static token => token.Value.Contains(CursorMarker, StringComparison.Ordinal)) is { } word
-            ? (result, word.Value.Split(CursorMarker)[0])
-            : null;
+    private static (SymbolResult Symbol, string Prefix)? FindSymbolAtCursor(SymbolResult result)
+    {
+        if (result is CommandResult command)
+            return command.Children.Select(FindSymbolAtCursor).FirstOrDefault(static match => match is not null);
+        if (result.Tokens.FirstOrDefault(static token => token.Value.Contains(CursorMarker, StringComparison.Ordinal)) is not { } word)
+            return null;
+        return (result, word.Value.Split(CursorMarker)[0]);
+    }
 
     private static bool IsKeyArgument(SymbolResult symbol) => symbol
         is ArgumentResult { Argument.Name: "KEY" or "FOLDER" or "RANGE_END" }

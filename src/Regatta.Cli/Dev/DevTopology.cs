@@ -27,9 +27,12 @@ internal sealed record DevTopology(int FirstSiteNodeCount, IReadOnlyList<string>
         if (nodes is not (1 or 3 or 5))
             throw CommandException.UsageError($"--nodes must be 1, 3 or 5, not {nodes}");
         if (int.TryParse(sites, out int count))
-            return count is >= 1 and <= MaxSites
-                ? new DevTopology(nodes, [.. Enumerable.Range(0, count).Select(static site => $"site-{site}")])
-                : throw CommandException.UsageError($"--sites must be from 1 to {MaxSites}, not {count}");
+        {
+            if (count is >= 1 and <= MaxSites)
+                return new DevTopology(nodes, [.. Enumerable.Range(0, count).Select(static site => $"site-{site}")]);
+            throw CommandException.UsageError($"--sites must be from 1 to {MaxSites}, not {count}");
+        }
+
         string[] names = CommaList.Split(sites);
         if (names.Length is 0 or > MaxSites)
             throw CommandException.UsageError($"--sites must list 1 to {MaxSites} names, not {names.Length}");

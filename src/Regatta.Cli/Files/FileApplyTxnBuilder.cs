@@ -52,7 +52,10 @@ internal sealed class FileApplyTxnBuilder(KeyFolderSnapshot baseState, IReadOnly
         return state.Pairs.Count == 0 ? [sameCount] : [noneNewer, sameCount];
     }
 
-    private static RequestOp ToRequestOp(ByteString key, ByteString? value) => value is null
-        ? new RequestOp { RequestDeleteRange = new() { Key = key } }
-        : new RequestOp { RequestPut = new() { Key = key, Value = value } };
+    private static RequestOp ToRequestOp(ByteString key, ByteString? value)
+    {
+        if (value is null)
+            return new RequestOp { RequestDeleteRange = new() { Key = key } };
+        return new RequestOp { RequestPut = new() { Key = key, Value = value } };
+    }
 }

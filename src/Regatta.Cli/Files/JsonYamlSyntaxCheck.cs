@@ -21,7 +21,12 @@ internal static partial class JsonYamlSyntaxCheck
         if (ConfigParser.IsYaml(path) && FindForbiddenYamlCharacter(path, content) is { } character)
             throw SyntaxError(character, FixHint);
         if (FindError(path, content) is { } problem)
-            return IsTemplate(path, content) ? false : throw SyntaxError(problem, FixHint);
+        {
+            if (!IsTemplate(path, content))
+                throw SyntaxError(problem, FixHint);
+            return false;
+        }
+
         bool isStrictJson = ConfigParser.IsJson(path) && !StrictJson.IsLenientName(path) && !lenientJson;
         if (isStrictJson && StrictJson.FindViolation(content.Span) is { } violation)
         {
@@ -58,9 +63,9 @@ internal static partial class JsonYamlSyntaxCheck
         if (!Utf8.IsValid(content.Span))
             return $"{path}: invalid YAML: invalid UTF-8";
         string text = DecodeText(content);
-        return NonPrintableRegex().Match(text) is { Success: true, Index: var index }
-            ? $"{path}, line {text.AsSpan(0, index).Count('\n') + 1}: invalid YAML: control character U+{(int)text[index]:X4}"
-            : null;
+        if (NonPrintableRegex().Match(text) is not { Success: true, Index: var index })
+            return null;
+        return $"{path}, line {text.AsSpan(0, index).Count('\n') + 1}: invalid YAML: control character U+{(int)text[index]:X4}";
     }
 
     /// <summary>Whether a YAML file looks like an unrendered Helm, Jinja or ERB template.</summary>

@@ -9,7 +9,17 @@ internal sealed record KeyDiff(ByteString Key, ByteString? OldValue, ByteString?
     public static Comparer<ByteString> KeyComparer { get; } =
         Comparer<ByteString>.Create(static (left, right) => left.Span.SequenceCompareTo(right.Span));
 
-    public ChangeKind Kind => OldValue is null ? ChangeKind.Create : NewValue is null ? ChangeKind.Delete : ChangeKind.Update;
+    public ChangeKind Kind
+    {
+        get
+        {
+            if (OldValue is null)
+                return ChangeKind.Create;
+            if (NewValue is null)
+                return ChangeKind.Delete;
+            return ChangeKind.Update;
+        }
+    }
 
     /// <summary>The changes that turn one state into the other, in key order.</summary>
     public static KeyDiff[] Diff(Dictionary<ByteString, ByteString> from, Dictionary<ByteString, ByteString> to, bool prune) =>

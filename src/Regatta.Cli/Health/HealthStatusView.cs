@@ -23,7 +23,17 @@ internal sealed record SiteStatusView(SiteReport Report, bool IsLocal)
     /// <summary>Whether the site has ever sent a report. If it has not, the state of its backups and certificates is unknown.</summary>
     public bool HasReported => Report.Endpoint.Length > 0;
 
-    public string? Role => Report.Leads ? "leader" : Report.HasAgeMs ? "follower" : null;
+    public string? Role
+    {
+        get
+        {
+            if (Report.Leads)
+                return "leader";
+            if (!Report.HasAgeMs)
+                return null;
+            return "follower";
+        }
+    }
 
     public string HealthLabel => WorstFinding switch
     {
@@ -40,15 +50,26 @@ internal sealed record SiteStatusView(SiteReport Report, bool IsLocal)
     /// <summary>
     /// The site's replication lag in bytes. Null if unknown: a site can measure it only while it hears from the leader site.
     /// </summary>
-    public ulong? LagBytes =>
-        HasFreshReport && !Report.Leads && Report.Stalest.All(static table => table.Following is { BehindBytes: > 0, Reason: "" })
-            ? Report.BehindBytes
-            : null;
+    public ulong? LagBytes
+    {
+        get
+        {
+            if (HasFreshReport && !Report.Leads && Report.Stalest.All(static table => table.Following is { BehindBytes: > 0, Reason: "" }))
+                return Report.BehindBytes;
+            return null;
+        }
+    }
 
-    public DateTimeOffset? CertificateExpiry => Report.HasCertificateExpiryMs
-        ? DateTimeOffset.FromUnixTimeMilliseconds(
-            Math.Clamp(Report.CertificateExpiryMs, 0, DateTimeOffset.MaxValue.ToUnixTimeMilliseconds()))
-        : null;
+    public DateTimeOffset? CertificateExpiry
+    {
+        get
+        {
+            if (!Report.HasCertificateExpiryMs)
+                return null;
+            return DateTimeOffset.FromUnixTimeMilliseconds(
+                Math.Clamp(Report.CertificateExpiryMs, 0, DateTimeOffset.MaxValue.ToUnixTimeMilliseconds()));
+        }
+    }
 }
 
 internal sealed class HealthStatusView

@@ -20,9 +20,15 @@ internal sealed class ReleaseSummary(ReleaseStatus status, DateTimeOffset now)
         status.Log.LastOrDefault(entry => entry.Kind == ReleaseEvent.Types.Kind.Aborted && entry.Release == _latestRelease.Id);
 
     /// <summary>The current ring's remaining bake time in milliseconds, or null if the bake timer is not running.</summary>
-    public ulong? RemainingBakeMs => status is { Phase: ReleasePhase.Baking, Judgement.Verdict: ReleaseVerdict.Pass }
-        ? status.BakeMs - (ulong)Math.Clamp(now.ToUnixTimeMilliseconds() - status.Judgement.SinceMs, 0, (long)status.BakeMs)
-        : null;
+    public ulong? RemainingBakeMs
+    {
+        get
+        {
+            if (status is not { Phase: ReleasePhase.Baking, Judgement.Verdict: ReleaseVerdict.Pass })
+                return null;
+            return status.BakeMs - (ulong)Math.Clamp(now.ToUnixTimeMilliseconds() - status.Judgement.SinceMs, 0, (long)status.BakeMs);
+        }
+    }
 
     /// <summary>The release in progress, or else the most recent one.</summary>
     public static Release GetLatestRelease(ReleaseStatus status) =>

@@ -38,7 +38,9 @@ internal sealed class StatusCommand(CommandInvocation run, HealthAdvisor advisor
             TimeSpan timeout = run.Get(wait) is { } limit ? DurationArgument.Parse(limit, "--wait") : TimeSpan.Zero;
             if (run.Get(bundle) is { } path)
                 await DiagnosticsZipWriter.WriteAsync(run, path, token);
-            return run.Get(watch) ? await status.RefreshRepeatedlyAsync(token) : await status.CheckHealthAsync(timeout, token);
+            if (run.Get(watch))
+                return await status.RefreshRepeatedlyAsync(token);
+            return await status.CheckHealthAsync(timeout, token);
         });
     }
 

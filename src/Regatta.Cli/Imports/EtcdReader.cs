@@ -183,9 +183,9 @@ internal sealed class EtcdReader(EtcdConnection etcd)
             {
                 if (request is not null)
                     await stream.RequestStream.WriteAsync(request, token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-                return await stream.ResponseStream.MoveNext(token)
-                    ? ValidateResponse(stream.ResponseStream.Current)
-                    : throw new RpcException(new Status(StatusCode.Unavailable, "the watch has ended"));
+                if (!await stream.ResponseStream.MoveNext(token))
+                    throw new RpcException(new Status(StatusCode.Unavailable, "the watch has ended"));
+                return ValidateResponse(stream.ResponseStream.Current);
             }
             catch (RpcException e)
             {

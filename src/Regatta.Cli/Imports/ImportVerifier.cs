@@ -48,9 +48,9 @@ internal sealed class ImportVerifier(EtcdReader etcd, RegattaClient client, stri
                 return (revision, keyCount);
         }
 
-        return await tableKeys.MoveNextAsync()
-            ? throw MismatchError($"at revision {revision}, only the table has {FormatKey(tableKeys.Current.Key)}")
-            : (revision, keyCount);
+        if (await tableKeys.MoveNextAsync())
+            throw MismatchError($"at revision {revision}, only the table has {FormatKey(tableKeys.Current.Key)}");
+        return (revision, keyCount);
     }
 
     /// <summary>
@@ -76,7 +76,9 @@ internal sealed class ImportVerifier(EtcdReader etcd, RegattaClient client, stri
             }
         }
 
-        return count == 0 ? null : string.Join(", ", examples) + (count > MaxDisplayKeys ? $", and {count - MaxDisplayKeys} more" : "");
+        if (count == 0)
+            return null;
+        return string.Join(", ", examples) + (count > MaxDisplayKeys ? $", and {count - MaxDisplayKeys} more" : "");
     }
 
     private static bool IsDelete(Event change) => change.Type == Event.Types.EventType.Delete;

@@ -26,8 +26,10 @@ internal static class BytesArgument
         return ByteString.CopyFrom(text, Encoding.UTF8);
     }
 
-    private static ByteString ParseEscaped(string text, string argumentName) =>
-        ByteEscaping.TryParse(text, out byte[] bytes, out string? error)
-            ? ByteString.CopyFrom(bytes)
-            : throw CommandException.UsageError($"{argumentName}: {error}");
+    private static ByteString ParseEscaped(string text, string argumentName)
+    {
+        if (!ByteEscaping.TryParse(text, out byte[] bytes, out string? error))
+            throw CommandException.UsageError($"{argumentName}: {error}");
+        return ByteString.CopyFrom(bytes);
+    }
 }

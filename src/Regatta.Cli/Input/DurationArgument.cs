@@ -21,11 +21,17 @@ internal static class DurationArgument
 
     public static TimeSpan Parse(string text, string option, TimeSpan max) => Parse(text, option, Min, max);
 
-    public static TimeSpan Parse(string text, string option, TimeSpan min, TimeSpan max) => TryParse(text, min, max, out TimeSpan value)
-        ? value
-        : throw CommandException.UsageError(
-            $"{option}: \"{text}\" is not a duration from {DurationText.Format(min)} to {DurationText.Format(max)}",
-            "use the units ms, s, m, h and d, as in 5s, 1m30s or 1d");
+    public static TimeSpan Parse(string text, string option, TimeSpan min, TimeSpan max)
+    {
+        if (!TryParse(text, min, max, out TimeSpan value))
+        {
+            throw CommandException.UsageError(
+                $"{option}: \"{text}\" is not a duration from {DurationText.Format(min)} to {DurationText.Format(max)}",
+                "use the units ms, s, m, h and d, as in 5s, 1m30s or 1d");
+        }
+
+        return value;
+    }
 
     /// <summary>Parses a duration from 1 ms to <see cref="MaxAge"/>.</summary>
     public static bool TryParse(string text, out TimeSpan value) => TryParse(text, Min, MaxAge, out value);

@@ -7,11 +7,12 @@ namespace Regatta.Cli.Input;
 internal static class LeaseArguments
 {
     /// <exception cref="CommandException">The text is not an id.</exception>
-    public static long ParseId(string text) =>
-        long.TryParse(text, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out long id) && id != 0
-            ? id
-            : throw CommandException.UsageError(
-                $"\"{text}\" is not a valid lease ID", "enter it exactly as `regatta lease grant` printed it");
+    public static long ParseId(string text)
+    {
+        if (long.TryParse(text, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out long id) && id != 0)
+            return id;
+        throw CommandException.UsageError($"\"{text}\" is not a valid lease ID", "enter it exactly as `regatta lease grant` printed it");
+    }
 
     public static string FormatId(long id) => id.ToString("x", CultureInfo.InvariantCulture);
 

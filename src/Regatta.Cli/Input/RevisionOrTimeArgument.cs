@@ -16,10 +16,13 @@ internal static class RevisionOrTimeArgument
             return new PastState { TimeMs = (clock.GetUtcNow() - ago).ToUnixTimeMilliseconds() };
         // Treat a time without a fraction as the end of that second. `kv history` prints only whole seconds, and a user who copies a
         // change's time from there expects that change to be included.
-        return DateTimeOffset.TryParse(text, CultureInfo.InvariantCulture, DateTimeStyles.AssumeLocal, out DateTimeOffset time)
-            ? new PastState { TimeMs = time.ToUnixTimeMilliseconds() + (text.Contains('.', StringComparison.Ordinal) ? 0 : 999) }
-            : throw CommandException.UsageError(
+        if (!DateTimeOffset.TryParse(text, CultureInfo.InvariantCulture, DateTimeStyles.AssumeLocal, out DateTimeOffset time))
+        {
+            throw CommandException.UsageError(
                 $"--to must be a revision, a time or a duration, not '{text}'",
                 "give a revision (1234), a time (2026-12-24T18:00:00Z), or a duration (90m means 90 minutes ago)");
+        }
+
+        return new PastState { TimeMs = time.ToUnixTimeMilliseconds() + (text.Contains('.', StringComparison.Ordinal) ? 0 : 999) };
     }
 }

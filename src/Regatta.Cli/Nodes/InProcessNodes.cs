@@ -44,8 +44,14 @@ internal sealed class InProcessNodes : IAsyncDisposable
         CancellationToken stop) =>
         new([.. await StartAllAsync(options, options.Count, settings, loggers, clock, stop)], settings, loggers, clock);
 
-    public static string GetDisplayName(NodeOptions options, int nodeCount) =>
-        nodeCount == 1 ? "the node" : options.NodeName is { Length: > 0 } name ? $"node {name}" : $"node {options.RaftNodeId}";
+    public static string GetDisplayName(NodeOptions options, int nodeCount)
+    {
+        if (nodeCount == 1)
+            return "the node";
+        if (options.NodeName is { Length: > 0 } name)
+            return $"node {name}";
+        return $"node {options.RaftNodeId}";
+    }
 
     /// <returns>The reason why each node stopped, in the same order as <c>All</c>.</returns>
     public async Task<NodeExit[]> StopAsync()

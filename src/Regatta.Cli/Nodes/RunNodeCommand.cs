@@ -41,9 +41,9 @@ internal static class RunNodeCommand
                 await context.PrintLineAsync(ConfigPrinter.Print(settings).TrimEnd('\n'));
             if (ReportErrors(name, settings, context))
                 return ExitCode.Usage;
-            return parsed.GetValue(print)
-                ? ExitCode.Ok
-                : await NodeRunner.RunAsync([settings.Options], context, supervisor: null, ReadSettings, token);
+            if (parsed.GetValue(print))
+                return ExitCode.Ok;
+            return await NodeRunner.RunAsync([settings.Options], context, supervisor: null, ReadSettings, token);
 
             EffectiveSettings ReadSettings() => EffectiveSettings.Resolve(
                 defaults, ReadConfigFile(parsed.GetValue(config), context), EnvironmentSettings.Read(context.Environment),

@@ -14,10 +14,14 @@ internal static partial class ConfigParser
     /// The file extension is unknown, or the text is not valid in the format that the extension implies. The message gives the position of
     /// a syntax error.
     /// </exception>
-    public static ConfigElement Read(string path, string text) =>
-        IsJson(path) ? FromJson(path, ParseJson(path, text, allowDuplicateKeys: false))
-        : IsYaml(path) ? ReadYaml(path, text)
-        : throw new FormatException($"cannot tell the format of {path}: the file name must end in .yaml, .yml or .json");
+    public static ConfigElement Read(string path, string text)
+    {
+        if (IsJson(path))
+            return FromJson(path, ParseJson(path, text, allowDuplicateKeys: false));
+        if (!IsYaml(path))
+            throw new FormatException($"cannot tell the format of {path}: the file name must end in .yaml, .yml or .json");
+        return ReadYaml(path, text);
+    }
 
     public static bool IsJson(string path) => Path.GetExtension(path).ToUpperInvariant() is ".JSON" or ".JSONC";
 
@@ -129,10 +133,12 @@ internal static partial class ConfigParser
         return result with { Line = start.Line };
     }
 
-    private static string KeyOf(string path, YamlNode key) =>
-        key is YamlScalarNode { Value: { } name }
-            ? name
-            : throw new FormatException($"{path}, line {key.Start.Line}: a key must be plain text, not a list or a map");
+    private static string KeyOf(string path, YamlNode key)
+    {
+        if (key is not YamlScalarNode { Value: { } name })
+            throw new FormatException($"{path}, line {key.Start.Line}: a key must be plain text, not a list or a map");
+        return name;
+    }
 
     /// <summary>Matches a double-quoted YAML value that does not cross a document separator (---).</summary>
     [GeneratedRegex(@"\G""(?:(?!\n---)[^""\\]|\\.)*""", RegexOptions.Singleline)]

@@ -87,9 +87,12 @@ internal sealed class NodeConfigFileReader
         _ => null,
     };
 
-    private static IEnumerable<string?> FlattenOidcIssuer(string issuer, ConfigElement node) => node is ConfigMap { Entries.Count: > 0 } map
-        ? map.Entries.Select(entry => entry.Value is ConfigScalar { Text: { } value } ? $"{issuer}.{entry.Key}={value}" : null)
-        : [null];
+    private static IEnumerable<string?> FlattenOidcIssuer(string issuer, ConfigElement node)
+    {
+        if (node is ConfigMap { Entries.Count: > 0 } map)
+            return map.Entries.Select(entry => entry.Value is ConfigScalar { Text: { } value } ? $"{issuer}.{entry.Key}={value}" : null);
+        return [null];
+    }
 
     private static string? JoinWithCommas(IEnumerable<string?> items)
     {

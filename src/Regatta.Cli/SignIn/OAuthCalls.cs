@@ -27,9 +27,9 @@ internal static class OAuthCalls
 
         if (reply.Json is { ValueKind: not JsonValueKind.Object })
             throw new IssuerException($"the identity provider at {url} did not answer with a JSON object");
-        return response.IsSuccessStatusCode || ((int)response.StatusCode < 500 && reply.GetOAuthError() is not null)
-            ? reply
-            : throw OidcIssuerClient.UnexpectedStatusError(url, response.StatusCode);
+        if (response.IsSuccessStatusCode || ((int)response.StatusCode < 500 && reply.GetOAuthError() is not null))
+            return reply;
+        throw OidcIssuerClient.UnexpectedStatusError(url, response.StatusCode);
     }
 
     /// <summary>The reply's error code, or null. The library's own property misses it with Google's HTTP statuses, 428 and 403.</summary>

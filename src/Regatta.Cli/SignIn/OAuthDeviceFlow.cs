@@ -64,7 +64,9 @@ internal sealed class OAuthDeviceFlow(OidcIssuerClient client, CommandContext co
         string verifier = Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(32));
         string challenge = Base64Url.EncodeToString(SHA256.HashData(Encoding.ASCII.GetBytes(verifier)));
         code = await RequestCodeAsync(new() { { "code_challenge", challenge }, { "code_challenge_method", "S256" } });
-        return code.GetOAuthError() is null ? (code, new Parameters { { "code_verifier", verifier } }) : throw signIn.CreateError(code);
+        if (code.GetOAuthError() is not null)
+            throw signIn.CreateError(code);
+        return (code, new Parameters { { "code_verifier", verifier } });
 
         Task<DeviceAuthorizationResponse> RequestCodeAsync(Parameters parameters) => signIn.SendAsync(
             client.RequestDeviceAuthorizationAsync,

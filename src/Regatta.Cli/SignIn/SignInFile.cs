@@ -25,7 +25,9 @@ internal sealed class SignInFile(CommandContext context)
             List<SavedSignIn>? signIns = Exists
                 ? JsonSerializer.Deserialize(File.ReadAllBytes(_path), SignInJson.Default.ListSavedSignIn)
                 : [];
-            return signIns is null || signIns.Exists(static signIn => signIn is null) ? throw new JsonException() : signIns;
+            if (signIns is null || signIns.Exists(static signIn => signIn is null))
+                throw new JsonException();
+            return signIns;
         }
         catch (JsonException e)
         {

@@ -85,8 +85,10 @@ internal static class TxnCompareParser
         }
     }
 
-    private static long ParseNumber(TxnLexerToken token) =>
-        long.TryParse(token.Text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out long number)
-            ? number
-            : throw new FormatException($"{token} is not a whole number, so it cannot be a version or revision");
+    private static long ParseNumber(TxnLexerToken token)
+    {
+        if (!long.TryParse(token.Text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out long number))
+            throw new FormatException($"{token} is not a whole number, so it cannot be a version or revision");
+        return number;
+    }
 }

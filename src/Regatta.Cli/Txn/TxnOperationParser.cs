@@ -27,12 +27,15 @@ internal static class TxnOperationParser
         };
     }
 
-    private static RequestOp ParsePut(List<TxnLexerToken> operands, Dictionary<string, string> options) => operands.Count != 2
-        ? throw new FormatException("wrong number of arguments: put takes KEY VALUE; quote anything that contains spaces")
-        : new RequestOp
+    private static RequestOp ParsePut(List<TxnLexerToken> operands, Dictionary<string, string> options)
+    {
+        if (operands.Count != 2)
+            throw new FormatException("wrong number of arguments: put takes KEY VALUE; quote anything that contains spaces");
+        return new RequestOp
         {
             RequestPut = new() { Key = ToBytes(operands[0]), Value = ToBytes(operands[1]), PrevKv = options.ContainsKey("--prev-kv") },
         };
+    }
 
     private static RequestOp ParseGet(List<TxnLexerToken> operands, Dictionary<string, string> options)
     {
@@ -103,15 +106,20 @@ internal static class TxnOperationParser
         return (operands, options);
     }
 
-    private static string ReadLimit(List<TxnLexerToken> tokens, int index) =>
-        index < tokens.Count && long.TryParse(tokens[index].Text, NumberStyles.None, CultureInfo.InvariantCulture, out _)
-            ? tokens[index].Text
-            : throw new FormatException("--limit needs a whole number");
+    private static string ReadLimit(List<TxnLexerToken> tokens, int index)
+    {
+        if (index < tokens.Count && long.TryParse(tokens[index].Text, NumberStyles.None, CultureInfo.InvariantCulture, out _))
+            return tokens[index].Text;
+        throw new FormatException("--limit needs a whole number");
+    }
 
     private static ByteString ToBytes(TxnLexerToken token) => ByteString.CopyFrom(token.Bytes);
 
     // Reject an empty range end, because the server would treat the request as one for a single key.
-    private static ByteString RequireNonEmpty(ByteString end) => end.IsEmpty
-        ? throw new FormatException("RANGE_END is empty; give the end of the key range, or omit that argument for a single key")
-        : end;
+    private static ByteString RequireNonEmpty(ByteString end)
+    {
+        if (end.IsEmpty)
+            throw new FormatException("RANGE_END is empty; give the end of the key range, or omit that argument for a single key");
+        return end;
+    }
 }

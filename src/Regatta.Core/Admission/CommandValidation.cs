@@ -114,11 +114,17 @@ public static class CommandValidation
             ? new RequestViolation(ViolationKind.RangeEndTooLong, "key length exceeded max allowed value")
             : null);
 
-    private static RequestViolation? CheckKeyLength(ReadOnlyMemory<byte> key, Limits limits) => key.Length > limits.MaxKeyBytes
-        ? new RequestViolation(ViolationKind.KeyTooLong, "key length exceeded max allowed value")
-        : null;
+    private static RequestViolation? CheckKeyLength(ReadOnlyMemory<byte> key, Limits limits)
+    {
+        if (key.Length > limits.MaxKeyBytes)
+            return new RequestViolation(ViolationKind.KeyTooLong, "key length exceeded max allowed value");
+        return null;
+    }
 
-    private static RequestViolation? CheckValueLength(ReadOnlyMemory<byte> value, Limits limits) => value.Length > limits.MaxValueBytes
-        ? new RequestViolation(ViolationKind.ValueTooLong, "value length exceeded max allowed value")
-        : null;
+    private static RequestViolation? CheckValueLength(ReadOnlyMemory<byte> value, Limits limits)
+    {
+        if (value.Length > limits.MaxValueBytes)
+            return new RequestViolation(ViolationKind.ValueTooLong, "value length exceeded max allowed value");
+        return null;
+    }
 }

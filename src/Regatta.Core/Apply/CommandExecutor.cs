@@ -151,8 +151,14 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
         return result;
     }
 
-    private CommandResult? ToResult(TxnRefusal? refusal, bool wantResult) =>
-        !wantResult ? null : refusal is { } reason ? new TxnRefusedResult(Revision, reason) : new AcceptedResult(Revision);
+    private CommandResult? ToResult(TxnRefusal? refusal, bool wantResult)
+    {
+        if (!wantResult)
+            return null;
+        if (refusal is { } reason)
+            return new TxnRefusedResult(Revision, reason);
+        return new AcceptedResult(Revision);
+    }
 
     private TxnRefusal? Compact(CompactCommand command)
     {
@@ -246,9 +252,9 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
     private DeleteRangeResult? DeleteRange(DeleteRangeCommand delete, bool wantResult)
     {
         DeletedRecords deleted = Delete(delete.Range, wantResult && delete.WantPrevious);
-        return wantResult
-            ? new DeleteRangeResult(Revision, deleted.GetReportedCount(delete.WantPrevious, delete.WantCount), deleted.Previous)
-            : null;
+        if (!wantResult)
+            return null;
+        return new DeleteRangeResult(Revision, deleted.GetReportedCount(delete.WantPrevious, delete.WantCount), deleted.Previous);
     }
 
     /// <summary>
@@ -302,9 +308,9 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
                 return budget is null ? null : new TxnOpResult.Put(previous);
             case TxnOp.DeleteRange delete:
                 DeletedRecords deleted = Delete(delete.Keys, budget is not null && delete.WantPrevious);
-                return budget is null
-                    ? null
-                    : new TxnOpResult.DeleteRange(deleted.GetReportedCount(delete.WantPrevious, delete.WantCount), deleted.Previous);
+                if (budget is null)
+                    return null;
+                return new TxnOpResult.DeleteRange(deleted.GetReportedCount(delete.WantPrevious, delete.WantCount), deleted.Previous);
             case TxnOp.Range range:
                 return budget is null ? null : Range(range, budget, ref work);
             case TxnOp.Select select:
@@ -353,9 +359,12 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
         return Put(put.Key, put.IgnoreValue ? Find(put.Key)?.Value ?? default : put.Value, wantPrevious, lease);
     }
 
-    private DeletedRecords Delete(KeyRange range, bool wantPrevious) => range.IsSingle
-        ? DeleteKey(range.Start, wantPrevious)
-        : DeleteRange(range, wantPrevious);
+    private DeletedRecords Delete(KeyRange range, bool wantPrevious)
+    {
+        if (range.IsSingle)
+            return DeleteKey(range.Start, wantPrevious);
+        return DeleteRange(range, wantPrevious);
+    }
 
     private DeletedRecords DeleteKey(ReadOnlyMemory<byte> key, bool wantPrevious)
     {
@@ -439,9 +448,12 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
     private long SizeOf(ReadOnlySpan<byte> key) =>
         view.TryGet(key, out _, out ReadOnlyMemory<byte> value) ? TableSizeCounter.SizeOfRecord(key, value.Span) : 0;
 
-    private KeyRecord? Find(ReadOnlyMemory<byte> key) => view.TryGet(key.Span, out RecordHeader header, out ReadOnlyMemory<byte> value)
-        ? new KeyRecord(key.ToArray(), header, value)
-        : null;
+    private KeyRecord? Find(ReadOnlyMemory<byte> key)
+    {
+        if (!view.TryGet(key.Span, out RecordHeader header, out ReadOnlyMemory<byte> value))
+            return null;
+        return new KeyRecord(key.ToArray(), header, value);
+    }
 
     /// <param name="Previous">Empty unless requested.</param>
     private readonly record struct DeletedRecords(long Count, ImmutableArray<KeyRecord> Previous)

@@ -107,9 +107,12 @@ internal sealed class WriteOverlayView : ITableView
         StoredView.TryGet(key, out header, out value);
 
     /// <summary>Do not write to this view until the cursor is disposed.</summary>
-    public ITableCursor Scan(KeyRange range) => _pending.Count == 0 && _deletedRanges.IsEmpty
-        ? StoredView.Scan(range)
-        : new OverlayCursor(StoredView, _pending, _deletedRanges, range);
+    public ITableCursor Scan(KeyRange range)
+    {
+        if (_pending.Count == 0 && _deletedRanges.IsEmpty)
+            return StoredView.Scan(range);
+        return new OverlayCursor(StoredView, _pending, _deletedRanges, range);
+    }
 
     public void Dispose()
     {

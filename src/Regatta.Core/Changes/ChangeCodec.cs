@@ -63,10 +63,10 @@ public static class ChangeCodec
     public static long? ReadPreviousRevision(ReadOnlySpan<byte> record)
     {
         const int MaxVarintBytes = 10;
-        return record.Length > HeaderBytes
-            && record[HeaderBytes..EndOfChanges(record)] is [HistoryBreakTag or StagedReleaseTag, .. var fields]
-            ? new ByteReader(fields[..Math.Min(fields.Length, MaxVarintBytes)].ToArray(), "Changelog record").ReadNonNegative()
-            : null;
+        if (record.Length > HeaderBytes
+            && record[HeaderBytes..EndOfChanges(record)] is [HistoryBreakTag or StagedReleaseTag, .. var fields])
+            return new ByteReader(fields[..Math.Min(fields.Length, MaxVarintBytes)].ToArray(), "Changelog record").ReadNonNegative();
+        return null;
     }
 
     /// <summary>Part 0, which holds the revision's changes, always matches.</summary>
@@ -124,14 +124,18 @@ public static class ChangeCodec
             return record.Length;
         long end = record.Length - sizeof(uint);
         end -= end < HeaderBytes ? 0 : BinaryPrimitives.ReadUInt32LittleEndian(record[^sizeof(uint)..]);
-        return end >= HeaderBytes ? (int)end : throw new InvalidDataException("Changelog record is damaged: its origin is too long.");
+        if (end >= HeaderBytes)
+            return (int)end;
+        throw new InvalidDataException("Changelog record is damaged: its origin is too long.");
     }
 
     private static ByteReader OpenReader(ReadOnlyMemory<byte> source, string description)
     {
         var reader = new ByteReader(source, description);
         byte format = reader.ReadByte();
-        return format is Format or OriginFormat ? reader : throw reader.CorruptionError($"format {format} is unknown");
+        if (format is Format or OriginFormat)
+            return reader;
+        throw reader.CorruptionError($"format {format} is unknown");
     }
 
     private static Change ReadChange(ref ByteReader reader)

@@ -47,7 +47,9 @@ internal ref struct ByteReader(ReadOnlyMemory<byte> source, string description)
     public long ReadNonNegative()
     {
         ulong value = ReadVarint();
-        return value <= long.MaxValue ? (long)value : throw CorruptionError("a number is out of range");
+        if (value <= long.MaxValue)
+            return (long)value;
+        throw CorruptionError("a number is out of range");
     }
 
     public ReadOnlyMemory<byte> ReadBytes()
@@ -75,15 +77,17 @@ internal ref struct ByteReader(ReadOnlyMemory<byte> source, string description)
     public int ReadCount(int minItemBytes)
     {
         ulong count = ReadVarint();
-        return count <= (ulong)(Remaining / minItemBytes)
-            ? (int)count
-            : throw CorruptionError($"{count} items are announced in {Remaining} bytes");
+        if (count <= (ulong)(Remaining / minItemBytes))
+            return (int)count;
+        throw CorruptionError($"{count} items are announced in {Remaining} bytes");
     }
 
     public byte ReadFlags(byte allowedFlags)
     {
         byte flags = ReadByte();
-        return (flags & ~allowedFlags) == 0 ? flags : throw CorruptionError($"unknown flags 0x{flags:x2}");
+        if ((flags & ~allowedFlags) != 0)
+            throw CorruptionError($"unknown flags 0x{flags:x2}");
+        return flags;
     }
 
     public readonly InvalidDataException CorruptionError(string problem) =>

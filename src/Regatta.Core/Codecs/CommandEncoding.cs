@@ -259,11 +259,13 @@ internal static class CommandEncoding
     private static string JoinAuthorAndMessage(CommandOrigin origin) =>
         origin.Message.Length == 0 ? origin.Author : $"{origin.Author}\0{origin.Message}";
 
-    private static CommandKind ValidateKind(byte kind, in ByteReader reader) =>
-        (CommandKind)kind is >= CommandKind.Put and <= CommandKind.Install or CommandKind.Epoch
-            or (>= CommandKind.EtcdTxn and <= CommandKind.RevokeLease) or (>= CommandKind.Break and <= CommandKind.CheckpointLeases)
-        ? (CommandKind)kind
-        : throw reader.CorruptionError($"unknown kind of command {kind}");
+    private static CommandKind ValidateKind(byte kind, in ByteReader reader)
+    {
+        if ((CommandKind)kind is >= CommandKind.Put and <= CommandKind.Install or CommandKind.Epoch
+            or (>= CommandKind.EtcdTxn and <= CommandKind.RevokeLease) or (>= CommandKind.Break and <= CommandKind.CheckpointLeases))
+            return (CommandKind)kind;
+        throw reader.CorruptionError($"unknown kind of command {kind}");
+    }
 
     private static TableCommand ReadBody(ref ByteReader reader, CommandKind kind) => kind switch
     {

@@ -101,7 +101,9 @@ public static class CommandResultEncoding
             CommandKind.EtcdTxn => new TxnRefusedResult(revision, (TxnRefusal)reader.ReadByte()),
             _ => new DummyResult(revision),
         };
-        return reader.Remaining == 0 ? result : throw reader.CorruptionError($"{reader.Remaining} bytes are left after the result");
+        if (reader.Remaining != 0)
+            throw reader.CorruptionError($"{reader.Remaining} bytes are left after the result");
+        return result;
     }
 
     private static CommandKind KindOf(CommandResult result) => result switch

@@ -77,9 +77,9 @@ public ref struct EntryReader
             return null;
         EntryReader reader = new(payload);
         reader.TryRead(out TableCommand? command);
-        return reader.TryRead(out _)
-            ? throw new InvalidDataException("Raft entry: a snapshot installation must be its only command.")
-            : command as InstallCommand;
+        if (reader.TryRead(out _))
+            throw new InvalidDataException("Raft entry: a snapshot installation must be its only command.");
+        return command as InstallCommand;
     }
 
     /// <summary>Reads the next command's type tag. If this returns true, call <c>ReadPut</c> or <c>ReadBody</c> next.</summary>

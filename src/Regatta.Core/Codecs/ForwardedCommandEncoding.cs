@@ -29,6 +29,8 @@ public static class ForwardedCommandEncoding
             throw reader.CorruptionError($"format {format} is unknown");
         TableCommand command = CommandEncoding.ReadBody(
             ref reader, CommandEncoding.ReadKind(ref reader, out CommandOrigin? origin), origin);
-        return reader.Remaining == 0 ? command : throw reader.CorruptionError($"{reader.Remaining} bytes are left after the command");
+        if (reader.Remaining != 0)
+            throw reader.CorruptionError($"{reader.Remaining} bytes are left after the command");
+        return command;
     }
 }

@@ -74,11 +74,14 @@ internal sealed class CachedCountAdjuster(ITableView view, ITableReader table, C
         }
     }
 
-    private int KeyCountDelta(StoredChange part) =>
-        part.Part == 0 ? ChangeCodec.Read(part.Record).Changes.Sum(KeyCountDelta)
-        : ChangeCodec.MatchesFilter(part.Part, part.Record.Span, ChangeParts.WithRemovedKeys)
-            ? -ChangeCodec.ReadRemovedKeys(part.Record).Keys.Count(removed => baseline.Keys.Contains(removed.Key.Span))
-            : 0;
+    private int KeyCountDelta(StoredChange part)
+    {
+        if (part.Part == 0)
+            return ChangeCodec.Read(part.Record).Changes.Sum(KeyCountDelta);
+        if (!ChangeCodec.MatchesFilter(part.Part, part.Record.Span, ChangeParts.WithRemovedKeys))
+            return 0;
+        return -ChangeCodec.ReadRemovedKeys(part.Record).Keys.Count(removed => baseline.Keys.Contains(removed.Key.Span));
+    }
 
     private int KeyCountDelta(Change change) => change switch
     {

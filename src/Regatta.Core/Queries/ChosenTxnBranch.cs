@@ -70,8 +70,14 @@ internal sealed class ChosenTxnBranch
     }
 
     // As in etcd, a read at revision -1 fails as compacted only if the table has been compacted at least once.
-    private static TxnRefusal? ValidateRevision(long readRevision, long revision, long compactRevision) => readRevision == 0 ? null
-        : readRevision > revision ? TxnRefusal.FutureRevision
-        : readRevision < (compactRevision == 0 ? -1 : compactRevision) ? TxnRefusal.Compacted
-        : null;
+    private static TxnRefusal? ValidateRevision(long readRevision, long revision, long compactRevision)
+    {
+        if (readRevision == 0)
+            return null;
+        if (readRevision > revision)
+            return TxnRefusal.FutureRevision;
+        if (readRevision < (compactRevision == 0 ? -1 : compactRevision))
+            return TxnRefusal.Compacted;
+        return null;
+    }
 }

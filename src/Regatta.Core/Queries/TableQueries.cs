@@ -38,10 +38,10 @@ public static class TableQueries
         if (!txn.IsReadOnly)
             throw new ArgumentException("A transaction that writes must go through the Raft log.", nameof(txn));
         ChosenTxnBranch branch = ChosenTxnBranch.Choose(view, txn);
-        return branch.Validate(view, new LeaseIndex(), view.Revision, compactRevision) is { } refusal
-            ? new TxnRefusedResult(view.Revision, refusal)
-            : new TxnResult(
-                view.Revision, branch.Succeeded, [.. branch.Operations.Cast<TxnOp.Select>().Select(read => EtcdRange(view, read))]);
+        if (branch.Validate(view, new LeaseIndex(), view.Revision, compactRevision) is { } refusal)
+            return new TxnRefusedResult(view.Revision, refusal);
+        return new TxnResult(
+            view.Revision, branch.Succeeded, [.. branch.Operations.Cast<TxnOp.Select>().Select(read => EtcdRange(view, read))]);
     }
 
     /// <summary>

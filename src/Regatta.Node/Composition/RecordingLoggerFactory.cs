@@ -41,17 +41,19 @@ internal sealed partial class RecordingLoggerFactory(ILoggerFactory loggers, Tim
 
     private static string Redact(IEnumerable<KeyValuePair<string, object?>> fields)
     {
-        return Field("{OriginalFormat}") is string format
-            ? PlaceholderPattern().Replace(format, match => FormatField(match.Groups[1].Value))
-            : Redacted;
+        if (Field("{OriginalFormat}") is string format)
+            return PlaceholderPattern().Replace(format, match => FormatField(match.Groups[1].Value));
+        return Redacted;
 
         object? Field(string name) => fields.FirstOrDefault(field => field.Key == name).Value;
 
-        string FormatField(string name) =>
-            Field(name) is int or uint or long or ulong or double or bool or Enum or TimeSpan or DateTimeOffset or ListenAddress
-            || UnredactedFields.Contains(name)
-                ? string.Create(CultureInfo.InvariantCulture, $"{Field(name)}")
-                : Redacted;
+        string FormatField(string name)
+        {
+            if (Field(name) is int or uint or long or ulong or double or bool or Enum or TimeSpan or DateTimeOffset or ListenAddress
+                || UnredactedFields.Contains(name))
+                return string.Create(CultureInfo.InvariantCulture, $"{Field(name)}");
+            return Redacted;
+        }
     }
 
     private void Add(LogLevel level, string category, EventId id, object? state, Exception? exception)

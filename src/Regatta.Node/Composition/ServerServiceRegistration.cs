@@ -140,15 +140,18 @@ internal static class ServerServiceRegistration
             return policies.RunAsync;
         });
 
-    private static IServiceCollection AddSignIn(this IServiceCollection services, OidcOptions[] issuers) => issuers.Length == 0
-        ? services
-        : Enumerable.Range(0, issuers.Length)
+    private static IServiceCollection AddSignIn(this IServiceCollection services, OidcOptions[] issuers)
+    {
+        if (issuers.Length == 0)
+            return services;
+        return Enumerable.Range(0, issuers.Length)
             .Aggregate(services, static (collection, index) => collection.AddLoop<OidcIssuerRegistry>(all => all.KeyCaches[index].RunAsync))
             .AddSingleton(static _ => OidcIssuerClient.Create())
             .AddSingleton(provider => new OidcIssuerRegistry(
                 issuers, issuer => provider.Create<IssuerKeyCache>(issuer, provider.Get<NodeDirectory>().OidcKeysPathOf(issuer.Name)),
                 provider.Get<TimeProvider>()))
             .AddLoop<AccessPolicyCache>(static policies => policies.RunIdTokenExpiryChecksAsync);
+    }
 
     private static IServiceCollection AddJoining(this IServiceCollection services, NodeOptions options) => services
         .Add<SiteInviter>().Add<JoinTokenRedemption>()
@@ -249,8 +252,8 @@ internal static class ServerServiceRegistration
             .AddLoop<PeerReportSync>(static reports => reports.RunAsync)
             .AddLoop<ElectionLog>(static elections => elections.RunAsync)
             .AddLoop<RecentMetrics>(static metrics => metrics.RunAsync);
-        return options.Backup.Storage.Length == 0
-            ? services
-            : services.Add<BackupScheduler>().AddLoop<BackupScheduler>(static backups => backups.RunAsync);
+        if (options.Backup.Storage.Length == 0)
+            return services;
+        return services.Add<BackupScheduler>().AddLoop<BackupScheduler>(static backups => backups.RunAsync);
     }
 }

@@ -50,9 +50,9 @@ internal sealed partial class MetricsEndpoint(
         replication.Refresh();
         TouchCounters();
         using MemoryStream text = new();
-        return await TryWriteObservedAsync(text) && await recorded.TryWriteAsync(text)
-            ? EmptyLabelsPattern().Replace(Encoding.UTF8.GetString(text.GetBuffer(), 0, (int)text.Length), "$1")
-            : null;
+        if (await TryWriteObservedAsync(text) && await recorded.TryWriteAsync(text))
+            return EmptyLabelsPattern().Replace(Encoding.UTF8.GetString(text.GetBuffer(), 0, (int)text.Length), "$1");
+        return null;
     }
 
     // Matches the empty braces in the exporter's "name{} 1", so that we can remove them. Simple parsers, such as the one in `etcdctl check

@@ -17,10 +17,13 @@ internal sealed class StalenessGauge(ServedTables served, ReadFreshnessGate fres
     private const int MaxListedTables = 10;
 
     /// <summary>Empty if the leader site runs Go Regatta, which provides no way to measure staleness.</summary>
-    public IEnumerable<Measurement<double>> Measure() => freshness.IsStalenessMeasurable
-        ? served.Snapshot.Tables.Select(
-            table => new Measurement<double>(StalenessSeconds(table), new KeyValuePair<string, object?>("table", table.Name)))
-        : [];
+    public IEnumerable<Measurement<double>> Measure()
+    {
+        if (!freshness.IsStalenessMeasurable)
+            return [];
+        return served.Snapshot.Tables.Select(
+            table => new Measurement<double>(StalenessSeconds(table), new KeyValuePair<string, object?>("table", table.Name)));
+    }
 
     /// <summary>Returns this gauge's values for the most stale tables, in Prometheus text format.</summary>
     public string FormatStalest() =>

@@ -29,8 +29,10 @@ internal static class ConnectToParser
     private static string Format(DnsEndPoint endpoint) => $"{endpoint.Host}:{endpoint.Port}";
 
     // Spells the host as the HTTP client does when it connects: lower case, with IPv6 addresses in brackets.
-    private static DnsEndPoint? ParseEndpoint(string text) =>
-        HostPort.IsValid(text) && Uri.TryCreate("http://" + text, UriKind.Absolute, out Uri? url) && url.Port > 0
-            ? new DnsEndPoint(url.HostNameType == UriHostNameType.IPv6 ? $"[{url.IdnHost}]" : url.IdnHost, url.Port)
-            : null;
+    private static DnsEndPoint? ParseEndpoint(string text)
+    {
+        if (HostPort.IsValid(text) && Uri.TryCreate("http://" + text, UriKind.Absolute, out Uri? url) && url.Port > 0)
+            return new DnsEndPoint(url.HostNameType == UriHostNameType.IPv6 ? $"[{url.IdnHost}]" : url.IdnHost, url.Port);
+        return null;
+    }
 }

@@ -62,9 +62,15 @@ public sealed record NodeOptions : ServerOptions
     internal bool ServesFollowers => ReplicationEnabled && ReplicationAddress is not null;
 
     /// <summary>The id and address of each node in the site, including this one.</summary>
-    public ImmutableArray<SiteMember> Members => RaftInitialMembers.IsEmpty
-        ? [new SiteMember(RaftNodeId, RaftAddress)]
-        : [.. RaftInitialMembers.Select(member => new SiteMember(member.Key, member.Value))];
+    public ImmutableArray<SiteMember> Members
+    {
+        get
+        {
+            if (RaftInitialMembers.IsEmpty)
+                return [new SiteMember(RaftNodeId, RaftAddress)];
+            return [.. RaftInitialMembers.Select(member => new SiteMember(member.Key, member.Value))];
+        }
+    }
 
     /// <summary>If true, a node with an empty data directory joins an existing site and never bootstraps a new one.</summary>
     public bool RaftJoin { get; init; }

@@ -35,10 +35,13 @@ internal sealed class NodeCertificates
         PortTlsSettings? CreatePortSecurity(CertificateFiles files, bool needsClientCertificate) =>
             files.Certificate.Length > 0 ? new PortTlsSettings(GetOrAddStore(files), needsClientCertificate) : null;
 
-        CertificateStore GetOrAddStore(CertificateFiles files) => _stores.TryGetValue(files, out CertificateStore? existing)
-            ? existing
-            : _stores[files] =
+        CertificateStore GetOrAddStore(CertificateFiles files)
+        {
+            if (_stores.TryGetValue(files, out CertificateStore? existing))
+                return existing;
+            return _stores[files] =
                 new CertificateStore(files, time, logger, skipFirstDateCheck: hasPeers) { IsKeyRevoked = revokedKeys.Contains };
+        }
     }
 
     public RevokedKeyStore RevokedKeys { get; }
@@ -66,10 +69,12 @@ internal sealed class NodeCertificates
     /// <summary>
     /// Periodically closes connections whose certificates have expired, were revoked, or have lost their CA. Runs until cancelled.
     /// </summary>
-    public Task CloseUntrustedLoopAsync(CancellationToken cancellationToken) =>
-        _stores.Keys.All(static files => files is { Authorities: "", Certificate: "" })
-            ? Task.CompletedTask
-            : WorkLoop.RunAsync(CloseUntrustedAsync, [], _time, _logger, cancellationToken);
+    public Task CloseUntrustedLoopAsync(CancellationToken cancellationToken)
+    {
+        if (_stores.Keys.All(static files => files is { Authorities: "", Certificate: "" }))
+            return Task.CompletedTask;
+        return WorkLoop.RunAsync(CloseUntrustedAsync, [], _time, _logger, cancellationToken);
+    }
 
     public void Reload()
     {

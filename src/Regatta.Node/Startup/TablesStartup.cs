@@ -128,9 +128,9 @@ internal sealed partial class TablesStartup(
         try
         {
             CatalogueState state = catalogue.Read();
-            return reconciler.ReconciledRevision >= state.Revision && served.Snapshot.Faults.Count == 0
-                ? state.TablesIncludingRestores.Select(static table => table.GroupId).DefaultIfEmpty().Max()
-                : null;
+            if (reconciler.ReconciledRevision >= state.Revision && served.Snapshot.Faults.Count == 0)
+                return state.TablesIncludingRestores.Select(static table => table.GroupId).DefaultIfEmpty().Max();
+            return null;
         }
         catch (TableClosedException)
         {
@@ -144,9 +144,9 @@ internal sealed partial class TablesStartup(
         int peerCount = groups.PeerRpc.Nodes.Length - 1;
         // The number of additional nodes that must become reachable to form a quorum.
         int missing = ((peerCount + 1) / 2) - (peerCount - groups.PeerRpc.UnreachableNodeDescriptions.Length);
-        return missing > 0
-            ? $"waiting for {missing} of {peerCount} other nodes to form a majority"
-            : "waiting for a leader of the catalogue";
+        if (missing > 0)
+            return $"waiting for {missing} of {peerCount} other nodes to form a majority";
+        return "waiting for a leader of the catalogue";
     }
 
     private async Task CreateConfiguredTablesAsync(CancellationToken cancellationToken)
@@ -187,10 +187,10 @@ internal sealed partial class TablesStartup(
     {
         BarrierOutcome outcome = await group.ReadBarrierAsync(cancellationToken);
         cancellationToken.ThrowIfCancellationRequested();
-        return outcome.Succeeded || (outcome.Failure == GroupFailure.NoLeader && group.Fault is null)
-            ? outcome.Succeeded
-            : throw new NodeStartException(
-                $"the node cannot start, because the catalogue (Raft group {group.GroupId}) cannot be read: {outcome.Reason}");
+        if (outcome.Succeeded || (outcome.Failure == GroupFailure.NoLeader && group.Fault is null))
+            return outcome.Succeeded;
+        throw new NodeStartException(
+            $"the node cannot start, because the catalogue (Raft group {group.GroupId}) cannot be read: {outcome.Reason}");
     }
 
     [LoggerMessage(LogLevel.Warning,

@@ -81,7 +81,9 @@ internal sealed class EndpointSelector(ChannelSet nodes, TimeSpan lagTolerance, 
     {
         Task<TimeSpan?> lag = probe(node, cancellationToken);
         await ((Task)lag).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        return lag.IsCompletedSuccessfully ? new LagProbeResult(node, await lag.ConfigureAwait(false)) : null;
+        if (!lag.IsCompletedSuccessfully)
+            return null;
+        return new LagProbeResult(node, await lag.ConfigureAwait(false));
     }
 
     private sealed record LagProbeResult(ChannelRoute Node, TimeSpan? Lag)

@@ -32,8 +32,10 @@ public static class ErrorDetails
         ArgumentNullException.ThrowIfNull(e);
         try
         {
-            return Google.Rpc.Status.Parser.ParseFrom(e.Trailers.GetValueBytes(MetadataName) ?? []).GetDetail<ErrorInfo>()
-                is { Domain: Domain } info ? info : new ErrorInfo();
+            if (Google.Rpc.Status.Parser.ParseFrom(e.Trailers.GetValueBytes(MetadataName) ?? []).GetDetail<ErrorInfo>()
+                is { Domain: Domain } info)
+                return info;
+            return new ErrorInfo();
         }
         catch (InvalidProtocolBufferException)
         {

@@ -52,10 +52,12 @@ internal sealed class UnsentRequestDetector(HttpMessageHandler inner) : Delegati
         protected override Task SerializeToStreamAsync(Stream stream, TransportContext? context) =>
             SerializeToStreamAsync(stream, context, CancellationToken.None);
 
-        protected override Task SerializeToStreamAsync(Stream stream, TransportContext? context, CancellationToken cancellationToken) =>
-            Interlocked.CompareExchange(ref _state, SendState.Started, SendState.NotStarted) == SendState.Aborted
-                ? Task.FromException(new IOException("the call has failed already"))
-                : _content.CopyToAsync(stream, context, cancellationToken);
+        protected override Task SerializeToStreamAsync(Stream stream, TransportContext? context, CancellationToken cancellationToken)
+        {
+            if (Interlocked.CompareExchange(ref _state, SendState.Started, SendState.NotStarted) == SendState.Aborted)
+                return Task.FromException(new IOException("the call has failed already"));
+            return _content.CopyToAsync(stream, context, cancellationToken);
+        }
 
         protected override bool TryComputeLength(out long length)
         {

@@ -348,9 +348,9 @@ public sealed class SessionToken
             return null;
         TableKey key = new(history, BinaryPrimitives.ReadUInt64BigEndian(bytes));
         bytes = bytes[NameHashBytes..];
-        return TryReadVarint(ref bytes, out long number) && TryReadVarint(ref bytes, out long revision)
-            ? new EncodedEntry(key, number, revision)
-            : null;
+        if (TryReadVarint(ref bytes, out long number) && TryReadVarint(ref bytes, out long revision))
+            return new EncodedEntry(key, number, revision);
+        return null;
     }
 
     private static int GetVarintSize(long value)

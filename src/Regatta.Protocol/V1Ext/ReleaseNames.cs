@@ -18,9 +18,9 @@ internal static class ReleaseNames
         if (release.StartTime() is not { } started)
             return release.Id.ToString(CultureInfo.InvariantCulture);
         string time = started.ToString("yyyy-MM-dd HH:mm 'UTC'", CultureInfo.InvariantCulture);
-        return withMessage && release.Subject() is { Length: > 0 } subject
-            ? $"\"{subject}\" ({time}, id {release.Id})"
-            : $"from {time} (id {release.Id})";
+        if (withMessage && release.Subject() is { Length: > 0 } subject)
+            return $"\"{subject}\" ({time}, id {release.Id})";
+        return $"from {time} (id {release.Id})";
     }
 
     public static string NameOf(this ReleaseStatus status, long id) => Find(status.Releases, status.Log, id).Name(withMessage: true);

@@ -225,9 +225,9 @@ public sealed partial class RaftCore
         // Ignore a stale reply, which says nothing about the messages now in flight.
         if (index < follower.MatchIndex)
             return follower;
-        return follower.State == ProgressState.Replicate
-            ? follower with { MatchIndex = index, Next = Math.Max(follower.Next, index + 1) }
-            : follower with { MatchIndex = index, Next = index + 1, State = ProgressState.Replicate };
+        if (follower.State == ProgressState.Replicate)
+            return follower with { MatchIndex = index, Next = Math.Max(follower.Next, index + 1) };
+        return follower with { MatchIndex = index, Next = index + 1, State = ProgressState.Replicate };
     }
 
     /// <summary>
@@ -242,14 +242,17 @@ public sealed partial class RaftCore
             ProgressState.Replicate => refusal.Index > follower.MatchIndex,
             _ => false,
         };
-        return isCurrent
-            ? follower with
+        if (isCurrent)
+        {
+            return follower with
             {
                 MatchIndex = Math.Min(follower.MatchIndex, refusal.CommitIndex),
                 Next = refusal.CommitIndex + 1,
                 State = ProgressState.Probe,
-            }
-            : follower;
+            };
+        }
+
+        return follower;
     }
 
     /// <summary>

@@ -21,7 +21,10 @@ public static class TermBound
     public static long Clamp(long receivedTerm, long localTerm) => Math.Min(receivedTerm, localTerm + MaxIncrease);
 
     /// <exception cref="InvalidDataException">The term is out of range, so the sender is faulty or is not a Regatta node.</exception>
-    public static long Validate(long term) => term is >= 0 and <= MaxTerm
-        ? term
-        : throw new InvalidDataException($"A message between nodes has the term {term}, which no group can reach.");
+    public static long Validate(long term)
+    {
+        if (term is >= 0 and <= MaxTerm)
+            return term;
+        throw new InvalidDataException($"A message between nodes has the term {term}, which no group can reach.");
+    }
 }

@@ -218,7 +218,9 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
         public long ReadIndex()
         {
             long index = ReadInt64();
-            return index >= 0 ? index : throw new InvalidDataException($"A message between nodes has the index {index}.");
+            if (index >= 0)
+                return index;
+            throw new InvalidDataException($"A message between nodes has the index {index}.");
         }
     }
 }

@@ -224,9 +224,9 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         NodeSet informedNodes = NodeSet.Of(core.Id);
         foreach (ref readonly Progress progress in core.Progress)
             informedNodes = progress.HasConfirmedMembership ? informedNodes.With(progress.Node) : informedNodes;
-        return next.Voters == core.Membership.Voters || informedNodes.IsMajorityOf(next.Voters)
-            ? null
-            : "too few of the new voters have received the membership change yet";
+        if (next.Voters == core.Membership.Voters || informedNodes.IsMajorityOf(next.Voters))
+            return null;
+        return "too few of the new voters have received the membership change yet";
     }
 
     private async Task<long> WaitForLeaderAsync(Func<LeadershipView, bool> predicate, CancellationToken cancellationToken)

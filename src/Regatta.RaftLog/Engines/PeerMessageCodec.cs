@@ -27,9 +27,9 @@ internal static class PeerMessageCodec
         if (message.IsEmpty || message.Span[0] > (byte)GroupFailure.Cancelled)
             throw Malformed("it names no known outcome");
         GroupFailure failure = (GroupFailure)message.Span[0];
-        return failure == GroupFailure.None
-            ? (failure, null, message[1..])
-            : (failure, Encoding.UTF8.GetString(message.Span[1..]), default);
+        if (failure == GroupFailure.None)
+            return (failure, null, message[1..]);
+        return (failure, Encoding.UTF8.GetString(message.Span[1..]), default);
     }
 
     public static byte[] EncodeNumbers(params ReadOnlySpan<long> numbers)
@@ -57,16 +57,24 @@ internal static class PeerMessageCodec
     public static IEnumerable<long[]> DecodeRows(ReadOnlyMemory<byte> message, int rowLength)
     {
         long[] values = DecodeNumbers(message);
-        return values.Length % rowLength == 0
-            ? values.Chunk(rowLength)
-            : throw Malformed($"it has {values.Length} numbers, in rows of {rowLength}");
+        if (values.Length % rowLength != 0)
+            throw Malformed($"it has {values.Length} numbers, in rows of {rowLength}");
+        return values.Chunk(rowLength);
     }
 
-    public static ReadOnlySpan<byte> ReadFixedBody(ReadOnlyMemory<byte> message, int count) =>
-        message.Length == 1 + (count * sizeof(long)) ? ReadBody(message.Span) : throw Malformed($"it has {message.Length} bytes");
+    public static ReadOnlySpan<byte> ReadFixedBody(ReadOnlyMemory<byte> message, int count)
+    {
+        if (message.Length != 1 + (count * sizeof(long)))
+            throw Malformed($"it has {message.Length} bytes");
+        return ReadBody(message.Span);
+    }
 
-    public static ReadOnlySpan<byte> ReadBody(ReadOnlySpan<byte> message) =>
-        message[0] == Format ? message[1..] : throw Malformed($"format {message[0]} is unknown");
+    public static ReadOnlySpan<byte> ReadBody(ReadOnlySpan<byte> message)
+    {
+        if (message[0] != Format)
+            throw Malformed($"format {message[0]} is unknown");
+        return message[1..];
+    }
 
     public static long ReadNumberAt(ReadOnlySpan<byte> body, int position) =>
         BinaryPrimitives.ReadInt64LittleEndian(body[(position * sizeof(long))..]);

@@ -144,9 +144,9 @@ internal sealed partial class EntryLog
                     + "a newer snapshot is needed.");
         if (snapshot.Index <= _lastIndex && TermAtCore(snapshot.Index) == snapshot.Term)
             return true;
-        return snapshot.Index > _commitIndex
-            ? false
-            : throw new InvalidOperationException($"Group {group}: a snapshot at {snapshot.Index} disagrees with a committed entry.");
+        if (snapshot.Index > _commitIndex)
+            return false;
+        throw new InvalidOperationException($"Group {group}: a snapshot at {snapshot.Index} disagrees with a committed entry.");
     }
 
     /// <summary>Throws, leaving the log unchanged, if appending the records would create a gap or an invalid sequence of terms.</summary>

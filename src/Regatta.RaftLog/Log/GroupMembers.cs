@@ -26,10 +26,13 @@ internal sealed record GroupMembers(Membership Membership, ReadOnlyMemory<byte> 
     public static bool HasKnownFormat(ReadOnlySpan<byte> bytes) => bytes.Length >= MetadataOffset && bytes[0] == Format;
 
     /// <exception cref="InvalidDataException">The bytes are not a valid encoded membership.</exception>
-    public static GroupMembers Decode(ReadOnlyMemory<byte> bytes) => HasKnownFormat(bytes.Span)
-        ? new GroupMembers(
+    public static GroupMembers Decode(ReadOnlyMemory<byte> bytes)
+    {
+        if (!HasKnownFormat(bytes.Span))
+            throw new InvalidDataException("A list of a group's members has an unknown format.");
+        return new GroupMembers(
             new Membership(new NodeSet(BinaryPrimitives.ReadUInt64LittleEndian(bytes.Span[1..])), new NodeSet(
                 BinaryPrimitives.ReadUInt64LittleEndian(bytes.Span[(1 + sizeof(ulong))..]))),
-            bytes[MetadataOffset..])
-        : throw new InvalidDataException("A list of a group's members has an unknown format.");
+            bytes[MetadataOffset..]);
+    }
 }

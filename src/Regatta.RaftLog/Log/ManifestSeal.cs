@@ -55,9 +55,9 @@ internal static class ManifestSeal
             return null;
         string manifest = Path.Combine(directory, name);
         byte[] bytes = File.Exists(manifest) ? File.ReadAllBytes(manifest) : [];
-        return seal == FormatSeal(name, bytes.AsSpan(0, Math.Min(bytes.Length, int.Parse(length, CultureInfo.InvariantCulture))))
-            ? null
-            : $"the file '{manifest}' is missing, truncated or changed";
+        if (seal == FormatSeal(name, bytes.AsSpan(0, Math.Min(bytes.Length, int.Parse(length, CultureInfo.InvariantCulture)))))
+            return null;
+        return $"the file '{manifest}' is missing, truncated or changed";
     }
 
     private static string CurrentFilePath(string directory) => Path.Combine(directory, "CURRENT");

@@ -226,9 +226,9 @@ internal sealed class RaftLogStore : IDisposable
     public string? GetBackgroundError()
     {
         using DatabaseRef reference = new(this);
-        return _database.BackgroundErrorCount is > 0 and var count
-            ? $"The database of the Raft log in '{Directory}' reports {count} background error(s); see the file LOG there."
-            : null;
+        if (_database.BackgroundErrorCount is > 0 and var count)
+            return $"The database of the Raft log in '{Directory}' reports {count} background error(s); see the file LOG there.";
+        return null;
     }
 
     /// <summary>Reclaims the disk space that deleted entries still occupy.</summary>
@@ -301,10 +301,12 @@ internal sealed class RaftLogStore : IDisposable
             $"The Raft log in '{directory}' is damaged: {cause.Message}{DescribeDamagedFile(directory, cause)}. {RecoveryAdvice}", cause)
         : new IOException($"The Raft log in '{directory}' cannot be opened: {cause.Message}", cause);
 
-    private static string DescribeDamagedFile(string directory, Exception cause) =>
-        !cause.Message.Contains(directory, StringComparison.Ordinal) && DamagedWalFinder.FindDamaged(directory) is { } path
-            ? $" in the file '{path}'"
-            : "";
+    private static string DescribeDamagedFile(string directory, Exception cause)
+    {
+        if (!cause.Message.Contains(directory, StringComparison.Ordinal) && DamagedWalFinder.FindDamaged(directory) is { } path)
+            return $" in the file '{path}'";
+        return "";
+    }
 
     /// <summary>Throws if the database has fewer group commits than <c>SyncCountFile</c>, because then synced writes were lost.</summary>
     /// <param name="newestWal">
@@ -369,8 +371,12 @@ internal sealed class RaftLogStore : IDisposable
         }
     }
 
-    private byte[] VerifyRecord(byte[] record, long group, long index) =>
-        LogRecord.FindDamage(record, group, index) is { } fault ? throw RecordDamage(DamageError(group, $"entry {index}", fault)) : record;
+    private byte[] VerifyRecord(byte[] record, long group, long index)
+    {
+        if (LogRecord.FindDamage(record, group, index) is { } fault)
+            throw RecordDamage(DamageError(group, $"entry {index}", fault));
+        return record;
+    }
 
     private void Scan(string subject, byte[] start, byte[] end, Func<ReadOnlySpan<byte>, ReadOnlySpan<byte>, bool> visit)
     {

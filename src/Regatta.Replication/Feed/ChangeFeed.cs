@@ -95,9 +95,12 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         }
 
         if (read is not ChangelogRead.Records { Items: var records })
-            return read is ChangelogRead.Compacted
-                ? new FeedItem.UseSnapshot { BytesBehind = source.UnreadBytes }
-                : new FeedItem.CaughtUp();
+        {
+            if (read is ChangelogRead.Compacted)
+                return new FeedItem.UseSnapshot { BytesBehind = source.UnreadBytes };
+            return new FeedItem.CaughtUp();
+        }
+
         // A follower that sends no incarnation runs Go Regatta. It cannot apply a record that skips revisions (a history break or a staged
         // release), so it needs a snapshot instead.
         if (position.Incarnation is null && records.Any(static record => ChangeCodec.ReadPreviousRevision(record.Record.Span) is not null))
@@ -151,6 +154,12 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         }
     }
 
-    private ChainHash? ChainHashBefore(FeedPosition position) =>
-        position.Incarnation is null ? null : position.NextRevision == 1 ? ChainHash.Seed(incarnation) : position.Chain;
+    private ChainHash? ChainHashBefore(FeedPosition position)
+    {
+        if (position.Incarnation is null)
+            return null;
+        if (position.NextRevision == 1)
+            return ChainHash.Seed(incarnation);
+        return position.Chain;
+    }
 }

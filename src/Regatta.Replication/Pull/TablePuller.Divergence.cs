@@ -31,12 +31,15 @@ public sealed partial class TablePuller
         long revision = group.Reader.Revision;
         if (revision == 0 || Volatile.Read(ref _divergedRevision) != revision)
         {
-            return _state.State == PullState.Fenced
-                ? "the table cannot be adopted, because the leader site's table has a different incarnation (same name, but created "
+            if (_state.State == PullState.Fenced)
+            {
+                return "the table cannot be adopted, because the leader site's table has a different incarnation (same name, but created "
                     + "separately); "
-                    + "to follow another leader site, start the nodes with empty data directories"
-                : "the table is not fenced: there is nothing to adopt, because no conflict with the leader site has stopped "
-                    + "its replication";
+                    + "to follow another leader site, start the nodes with empty data directories";
+            }
+
+            return "the table is not fenced: there is nothing to adopt, because no conflict with the leader site has stopped "
+                + "its replication";
         }
 
         if (!isDryRun)
@@ -86,7 +89,11 @@ public sealed partial class TablePuller
         // The catalogue needs no history break, because clients never see its revisions.
         bool hasBreak = mayDiffer && revision > 0 && name != LeaderSiteTables.CatalogueTableName
             && await site.RequestHistoryBreakAsync(name, incarnation.History, revision, cancellationToken).ConfigureAwait(false);
-        return group.Reader.IsErased ? group.Reader.CompactRevision : hasSurplus && !hasBreak ? 1 : revision + 1;
+        if (group.Reader.IsErased)
+            return group.Reader.CompactRevision;
+        if (hasSurplus && !hasBreak)
+            return 1;
+        return revision + 1;
     }
 
     /// <summary>
@@ -160,15 +167,18 @@ public sealed partial class TablePuller
             return new PullInterruption(
                 PullState.CatchingUp,
                     "the leader site has deleted the table and created it again; waiting for its catalogue (list of tables)");
-        return remote.Number < incarnation.Number
-            ? new PullInterruption(PullState.Fenced,
+        if (remote.Number < incarnation.Number)
+        {
+            return new PullInterruption(PullState.Fenced,
                 $"{Fenced}its incarnation {remote.Number} is older than {incarnation.Number} at this site: "
-                    + "the leader site was restored from an older backup")
-            : new PullInterruption(
-                PullState.Fenced,
-                $"{Fenced}its changes up to revision {revision} differ from this site's: "
-                    + "the leader site was restored from an older backup and has accepted writes since",
-                IsDiverged: true);
+                    + "the leader site was restored from an older backup");
+        }
+
+        return new PullInterruption(
+            PullState.Fenced,
+            $"{Fenced}its changes up to revision {revision} differ from this site's: "
+                + "the leader site was restored from an older backup and has accepted writes since",
+            IsDiverged: true);
     }
 
     /// <param name="IsDiverged">Both sites have the same table (it was not recreated), but their histories have diverged.</param>

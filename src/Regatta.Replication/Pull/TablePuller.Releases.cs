@@ -40,9 +40,9 @@ public sealed partial class TablePuller
         await foreach (PulledItem item in site.PullAsync(name, position, cancellationToken).ConfigureAwait(false))
         {
             _releaseRevertRevision = Math.Max(_releaseRevertRevision, item.CompactedRevision);
-            return _releaseRevertRevision <= install.Revision
-                ? install
-                : throw new IOException("a release was aborted during the transfer");
+            if (_releaseRevertRevision <= install.Revision)
+                return install;
+            throw new IOException("a release was aborted during the transfer");
         }
 
         throw new IOException("the leader site did not say whether the snapshot is still valid");

@@ -42,12 +42,18 @@ public static class RelayRules
     /// Whether the relay is the previous leader site, and was replaced in a planned promotion. If so, all of its writes remain valid in
     /// epoch <paramref name="latest"/>.
     /// </param>
-    public static RelayRefusal? GetRefusal(RelayedTable table, SiteEpoch latest, SiteEpoch followedEpoch, bool hasHandedOver) =>
-        followedEpoch > latest || (!hasHandedOver && (followedEpoch < latest || table.Epoch > latest)) ? RelayRefusal.OtherEpoch
-        : table.HasDiverged ? RelayRefusal.Fenced
-        : !table.IsInitialSyncDone ? RelayRefusal.InitialSyncPending
-        : table.Epoch < latest && !hasHandedOver ? RelayRefusal.BeforeEpoch
-        : null;
+    public static RelayRefusal? GetRefusal(RelayedTable table, SiteEpoch latest, SiteEpoch followedEpoch, bool hasHandedOver)
+    {
+        if (followedEpoch > latest || (!hasHandedOver && (followedEpoch < latest || table.Epoch > latest)))
+            return RelayRefusal.OtherEpoch;
+        if (table.HasDiverged)
+            return RelayRefusal.Fenced;
+        if (!table.IsInitialSyncDone)
+            return RelayRefusal.InitialSyncPending;
+        if (table.Epoch < latest && !hasHandedOver)
+            return RelayRefusal.BeforeEpoch;
+        return null;
+    }
 
     /// <summary>
     /// Whether a <c>LeaderBehind</c> or <c>Diverged</c> answer might only mean that the relay lags behind the requesting site. The relay

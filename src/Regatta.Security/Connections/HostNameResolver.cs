@@ -35,9 +35,9 @@ internal sealed class HostNameResolver(Func<string, Task<IPAddress[]>> resolve, 
             if (lookup.IsCompleted)
                 return lookup;
             _runningLookups[host] = lookup;
-            return _slowAnswers.TryGetValue(host, out var answer) && !IsExpired(answer.ReceivedAt)
-                ? Task.FromResult(answer.Addresses)
-                : lookup;
+            if (_slowAnswers.TryGetValue(host, out var answer) && !IsExpired(answer.ReceivedAt))
+                return Task.FromResult(answer.Addresses);
+            return lookup;
         }
     }
 

@@ -13,9 +13,12 @@ internal sealed class OutboundHostFilter(string option, IReadOnlyList<string> en
         ParseNetwork(entry) is not null || Uri.CheckHostName(entry is ['*', '.', .. var domain] ? domain : entry) == UriHostNameType.Dns;
 
     /// <summary>Whether a proxy may be asked for the host. It resolves names itself, so their addresses cannot be checked.</summary>
-    public bool AllowsThroughProxy(string host) => IPAddress.TryParse(host, out IPAddress? literal)
-        ? Allows(host, literal)
-        : MatchesName(host);
+    public bool AllowsThroughProxy(string host)
+    {
+        if (IPAddress.TryParse(host, out IPAddress? literal))
+            return Allows(host, literal);
+        return MatchesName(host);
+    }
 
     /// <param name="address">One of the addresses that the host has resolved to.</param>
     /// <exception cref="ConnectException">The connection is not allowed.</exception>
@@ -25,10 +28,14 @@ internal sealed class OutboundHostFilter(string option, IReadOnlyList<string> en
             throw new ConnectException(ConnectPhase.NameLookup, $"its address is not in the node's {option}");
     }
 
-    private static IPNetwork? ParseNetwork(string entry) =>
-        IPAddress.TryParse(entry, out IPAddress? address) ? new IPNetwork(address, address.GetAddressBytes().Length * 8)
-        : IPNetwork.TryParse(entry, out IPNetwork network) ? network
-        : null;
+    private static IPNetwork? ParseNetwork(string entry)
+    {
+        if (IPAddress.TryParse(entry, out IPAddress? address))
+            return new IPNetwork(address, address.GetAddressBytes().Length * 8);
+        if (!IPNetwork.TryParse(entry, out IPNetwork network))
+            return null;
+        return network;
+    }
 
     private bool Allows(string host, IPAddress address)
     {

@@ -24,10 +24,9 @@ internal sealed partial record AccessPolicy
             return null;
         Placement? best = site.Groups.Append(site.Name).Select(MatchPlacement).OfType<Placement>()
             .MaxBy(static placement => (placement.IsSiteForgotten, !placement.SitePattern.EndsWith('*'), placement.SitePattern.Length));
-        return best is { IsSiteForgotten: false }
-            && (best.TablePatterns.Contains(AccessRule.AllTables) || Grants(site, AccessRights.Promote))
-            ? null
-            : best;
+        if (best is { IsSiteForgotten: false } && (best.TablePatterns.Contains(AccessRule.AllTables) || Grants(site, AccessRights.Promote)))
+            return null;
+        return best;
     }
 
     /// <summary>A caller with a site's certificate cannot bypass that site's placement by using another port or sending a token.</summary>
@@ -37,8 +36,10 @@ internal sealed partial record AccessPolicy
             return null;
         if (call.IsFromSite)
             return call.CallingSite is { } site ? FindPlacement(site) : null;
-        return call.Identity is { HasServerCertificate: true } node && FindPlacement(node) is { } placement
-            && (placement.IsSiteForgotten || Grants(node, AccessRights.Follow)) ? placement : null;
+        if (call.Identity is { HasServerCertificate: true } node && FindPlacement(node) is { } placement
+            && (placement.IsSiteForgotten || Grants(node, AccessRights.Follow)))
+            return placement;
+        return null;
     }
 
     /// <summary>Returns an error if a site's certificate was revoked, by its key or by a later invitation.</summary>
@@ -66,16 +67,21 @@ internal sealed partial record AccessPolicy
     /// Returns an error if a forwarded call relies on the client's <c>admin</c> right and one of the forwarding sites lacks the
     /// <c>promote</c> right. Otherwise returns null. Without this check, any forwarding site could claim to act for an administrator.
     /// </summary>
-    public ServerError? CheckAdminForwarding(IEnumerable<Caller> sites, Caller client, RequiredAccess access) =>
-        !IsUnrestricted
-        && !RulesFor(client).Any(rule => access.Right != AccessRights.Admin && rule.Rights.HasFlag(access.Right) && rule.Allows(access))
-        && sites.FirstOrDefault(site => !Grants(site, AccessRights.Promote)) is { } untrusted
-            ? new ServerError(
+    public ServerError? CheckAdminForwarding(IEnumerable<Caller> sites, Caller client, RequiredAccess access)
+    {
+        if (!IsUnrestricted
+            && !RulesFor(client).Any(rule => access.Right != AccessRights.Admin && rule.Rights.HasFlag(access.Right) && rule.Allows(access))
+            && sites.FirstOrDefault(site => !Grants(site, AccessRights.Promote)) is { } untrusted)
+        {
+            return new ServerError(
                 ErrorKind.RightMissing,
                 $"{client} is allowed to {access} only as an administrator, but the call came through the node {untrusted}, "
                     + "which is not trusted to forward administrators' calls, because it lacks the right 'promote'; "
-                    + "send the call directly to the leader site")
-            : null;
+                    + "send the call directly to the leader site");
+        }
+
+        return null;
+    }
 
     public bool Grants(Caller site, AccessRights right) => RulesFor(site).Any(rule => rule.Rights.HasFlag(right));
 

@@ -73,10 +73,13 @@ internal sealed partial record AccessPolicy(
 
         if (access.AppliesToCallingSite)
             return new ServerError(ErrorKind.PermissionDenied, caller.RefusalReason ?? DescribeMissingRight(caller, access.Right));
-        return caller.IsAuthenticated
-            ? new ServerError(ErrorKind.RightMissing,
-                $"{caller} may not {access}; an administrator can allow it with `regatta access grant`")
-            : UnauthenticatedError(caller, access.ToString());
+        if (caller.IsAuthenticated)
+        {
+            return new ServerError(ErrorKind.RightMissing,
+                $"{caller} may not {access}; an administrator can allow it with `regatta access grant`");
+        }
+
+        return UnauthenticatedError(caller, access.ToString());
     }
 
     /// <summary>
@@ -85,11 +88,14 @@ internal sealed partial record AccessPolicy(
     /// </summary>
     public ServerError? CheckListing(Caller caller) => CheckAuthenticated(caller, ListingActionText);
 
-    public ServerError? CheckAuthenticated(Caller caller, string action) => Rules.IsEmpty || caller.IsAuthenticated
-        || RulesFor(Caller.Anonymous)
-            .Any(static rule => rule.Principal == AccessRule.Everybody && (rule.Rights & ~AccessRights.OfSites) != 0)
-            ? null
-            : UnauthenticatedError(caller, action);
+    public ServerError? CheckAuthenticated(Caller caller, string action)
+    {
+        if (Rules.IsEmpty || caller.IsAuthenticated
+            || RulesFor(Caller.Anonymous)
+                .Any(static rule => rule.Principal == AccessRule.Everybody && (rule.Rights & ~AccessRights.OfSites) != 0))
+            return null;
+        return UnauthenticatedError(caller, action);
+    }
 
     /// <summary>
     /// Admits an OpenID Connect user if a rule grants that user any right. An account alone must not give access, because Regatta's
@@ -115,19 +121,24 @@ internal sealed partial record AccessPolicy(
     }
 
     /// <summary>Refuses rules under which the caller is no administrator, so that a mistyped name cannot lock everybody out.</summary>
-    public static ServerError? CheckAdminLockout(ImmutableArray<AccessRule> rules, Caller caller) =>
-        rules.Any(rule => rule.IsFullAdmin && rule.AppliesTo(caller))
-            ? null
-            : new ServerError(
-                ErrorKind.FailedPrecondition,
-                caller.IsAuthenticated
-                    ? $"this change would lock {caller} out of the access rules: grant {caller} admin on '*' first, and let another "
-                        + "administrator revoke it if you want to give it up"
-                    : "this change would lock you out of the access rules: identify yourself with a client certificate or a token "
-                        + "(`regatta access token create YOU`), and grant that name admin on '*' first");
+    public static ServerError? CheckAdminLockout(ImmutableArray<AccessRule> rules, Caller caller)
+    {
+        if (rules.Any(rule => rule.IsFullAdmin && rule.AppliesTo(caller)))
+            return null;
+        return new ServerError(
+            ErrorKind.FailedPrecondition,
+            caller.IsAuthenticated
+                ? $"this change would lock {caller} out of the access rules: grant {caller} admin on '*' first, and let another "
+                    + "administrator revoke it if you want to give it up"
+                : "this change would lock you out of the access rules: identify yourself with a client certificate or a token "
+                    + "(`regatta access token create YOU`), and grant that name admin on '*' first");
+    }
 
-    private static ServerError UnauthenticatedError(Caller caller, string action) => caller.RefusalReason is { } problem
-        ? new ServerError(ErrorKind.IdentityRefused, problem)
-        : new ServerError(
+    private static ServerError UnauthenticatedError(Caller caller, string action)
+    {
+        if (caller.RefusalReason is { } problem)
+            return new ServerError(ErrorKind.IdentityRefused, problem);
+        return new ServerError(
             ErrorKind.IdentityMissing, $"authentication is required: identify yourself with a client certificate or a token to {action}");
+    }
 }

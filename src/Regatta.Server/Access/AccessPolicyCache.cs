@@ -31,21 +31,23 @@ internal sealed partial class AccessPolicyCache(
     {
         if (IdTokenVerifier.IsJwt(token))
         {
-            return issuers is null
-                ? Caller.Refused("this node does not accept ID tokens, because access.oidc-issuer is not set")
-                : Policy.AdmitSignedIn(issuers.Verify(token));
+            if (issuers is null)
+                return Caller.Refused("this node does not accept ID tokens, because access.oidc-issuer is not set");
+            return Policy.AdmitSignedIn(issuers.Verify(token));
         }
 
-        return Policy.TokensByHash.TryGetValue(AccessRecords.HashToken(token), out StoredToken? stored)
-            ? stored.Identify(time)
-            : Caller.Refused("the token is unknown to this site: it may have been deleted");
+        if (Policy.TokensByHash.TryGetValue(AccessRecords.HashToken(token), out StoredToken? stored))
+            return stored.Identify(time);
+        return Caller.Refused("the token is unknown to this site: it may have been deleted");
     }
 
     /// <summary>Returns the identity in a certificate, or a refused caller if its key was revoked after the handshake.</summary>
-    public Caller Identify(Caller certificateIdentity) =>
-        Volatile.Read(ref _policy).CheckKeyRevocation(certificateIdentity) is { } revoked
-            ? Caller.Refused(revoked.Message)
-            : certificateIdentity;
+    public Caller Identify(Caller certificateIdentity)
+    {
+        if (Volatile.Read(ref _policy).CheckKeyRevocation(certificateIdentity) is { } revoked)
+            return Caller.Refused(revoked.Message);
+        return certificateIdentity;
+    }
 
     public SignInInfo GetSignInInfo(Caller caller) =>
         new(issuers?.GetSignInInfo() ?? new()) { Name = caller.Name, Groups = { caller.Groups }, Problem = caller.RefusalReason ?? "" };
@@ -55,13 +57,18 @@ internal sealed partial class AccessPolicyCache(
     /// site that has not received the rules yet, because such a site trusts the nodes in its configuration. A site that catches up
     /// after the loss of its Raft log uses the rules that it has.
     /// </summary>
-    public ServerError? CheckPromoteRight(Caller site) =>
-        (served.HadCatalogueBeforeResync ? GetCurrentPolicy() : Policy) is var policy && policy != AccessPolicy.AwaitingRules
-        ? policy.CheckAccess(site, RequiredAccess.OfCallingSite(AccessRights.Promote))
-            ?? (site.IsAuthenticated
-                ? AccessPolicy.CheckPlacement(policy.FindPlacement(site), RequiredAccess.OfCallingSite(AccessRights.Promote))
-                : null)
-        : null;
+    public ServerError? CheckPromoteRight(Caller site)
+    {
+        if ((served.HadCatalogueBeforeResync ? GetCurrentPolicy() : Policy) is var policy && policy != AccessPolicy.AwaitingRules)
+        {
+            return policy.CheckAccess(site, RequiredAccess.OfCallingSite(AccessRights.Promote))
+                ?? (site.IsAuthenticated
+                    ? AccessPolicy.CheckPlacement(policy.FindPlacement(site), RequiredAccess.OfCallingSite(AccessRights.Promote))
+                    : null);
+        }
+
+        return null;
+    }
 
     /// <summary>Call it once before the node starts serving requests.</summary>
     /// <exception cref="InvalidDataException">The stored rules cannot be read.</exception>

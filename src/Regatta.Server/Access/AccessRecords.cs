@@ -102,10 +102,12 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     public static bool IsRevokedKey(string json) => json.Contains("\"revokedKey\":\"", StringComparison.Ordinal);
 
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode the record.</exception>
-    public static string DecodeRevokedKey(ReadOnlySpan<byte> json) =>
-        Decode(json, Default.RevokedKeyRecord).RevokedKey is var hash && RevokedKeyStore.IsHash(hash)
-            ? hash
-            : throw new InvalidDataException("the hash of a revoked key is malformed");
+    public static string DecodeRevokedKey(ReadOnlySpan<byte> json)
+    {
+        if (Decode(json, Default.RevokedKeyRecord).RevokedKey is var hash && RevokedKeyStore.IsHash(hash))
+            return hash;
+        throw new InvalidDataException("the hash of a revoked key is malformed");
+    }
 
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode a record.</exception>
     public static ImmutableHashSet<string> ReadRevokedKeys(ITableView view) =>
@@ -159,10 +161,14 @@ internal sealed partial class AccessRecords : JsonSerializerContext
 
     /// <param name="key">A catalogue key for which <see cref="IsRuleOrTokenKey"/> is true.</param>
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode the record.</exception>
-    public static AccessRecord Decode(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
-        key.StartsWith(RulePrefix) ? Decode(value, Default.RuleRecord)
-        : key.StartsWith(InvitationPrefix) ? Decode(value, Default.InvitationRecord)
-        : Decode(value, Default.TokenRecord);
+    public static AccessRecord Decode(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    {
+        if (key.StartsWith(RulePrefix))
+            return Decode(value, Default.RuleRecord);
+        if (key.StartsWith(InvitationPrefix))
+            return Decode(value, Default.InvitationRecord);
+        return Decode(value, Default.TokenRecord);
+    }
 
     /// <exception cref="InvalidDataException">
     /// A record cannot be decoded. Such a record is never skipped, because that could allow access that should be denied.
@@ -250,9 +256,9 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     {
         try
         {
-            return JsonSerializer.Deserialize(json, type) is { Format: CurrentFormat } record
-                ? record
-                : throw new InvalidDataException("the catalogue has access rules of an unknown format");
+            if (JsonSerializer.Deserialize(json, type) is not { Format: CurrentFormat } record)
+                throw new InvalidDataException("the catalogue has access rules of an unknown format");
+            return record;
         }
         catch (JsonException e)
         {

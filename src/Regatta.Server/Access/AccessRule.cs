@@ -81,9 +81,12 @@ internal sealed record AccessRule(string Principal, string TablePattern, ByteStr
     public override string ToString() => $"{Principal.Abbreviate()} {TablePattern.Abbreviate()} {FormatRights(Rights)}"
         + (KeyPrefix.IsEmpty ? "" : $" with the prefix {KeyPrefix.DecodeName()}");
 
-    private bool CoversTable(string table) => TablePattern.EndsWith('*')
-        ? table.AsSpan().StartsWith(TablePattern.AsSpan(0, TablePattern.Length - 1))
-        : TablePattern == table || TablePattern == StagedTableNames.TableOf(table);
+    private bool CoversTable(string table)
+    {
+        if (TablePattern.EndsWith('*'))
+            return table.AsSpan().StartsWith(TablePattern.AsSpan(0, TablePattern.Length - 1));
+        return TablePattern == table || TablePattern == StagedTableNames.TableOf(table);
+    }
 
     private bool CoversKeys(KeyRange keys)
     {

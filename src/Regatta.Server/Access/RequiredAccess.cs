@@ -65,10 +65,13 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
         };
         // Truncate the table name. A client can send a very long one, and the error message must fit in a response header.
         string table = Table.Length > TableName.MaxLength ? Table[..TableName.MaxLength] + "..." : Table;
-        return Table == AccessRule.AllTables ? $"{right} all tables"
-            : Right is AccessRights.Admin or AccessRights.Follow or AccessRights.Release or AccessRights.Reject ? $"{right} table '{table}'"
-            : LeaseId != 0 ? $"{right} all keys of lease {LeaseId:x} in table '{table}'"
-            : $"{right} these keys of table '{table}'";
+        if (Table == AccessRule.AllTables)
+            return $"{right} all tables";
+        if (Right is AccessRights.Admin or AccessRights.Follow or AccessRights.Release or AccessRights.Reject)
+            return $"{right} table '{table}'";
+        if (LeaseId != 0)
+            return $"{right} all keys of lease {LeaseId:x} in table '{table}'";
+        return $"{right} these keys of table '{table}'";
     }
 
     // Asking for the number of deleted keys normally requires read access. Deletes with etcd semantics are exempt, because they always

@@ -77,7 +77,9 @@ internal sealed record RestoredAccessRecords(
     private static AccessRule ReadRule(string json)
     {
         AccessRule rule = AccessRecords.DecodeRule(Encoding.UTF8.GetBytes(json));
-        return rule.Validate() is { } problem ? throw new InvalidDataException(problem) : rule;
+        if (rule.Validate() is { } problem)
+            throw new InvalidDataException(problem);
+        return rule;
     }
 
     private static Placement ReadPlacement(string json) =>
@@ -88,9 +90,9 @@ internal sealed record RestoredAccessRecords(
     private static (byte[] Key, InvitationRecord Record) ReadInvitation(string secretHash, string json)
     {
         byte[] key = AccessRecords.InvitationKey(secretHash);
-        return AccessRecords.Decode(key, Encoding.UTF8.GetBytes(json))
-            is InvitationRecord { Who.Length: > 0, Hosts: not null, Upstream: not null, KeyHash: not null } record
-            ? (key, record.AsRestored())
-            : throw new InvalidDataException("the record of a join token is incomplete");
+        if (AccessRecords.Decode(key, Encoding.UTF8.GetBytes(json))
+            is InvitationRecord { Who.Length: > 0, Hosts: not null, Upstream: not null, KeyHash: not null } record)
+            return (key, record.AsRestored());
+        throw new InvalidDataException("the record of a join token is incomplete");
     }
 }

@@ -66,7 +66,9 @@ internal static class RevocationReplay
     {
         PointReadResult current = catalogue.Get(change.Key.Span, withValue: true);
         AccessRecord? record = current.Found ? AccessRecords.Decode(change.Key.Span, current.Value.Span) : null;
-        return record is TokenRecord or InvitationRecord ? null : new Revocation
+        if (record is TokenRecord or InvitationRecord)
+            return null;
+        return new Revocation
         {
             Key = ByteString.CopyFrom(change.Key.Span),
             Revision = (ulong)change.PreviousModRevision,
@@ -126,9 +128,12 @@ internal static class RevocationReplay
     {
         public bool IsExpiringToken => Record is TokenRecord && !StoredToken.IsPermanent(Key.Span);
 
-        public TxnOp ToRevokeOp() => Record is RuleRecord rule && RemainingRights != AccessRights.None
-            ? Put(rule with { Rights = RemainingRights, IsRevocationPending = false })
-            : new TxnOp.DeleteRange(KeyRange.Single(Key.Memory), WantPrevious: false, WantCount: false);
+        public TxnOp ToRevokeOp()
+        {
+            if (Record is RuleRecord rule && RemainingRights != AccessRights.None)
+                return Put(rule with { Rights = RemainingRights, IsRevocationPending = false });
+            return new TxnOp.DeleteRange(KeyRange.Single(Key.Memory), WantPrevious: false, WantCount: false);
+        }
 
         public TxnOp.Put MarkPending() => Put(Record with { IsRevocationPending = true });
 

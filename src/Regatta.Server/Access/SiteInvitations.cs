@@ -36,21 +36,27 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
     /// with that name is rejected, no matter which CA signed it.
     /// </summary>
     /// <param name="site">See <see cref="Call.CallingSite"/>.</param>
-    public ServerError? CheckCertificate(Caller? site) => site is null || Admits(site)
-        ? null
-        : ForSite(site.Name).Any(record => record.AsAdmittedAfterRestore().KeyHash == site.JoinedKeyHash)
-        ? new ServerError(ErrorKind.PermissionDenied, NotAdmittedMessage(site.Name))
-        : new ServerError(
+    public ServerError? CheckCertificate(Caller? site)
+    {
+        if (site is null || Admits(site))
+            return null;
+        if (ForSite(site.Name).Any(record => record.AsAdmittedAfterRestore().KeyHash == site.JoinedKeyHash))
+            return new ServerError(ErrorKind.PermissionDenied, NotAdmittedMessage(site.Name));
+        return new ServerError(
             ErrorKind.PermissionDenied,
             (site.JoinedKeyHash is null
                 ? $"the certificate of {site} was revoked when a join token was created for its site name; "
                 : $"the certificate of {site} was revoked, or the node has just joined and its record has not been replicated yet; "
                     + "if the error persists, ")
             + "get a new join token with `regatta site invite` and restart that node with --join");
+    }
 
     public bool AdmitsSameAs(SiteInvitations other) => KeyHashes.ToHashSet().SetEquals(other.KeyHashes);
 
-    private bool Admits(Caller site) => site.JoinedKeyHash is { } key
-        ? _bySite[site.Name].Any(entry => entry.Record.KeyHash == key)
-        : !site.HasServerCertificate || !site.Groups.Append(site.Name).Any(_bySite.Contains);
+    private bool Admits(Caller site)
+    {
+        if (site.JoinedKeyHash is { } key)
+            return _bySite[site.Name].Any(entry => entry.Record.KeyHash == key);
+        return !site.HasServerCertificate || !site.Groups.Append(site.Name).Any(_bySite.Contains);
+    }
 }

@@ -28,7 +28,10 @@ internal sealed record StoredToken(string Id, string Hash, Caller Owner)
             stored.Key, hash, new Caller(stored.Value, []) { ExpiresAt = DateTimeOffset.FromUnixTimeMilliseconds(isValid ? expiryMs : 0) });
     }
 
-    public Caller Identify(TimeProvider time) => ExpiresAt is { } end && end <= time.GetUtcNow()
-        ? Caller.Refused($"the token expired at {end:u}; ask an administrator for a new one") with { ExpiresAt = end }
-        : Owner;
+    public Caller Identify(TimeProvider time)
+    {
+        if (ExpiresAt is { } end && end <= time.GetUtcNow())
+            return Caller.Refused($"the token expired at {end:u}; ask an administrator for a new one") with { ExpiresAt = end };
+        return Owner;
+    }
 }

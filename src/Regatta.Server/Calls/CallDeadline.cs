@@ -49,17 +49,23 @@ internal sealed class CallDeadline : IDisposable
     public bool IsCancelledByCaller => _isCancelledByCaller;
 
     /// <summary>Creates the error for a call that was cancelled or ran past its deadline.</summary>
-    public ServerException ExpiredError(string outcomeMessage, WriteOutcome outcome = WriteOutcome.Unknown) => _isCancelledByCaller
-        ? new ServerException(ErrorKind.Cancelled, "the call was cancelled: " + outcomeMessage, outcome)
-        : new ServerException(ErrorKind.DeadlineExceeded, "the deadline passed: " + outcomeMessage, outcome);
+    public ServerException ExpiredError(string outcomeMessage, WriteOutcome outcome = WriteOutcome.Unknown)
+    {
+        if (_isCancelledByCaller)
+            return new ServerException(ErrorKind.Cancelled, "the call was cancelled: " + outcomeMessage, outcome);
+        return new ServerException(ErrorKind.DeadlineExceeded, "the deadline passed: " + outcomeMessage, outcome);
+    }
 
     /// <summary>
     /// Creates the error for a call that timed out waiting for data to reach this node. The kind is Unavailable, because another node might
     /// have the data.
     /// </summary>
-    public ServerException NotArrivedError(string missing) => _isCancelledByCaller
-        ? ExpiredError(missing)
-        : new ServerException(ErrorKind.Unavailable, missing + "; the missing data did not arrive within the deadline");
+    public ServerException NotArrivedError(string missing)
+    {
+        if (_isCancelledByCaller)
+            return ExpiredError(missing);
+        return new ServerException(ErrorKind.Unavailable, missing + "; the missing data did not arrive within the deadline");
+    }
 
     /// <summary>Fails the call now if it would wait for the group in vain, so that the client has time to try another node.</summary>
     public void ThrowIfStalled(ITableGroup group)

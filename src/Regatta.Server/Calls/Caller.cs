@@ -38,19 +38,21 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     public static Caller Refused(string reason) => Anonymous with { RefusalReason = reason };
 
     /// <summary>Refuses names and groups with control characters, which a CA or an identity provider might have allowed.</summary>
-    public static Caller Create(string name, ImmutableArray<string> groups) =>
-        name.Any(char.IsControl) || groups.Any(static group => group.Any(char.IsControl))
-            ? Refused("your name or one of your group names contains control characters: use another certificate or token")
-            : new Caller(name, groups);
+    public static Caller Create(string name, ImmutableArray<string> groups)
+    {
+        if (name.Any(char.IsControl) || groups.Any(static group => group.Any(char.IsControl)))
+            return Refused("your name or one of your group names contains control characters: use another certificate or token");
+        return new Caller(name, groups);
+    }
 
     /// <summary>Returns the identity in a certificate that has already been validated.</summary>
     public static Caller FromCertificate(X509Certificate2 certificate)
     {
         Caller caller = Create(CertificateNames.CommonName(certificate), CertificateNames.Organizations(certificate));
         string keyHash = CertificateNames.HashOf(certificate.PublicKey);
-        return caller.Groups.Append(caller.Name).Any(OidcIdentityNames.IsReserved)
-            ? Refused($"{OidcIdentityNames.ReservedMessage}; use another certificate")
-            : caller with { HasServerCertificate = CertificateNames.IsForServers(certificate), KeyHash = keyHash };
+        if (caller.Groups.Append(caller.Name).Any(OidcIdentityNames.IsReserved))
+            return Refused($"{OidcIdentityNames.ReservedMessage}; use another certificate");
+        return caller with { HasServerCertificate = CertificateNames.IsForServers(certificate), KeyHash = keyHash };
     }
 
     public static Caller FromIdToken(string prefix, string name, IEnumerable<string> groups) =>
@@ -75,6 +77,12 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     /// <summary>The name and the groups, separated by NUL. That is all that another site learns of a forwarded call's client.</summary>
     public string JoinNames() => string.Join('\0', [Name, .. Groups]);
 
-    public override string ToString() =>
-        Name.Length > 0 ? $"'{Name}'" : IsAuthenticated ? $"a member of '{Groups[0]}'" : "an unknown caller";
+    public override string ToString()
+    {
+        if (Name.Length > 0)
+            return $"'{Name}'";
+        if (IsAuthenticated)
+            return $"a member of '{Groups[0]}'";
+        return "an unknown caller";
+    }
 }

@@ -6,10 +6,12 @@ namespace Regatta.Server.Calls;
 internal static class CommandForms
 {
     /// <summary>A put that sets a lease, or keeps the key's current value or lease, has to run as a transaction.</summary>
-    public static TableCommand Put(TxnOp.Put put) =>
-        put is { LeaseId: 0, IgnoreValue: false, IgnoreLease: false }
-            ? new PutCommand(put.Key, put.Value, put.WantPrevious)
-            : SingleOpTxn(put);
+    public static TableCommand Put(TxnOp.Put put)
+    {
+        if (put is { LeaseId: 0, IgnoreValue: false, IgnoreLease: false })
+            return new PutCommand(put.Key, put.Value, put.WantPrevious);
+        return SingleOpTxn(put);
+    }
 
     /// <summary>Builds a transaction that runs one operation if a condition holds.</summary>
     public static TxnCommand ConditionalTxn(Compare condition, TxnOp operation) =>

@@ -27,11 +27,14 @@ internal static class RequestValidation
         ThrowIfViolated(CommandValidation.CheckKeyNotEmpty(query));
     }
 
-    public static string ValidateCommitMessage(string message) => Encoding.UTF8.GetByteCount(message) <= MaxCommitMessageBytes
-        ? message
-        : throw ServerError.Invalid(
+    public static string ValidateCommitMessage(string message)
+    {
+        if (Encoding.UTF8.GetByteCount(message) <= MaxCommitMessageBytes)
+            return message;
+        throw ServerError.Invalid(
             "the message that describes this write (--message, or the regatta-message header) is too long; "
             + $"use at most {MaxCommitMessageBytes} bytes").ToException();
+    }
 
     public static void ThrowIfTableNameEmpty(ByteString table)
     {
@@ -77,10 +80,13 @@ internal static class RequestValidation
             { Kind: ViolationKind.TooManyOperations } => ErrorKind.TooManyOperations,
             _ => ErrorKind.InvalidArgument,
         };
-        return position is var (list, index)
-            ? new ServerError(kind, $"{violation.Reason}: {list}[{index}]{(detail is null ? "" : "." + detail)}")
-                .With("list", list).With("index", index)
-            : new ServerError(kind, detail is null ? violation.Reason : $"{violation.Reason}: {detail}");
+        if (position is var (list, index))
+        {
+            return new ServerError(kind, $"{violation.Reason}: {list}[{index}]{(detail is null ? "" : "." + detail)}")
+                .With("list", list).With("index", index);
+        }
+
+        return new ServerError(kind, detail is null ? violation.Reason : $"{violation.Reason}: {detail}");
     }
 
     /// <summary>Finds the compare or operation that made a transaction invalid, by validating each one separately.</summary>
@@ -106,10 +112,12 @@ internal static class RequestValidation
         return null;
     }
 
-    private static ServerError Explain(in RequestViolation violation, TxnPosition? position, TxnOp operation, Limits limits) =>
-        operation is TxnOp.Txn
-            ? ToError(violation, position)
-            : Explain(violation, position, operation.Keys(), (operation as TxnOp.Put)?.Value.Length ?? 0, limits);
+    private static ServerError Explain(in RequestViolation violation, TxnPosition? position, TxnOp operation, Limits limits)
+    {
+        if (operation is TxnOp.Txn)
+            return ToError(violation, position);
+        return Explain(violation, position, operation.Keys(), (operation as TxnOp.Put)?.Value.Length ?? 0, limits);
+    }
 
     private static ServerError Explain(RequestViolation violation, TxnPosition? position, KeyRange keys, int valueBytes, Limits limits)
     {

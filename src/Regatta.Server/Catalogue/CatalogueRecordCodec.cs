@@ -151,9 +151,9 @@ internal sealed partial class CatalogueRecordCodec : JsonSerializerContext
         try
         {
             T? record = (T?)JsonSerializer.Deserialize(json, typeof(T), Default);
-            return record is { Format: CurrentFormat }
-                ? record
-                : throw new InvalidDataException($"the catalogue has a record of format {record?.Format} instead of {CurrentFormat}");
+            if (record is not { Format: CurrentFormat })
+                throw new InvalidDataException($"the catalogue has a record of format {record?.Format} instead of {CurrentFormat}");
+            return record;
         }
         catch (JsonException e)
         {

@@ -116,7 +116,10 @@ internal sealed record CatalogueState(
         return new PendingRestore(record.Name, incarnation, record.NodeId, record.First) { Import = record.Import };
     }
 
-    private static long DecodeDeletedGroupId(ITableCursor cursor) => CatalogueKeys.TryParseGroupId(cursor.Key, out long groupId)
-        ? groupId
-        : throw new InvalidDataException($"the catalogue holds a tombstone that names no group: {Encoding.UTF8.GetString(cursor.Key)}");
+    private static long DecodeDeletedGroupId(ITableCursor cursor)
+    {
+        if (!CatalogueKeys.TryParseGroupId(cursor.Key, out long groupId))
+            throw new InvalidDataException($"the catalogue holds a tombstone that names no group: {Encoding.UTF8.GetString(cursor.Key)}");
+        return groupId;
+    }
 }

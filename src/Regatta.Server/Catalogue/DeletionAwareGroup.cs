@@ -40,31 +40,36 @@ internal sealed class DeletionAwareGroup(ITableGroup group, TableCatalogue catal
         ProposalOutcome outcome = await group.ProposeAsync(command, cancellationToken);
         // If the write was applied but the table might have been deleted meanwhile, report the outcome as unknown rather than failed.
         // Readers may have seen the write before the deletion.
-        return outcome.Result is not null && IsRetiring
-            && await ConfirmExistsAsync(cancellationToken) is { Succeeded: false } failed
-            ? new ProposalOutcome(Result: null, GroupFailure.Unknown, failed.Reason)
-            : outcome;
+        if (outcome.Result is not null && IsRetiring && await ConfirmExistsAsync(cancellationToken) is { Succeeded: false } failed)
+            return new ProposalOutcome(Result: null, GroupFailure.Unknown, failed.Reason);
+        return outcome;
     }
 
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     public async ValueTask<BarrierOutcome> ReadBarrierAsync(CancellationToken cancellationToken)
     {
         BarrierOutcome outcome = await group.ReadBarrierAsync(cancellationToken);
-        return outcome.Succeeded && IsRetiring ? await ConfirmExistsAsync(cancellationToken) : outcome;
+        if (outcome.Succeeded && IsRetiring)
+            return await ConfirmExistsAsync(cancellationToken);
+        return outcome;
     }
 
     /// <summary>Also catches up with the catalogue, because the table might not have applied its mark or a new epoch yet.</summary>
     public async ValueTask<BarrierOutcome> CheckLeadershipAsync(CancellationToken cancellationToken)
     {
         BarrierOutcome outcome = await group.CheckLeadershipAsync(cancellationToken);
-        return outcome.Succeeded ? await ConfirmExistsAsync(cancellationToken) : outcome;
+        if (outcome.Succeeded)
+            return await ConfirmExistsAsync(cancellationToken);
+        return outcome;
     }
 
-    public async ValueTask<long?> GetLastQuorumContactAsync(CancellationToken cancellationToken) =>
-        await group.GetLastQuorumContactAsync(cancellationToken) is { } contact
-            && (!IsRetiring || (await ConfirmExistsAsync(cancellationToken)).Succeeded)
-            ? contact
-            : null;
+    public async ValueTask<long?> GetLastQuorumContactAsync(CancellationToken cancellationToken)
+    {
+        if (await group.GetLastQuorumContactAsync(cancellationToken) is { } contact
+            && (!IsRetiring || (await ConfirmExistsAsync(cancellationToken)).Succeeded))
+            return contact;
+        return null;
+    }
 
     public ValueTask WaitForRevisionAsync(long revision, CancellationToken cancellationToken) =>
         group.WaitForRevisionAsync(revision, cancellationToken);

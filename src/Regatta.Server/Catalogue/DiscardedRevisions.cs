@@ -26,8 +26,8 @@ internal static class DiscardedRevisions
 
         // The chain hash covers the table's history, so it normally changes with every revision. But revisions that a history break skipped
         // share the break's hash. If the next revision has the same hash, this one was skipped.
-        return table.ReadChainHash(revision) is { Found: true } current && table.ReadChainHash(revision + 1) is { Found: true } next
-            ? current.Chain == next.Chain
-            : null;
+        if (table.ReadChainHash(revision) is { Found: true } current && table.ReadChainHash(revision + 1) is { Found: true } next)
+            return current.Chain == next.Chain;
+        return null;
     }
 }

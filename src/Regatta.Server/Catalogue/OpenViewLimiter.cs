@@ -19,7 +19,12 @@ internal sealed class OpenViewLimiter(int maxViews, string callName)
 
     /// <summary>Reserves a slot for one open view. Dispose the result when the view is closed.</summary>
     /// <exception cref="ServerException">The limit is reached.</exception>
-    public IDisposable Acquire() => FreeSlots.Wait(0) ? Enter() : throw LimitReachedError();
+    public IDisposable Acquire()
+    {
+        if (!FreeSlots.Wait(0))
+            throw LimitReachedError();
+        return Enter();
+    }
 
     /// <summary>Like <see cref="Acquire"/>, but first waits for a free slot until the token is cancelled.</summary>
     public async ValueTask<IDisposable> AcquireAsync(CancellationToken cancellationToken)

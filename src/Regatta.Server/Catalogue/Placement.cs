@@ -27,10 +27,15 @@ internal sealed record Placement(string SitePattern, ImmutableArray<string> Tabl
 
     public bool Includes(Placement other) => other.TablePatterns.All(Covers);
 
-    public ServerError? CheckAllowed(string table) => Covers(table) ? null : new ServerError(
-        ErrorKind.PermissionDenied,
-        $"table '{table[..Math.Min(table.Length, TableName.MaxLength)]}' is not at this site, because {this}; use another site"
-        + (IsSiteForgotten ? "" : ", or allow the table with `regatta limit set site-tables` at the leader site"));
+    public ServerError? CheckAllowed(string table)
+    {
+        if (Covers(table))
+            return null;
+        return new ServerError(
+            ErrorKind.PermissionDenied,
+            $"table '{table[..Math.Min(table.Length, TableName.MaxLength)]}' is not at this site, because {this}; use another site"
+            + (IsSiteForgotten ? "" : ", or allow the table with `regatta limit set site-tables` at the leader site"));
+    }
 
     public string? Validate()
     {
@@ -49,9 +54,12 @@ internal sealed record Placement(string SitePattern, ImmutableArray<string> Tabl
 
     public override int GetHashCode() => SitePattern.GetHashCode(StringComparison.Ordinal);
 
-    public override string ToString() => IsSiteForgotten
-        ? $"site '{SitePattern}' was forgotten (removed with `regatta site forget`)"
-        : $"site '{SitePattern.Abbreviate()}' is limited to the tables "
+    public override string ToString()
+    {
+        if (IsSiteForgotten)
+            return $"site '{SitePattern}' was forgotten (removed with `regatta site forget`)";
+        return $"site '{SitePattern.Abbreviate()}' is limited to the tables "
             + string.Join(',', TablePatterns.Take(MaxPatternsShown).Select(RequestText.Abbreviate))
             + (TablePatterns.Length > MaxPatternsShown ? ",..." : "");
+    }
 }

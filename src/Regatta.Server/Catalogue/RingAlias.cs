@@ -75,9 +75,9 @@ internal sealed class RingAlias(
             return choice with { CacheKey = version };
         // A restore has replaced this table. Until this node has synced the new table, keep serving the old table's copy for this site's
         // ring.
-        return current is { IsInitialSyncDone: false } && ring?.Group.Reader.RevisionScheme.RingForkRevision < current.FirstRevision
-            ? choice
-            : choice with { RingTable = null };
+        if (current is { IsInitialSyncDone: false } && ring?.Group.Reader.RevisionScheme.RingForkRevision < current.FirstRevision)
+            return choice;
+        return choice with { RingTable = null };
     }
 
     private Task<TimeSpan> NotifyIfChangedAsync(ChangeWaiter waiter, CancellationToken stopping)

@@ -90,10 +90,12 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
 
     private long InitialSyncRevision => Math.Max(FirstRevision, InitialSync.TargetRevision);
 
-    public Task WaitForInitialSyncAsync(TimeProvider time, CancellationToken cancellationToken) =>
-        IsInitialSyncDone
-            ? Task.CompletedTask
-            : ChangeWaiter.TryWaitUntilAsync(waiter => SubscribeToInitialSync(waiter).IsInitialSyncDone, time, cancellationToken);
+    public Task WaitForInitialSyncAsync(TimeProvider time, CancellationToken cancellationToken)
+    {
+        if (IsInitialSyncDone)
+            return Task.CompletedTask;
+        return ChangeWaiter.TryWaitUntilAsync(waiter => SubscribeToInitialSync(waiter).IsInitialSyncDone, time, cancellationToken);
+    }
 
     /// <summary>
     /// Makes a wait on <c>waiter</c> end when this table's initial sync might have finished. If the sync has already finished, the wait

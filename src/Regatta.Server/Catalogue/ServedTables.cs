@@ -68,9 +68,12 @@ internal sealed class ServedTables
     /// <exception cref="ServerException">
     /// The table does not exist, is still in its initial sync or is damaged, or the node is stopping or has failed.
     /// </exception>
-    public ServedTable Get(ByteString name) => GetEvenIfSyncing(name) is var table && table.IsInitialSyncDone
-        ? table
-        : throw ServerError.Unavailable($"{table.StillSyncingMessage}; {RetryHint}").ToException();
+    public ServedTable Get(ByteString name)
+    {
+        if (GetEvenIfSyncing(name) is var table && table.IsInitialSyncDone)
+            return table;
+        throw ServerError.Unavailable($"{table.StillSyncingMessage}; {RetryHint}").ToException();
+    }
 
     /// <summary>
     /// Like <see cref="Get"/>, but also returns a table that is still in its initial sync. For calls that do not expose its content.

@@ -30,15 +30,20 @@ internal sealed class StagedView(ITableReader table, Incarnation incarnation) : 
 
     public static HiddenRecord ToStateRecord(IMessage? state) => new(StateRecordId, state?.ToByteArray());
 
-    public static TxnOp PutOrDelete(ByteString key, ByteString? value) => value is null
-        ? new TxnOp.DeleteRange(KeyRange.Single(key.Memory), WantPrevious: false, WantCount: false)
-        : new TxnOp.Put(key.Memory, value.Memory, WantPrevious: false);
+    public static TxnOp PutOrDelete(ByteString key, ByteString? value)
+    {
+        if (value is null)
+            return new TxnOp.DeleteRange(KeyRange.Single(key.Memory), WantPrevious: false, WantCount: false);
+        return new TxnOp.Put(key.Memory, value.Memory, WantPrevious: false);
+    }
 
     /// <returns>Null if the table is not staged, or if this is a view of one of its rings.</returns>
-    public Decision? ReadDecision() =>
-        !Staging.IsRingCopy && KeyView.GetHiddenRecord(StateRecordId) is { IsEmpty: false } record
-            ? Decision.Parser.ParseFrom(record.Span)
-            : null;
+    public Decision? ReadDecision()
+    {
+        if (!Staging.IsRingCopy && KeyView.GetHiddenRecord(StateRecordId) is { IsEmpty: false } record)
+            return Decision.Parser.ParseFrom(record.Span);
+        return null;
+    }
 
     /// <summary>Reads a ring's release state. Valid only if this view shows a ring's copy of a staged table.</summary>
     public RingState ReadRingState() => RingState.Parser.ParseFrom(KeyView.GetHiddenRecord(StateRecordId).Span);

@@ -158,9 +158,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
             return FindForcedEpoch(Epoch.Number);
         SiteEpoch entered = table.Group.Reader.Epoch;
         // The table can enter an epoch before this node's catalogue lists it.
-        return entered.IsForced
-            ? entered.GetRank()
-            : FindForcedEpoch(Math.Max(entered.Number, CatalogueKeys.EpochOf(table.Incarnation.Number)));
+        if (entered.IsForced)
+            return entered.GetRank();
+        return FindForcedEpoch(Math.Max(entered.Number, CatalogueKeys.EpochOf(table.Incarnation.Number)));
     }
 
     /// <summary>Returns the rank of the latest forced promotion up to an epoch number, or 0. Cheap enough for every read.</summary>
@@ -188,9 +188,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
         CachedBreakFloors parsed = _breakFloorCache is { } cached && cached.Version == version
             ? cached
             : _breakFloorCache = new CachedBreakFloors(version, Recovery.Floors, RecoveryRevision);
-        return CatalogueKeys.CreateRevisionOf(table.Number) < parsed.RecoveryRevision
-            ? parsed.Floors?.Tables.GetValueOrDefault(table.Number, parsed.Floors.Default) ?? 0
-            : null;
+        if (CatalogueKeys.CreateRevisionOf(table.Number) < parsed.RecoveryRevision)
+            return parsed.Floors?.Tables.GetValueOrDefault(table.Number, parsed.Floors.Default) ?? 0;
+        return null;
     }
 
     /// <summary><see cref="TxnResult.Succeeded"/> is false if the table has already been deleted or replaced.</summary>
@@ -403,9 +403,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
         (long Revision, ChainHash) state = Group.Reader.Revision is var revision && revision > 0
             ? (revision, Group.Reader.ReadChainHash(revision).Chain)
             : default;
-        return _siteNodeCache is { } cached && cached.CataloguePosition == state
-            ? cached
-            : _siteNodeCache = new CachedSiteNodes(state, Read(AllSiteNodes));
+        if (_siteNodeCache is { } cached && cached.CataloguePosition == state)
+            return cached;
+        return _siteNodeCache = new CachedSiteNodes(state, Read(AllSiteNodes));
     }
 
     /// <summary>Also saves the table's last revision, so that a new table with the same name can start at a higher one.</summary>

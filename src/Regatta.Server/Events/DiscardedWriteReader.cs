@@ -14,9 +14,9 @@ internal static class DiscardedWriteReader
     public static long FirstRetainedRevision(ITableReader table, long first)
     {
         ArgumentNullException.ThrowIfNull(table);
-        return table.OpenChanges(first, ChangeParts.WithRemovedKeys).Read(PageBytes) is ChangelogRead.Compacted compacted
-            ? compacted.OldestRevision
-            : first;
+        if (table.OpenChanges(first, ChangeParts.WithRemovedKeys).Read(PageBytes) is ChangelogRead.Compacted compacted)
+            return compacted.OldestRevision;
+        return first;
     }
 
     /// <summary>

@@ -58,9 +58,12 @@ internal sealed class PreviousValueReader(Func<long, ChangeParts, IChangeReader>
     }
 
     /// <summary>Copies a record that is a small part of its revision, or it would keep the whole revision in memory.</summary>
-    private KeyRecord? CopyIfSmall(KeyRecord? record) => record is not null && record.Value.Length < CachedBytes / 2
-        ? new KeyRecord(record.Key.ToArray(), record.Header, record.Value.ToArray())
-        : record;
+    private KeyRecord? CopyIfSmall(KeyRecord? record)
+    {
+        if (record is not null && record.Value.Length < CachedBytes / 2)
+            return new KeyRecord(record.Key.ToArray(), record.Header, record.Value.ToArray());
+        return record;
+    }
 
     /// <returns>False if the changelog does not have the revision.</returns>
     private bool TryLoad(long revision)

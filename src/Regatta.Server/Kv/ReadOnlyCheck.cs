@@ -10,10 +10,14 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
 {
     /// <summary>Costs only two volatile reads if the table is writable.</summary>
     /// <exception cref="ServerException">The table is read-only.</exception>
-    public ValueTask ThrowIfReadOnlyAsync(ServedTable table, CallDeadline deadline) =>
-        table.IsReadOnlyForImport ? ThrowIfImportingAsync(table, deadline)
-        : table.Group.Reader.RevisionScheme.IsStaged ? ThrowIfStagedAsync(table, deadline)
-        : ValueTask.CompletedTask;
+    public ValueTask ThrowIfReadOnlyAsync(ServedTable table, CallDeadline deadline)
+    {
+        if (table.IsReadOnlyForImport)
+            return ThrowIfImportingAsync(table, deadline);
+        if (table.Group.Reader.RevisionScheme.IsStaged)
+            return ThrowIfStagedAsync(table, deadline);
+        return ValueTask.CompletedTask;
+    }
 
     /// <summary>Called after a write, in case its table is about to be deleted or replaced.</summary>
     /// <exception cref="ServerException">The write must not be acknowledged.</exception>

@@ -78,7 +78,9 @@ internal sealed class HistoryPurgeAdmin(
         if (table is { IsReadOnlyForImport: true } || state.Restores.Any(restore => restore.Name == name))
             throw ServerError.FailedPrecondition(
                 $"cannot purge table '{name}' while it is being restored or imported; try again when that has finished").ToException();
-        return table is not null && ValidateRevision(table, request) is { } error ? throw ServerError.Invalid(error).ToException() : table;
+        if (table is not null && ValidateRevision(table, request) is { } error)
+            throw ServerError.Invalid(error).ToException();
+        return table;
     }
 
     private static string? ValidateRevision(ServedTable table, PurgeRequest request) => request.Through switch

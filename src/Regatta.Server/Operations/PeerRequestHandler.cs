@@ -84,7 +84,9 @@ internal sealed class PeerRequestHandler(
         ServedTable table = tables.GetEvenIfSyncing(request.Table);
         ReplicaHashes hashes =
             await _inFlightRequests.RunAsync(id, cancellation => hash(table, (long)request.Revision, cancellation), token);
-        return hashes.Failure is { } failure ? throw failure.ToException() : new NodeResponse { Hash = hashes.ToMessage() };
+        if (hashes.Failure is { } failure)
+            throw failure.ToException();
+        return new NodeResponse { Hash = hashes.ToMessage() };
     }
 
     private async Task<LeaseTimeResponse> GetLeaseTimeAsync(LeaseTimeRequest request, CancellationToken token)

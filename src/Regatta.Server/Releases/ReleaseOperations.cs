@@ -31,10 +31,10 @@ internal sealed class ReleaseOperations(
     public Task<ReleaseStatus> EnableStagingAsync(Call call, InitReleasesRequest request)
     {
         authorizer.AuthorizeTableChange(call, request.Table);
-        return ReleasePlanValidator.Validate(request.Table, request.Plan) is { } problem
-            ? throw problem.ToException()
-            : router.RunAtLeaderSiteAsync(
-                call, request.Table, request, (table, deadline) => EnableStagingLocallyAsync(call, table, request.Plan, deadline));
+        if (ReleasePlanValidator.Validate(request.Table, request.Plan) is { } problem)
+            throw problem.ToException();
+        return router.RunAtLeaderSiteAsync(
+            call, request.Table, request, (table, deadline) => EnableStagingLocallyAsync(call, table, request.Plan, deadline));
     }
 
     public Task<RemoveReleasesResponse> DisableStagingAsync(Call call, RemoveReleasesRequest request)
@@ -50,15 +50,15 @@ internal sealed class ReleaseOperations(
                 throw deadline.ExpiredError(
                     "staged releases are turned off, but the draft may still exist; check with "
                     + "`regatta table list --all`", WriteOutcome.Applied);
-            return request.DiscardDraft || catalogue.Find(StagedTableNames.DraftOf(table.Name)) is not { } keptDraft
-                || table.Group.Reader.RevisionScheme.IsStaged
-                ? new RemoveReleasesResponse()
-                : throw new ServerException(
-                    ErrorKind.DraftExists,
-                    $"staged releases are turned off, but the draft '{keptDraft.Name}' was not deleted, "
-                    + $"because a client has just written to it; copy any keys that you need, "
-                    + $"then run `regatta table delete {keptDraft.Name}`",
-                    WriteOutcome.Applied);
+            if (request.DiscardDraft || catalogue.Find(StagedTableNames.DraftOf(table.Name)) is not { } keptDraft
+                || table.Group.Reader.RevisionScheme.IsStaged)
+                return new RemoveReleasesResponse();
+            throw new ServerException(
+                ErrorKind.DraftExists,
+                $"staged releases are turned off, but the draft '{keptDraft.Name}' was not deleted, "
+                + $"because a client has just written to it; copy any keys that you need, "
+                + $"then run `regatta table delete {keptDraft.Name}`",
+                WriteOutcome.Applied);
 
             async Task BeginAsync(ReleaseStateMachine next)
             {
@@ -211,10 +211,10 @@ internal sealed class ReleaseOperations(
     private async Task<Decision?> FindSamePlanAsync(ServedTable table, ReleasePlan plan, CallDeadline deadline)
     {
         await decisions.RefreshReleaseStateAsync(table, deadline);
-        return staged.GetDecision(table) is { Phase: ReleasePhase.Idle } current && current.Planned > table.FirstRevision
-            && current.Plan.IsSameAs(plan)
-            ? current
-            : null;
+        if (staged.GetDecision(table) is { Phase: ReleasePhase.Idle } current && current.Planned > table.FirstRevision
+            && current.Plan.IsSameAs(plan))
+            return current;
+        return null;
     }
 
     /// <summary>

@@ -91,11 +91,14 @@ internal sealed class ReleaseQueries(
 
         if (request.HasRelease)
         {
-            return decision.FindRelease(request.Release) is not null
-                ? ToPage(view.ReadChanges(request.Release), request)
-                : throw ServerError.NotFound(
+            if (decision.FindRelease(request.Release) is null)
+            {
+                throw ServerError.NotFound(
                     $"release {request.Release} does not exist, or is no longer kept; "
                     + $"`regatta release log {decision.Table}` shows recent releases").ToException();
+            }
+
+            return ToPage(view.ReadChanges(request.Release), request);
         }
 
         try

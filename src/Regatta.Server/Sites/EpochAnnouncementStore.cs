@@ -35,9 +35,9 @@ internal sealed partial class EpochAnnouncementStore(NodeDirectory directory, IL
             Witnesses = message.Witnesses,
             NeedsWitnesses = message.NeedsWitnesses,
         };
-        return announcement.CalculateSize() <= MaxAnnouncementBytes
-            ? announcement
-            : throw new InvalidDataException($"the announcement of the leader site is larger than {MaxAnnouncementBytes} bytes");
+        if (announcement.CalculateSize() <= MaxAnnouncementBytes)
+            return announcement;
+        throw new InvalidDataException($"the announcement of the leader site is larger than {MaxAnnouncementBytes} bytes");
     }
 
     /// <summary>The announcement must already have been verified.</summary>

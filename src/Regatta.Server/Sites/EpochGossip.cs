@@ -239,16 +239,16 @@ internal sealed partial class EpochGossip(
             return null;
         AdoptAnnouncedEpoch(remote);
         Meeting local = CreateMessage();
-        return CommandProtoMapper.FromProto(local.Epoch) > CommandProtoMapper.FromProto(remote.Epoch)
-            ? new Meeting(local) { Node = null }
-            : new Meeting
-            {
-                HistoryId = local.HistoryId,
-                Epoch = local.Epoch,
-                Witnesses = local.Witnesses,
-                NeedsWitnesses = local.NeedsWitnesses,
-                ListsRevisionsForLeaderSite = true,
-            };
+        if (CommandProtoMapper.FromProto(local.Epoch) > CommandProtoMapper.FromProto(remote.Epoch))
+            return new Meeting(local) { Node = null };
+        return new Meeting
+        {
+            HistoryId = local.HistoryId,
+            Epoch = local.Epoch,
+            Witnesses = local.Witnesses,
+            NeedsWitnesses = local.NeedsWitnesses,
+            ListsRevisionsForLeaderSite = true,
+        };
     }
 
     /// <summary>Makes a node and its address known to all sites. Runs at the leader site.</summary>
@@ -345,8 +345,9 @@ internal sealed partial class EpochGossip(
             CatalogueRecordCodec.CurrentFormat, CommandProtoMapper.Id(node.Site), (long)node.NodeId, node.SiteName,
             address is null ? "" : FormatAddress(address), identity?.Name, identity?.Groups.ToArray())
         { ClaimedBy = claimedBy, IsChecked = identity is not null, CopyId = node.CopyId, CopyIdEpoch = FindCopyIdEpoch(node) };
-        return rights.MayLead(record) ? catalogue.RegisterNodeAsync(
-            record, cancellationToken) : _registrationQuota.WriteAsync(record, WriteAsync);
+        if (rights.MayLead(record))
+            return catalogue.RegisterNodeAsync(record, cancellationToken);
+        return _registrationQuota.WriteAsync(record, WriteAsync);
 
         // The caller must not cancel the write: the record would leave the quota, and still be committed.
         async Task WriteAsync()

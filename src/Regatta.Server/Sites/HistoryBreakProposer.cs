@@ -29,11 +29,11 @@ internal sealed partial class HistoryBreakProposer(
     public long GetBreakRevision(long revisionFloor, ulong bump)
     {
         ThrowIfBumpIsTooLarge(bump);
-        return revisionFloor <= HistoryBreak.MaxRequestedRevision
-            && catalogue.NextBreakRevision(revisionFloor) + (long)bump is <= HistoryBreak.MaxRequestedRevision and var revision
-            ? revision
-            : throw ServerError.Invalid(
-                $"cannot advance revisions that far: they would exceed the maximum of {HistoryBreak.MaxRequestedRevision}").ToException();
+        if (revisionFloor <= HistoryBreak.MaxRequestedRevision
+            && catalogue.NextBreakRevision(revisionFloor) + (long)bump is <= HistoryBreak.MaxRequestedRevision and var revision)
+            return revision;
+        throw ServerError.Invalid(
+            $"cannot advance revisions that far: they would exceed the maximum of {HistoryBreak.MaxRequestedRevision}").ToException();
     }
 
     public static void ThrowIfBumpIsTooLarge(ulong bump)

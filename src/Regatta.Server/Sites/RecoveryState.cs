@@ -121,10 +121,14 @@ internal sealed record RecoveryState
     /// <summary>Decides what <c>regatta site promote --force</c> does. Null for nothing, which makes it safe to run again.</summary>
     /// <param name="hasConflict">Whether another site or a witness cannot follow this site in its current epoch.</param>
     /// <param name="bump">The value of <c>--bump-revision</c>, or 0. A repeated command has the same as <c>lastBump</c>.</param>
-    public static RecoveryCause? CauseOfRequest(bool acceptsAllWrites, bool hasConflict, long bump, long lastBump) =>
-        !acceptsAllWrites ? RecoveryCause.ForcedPromotion
-        : hasConflict || (bump != 0 && bump != lastBump) ? RecoveryCause.Repromotion
-        : null;
+    public static RecoveryCause? CauseOfRequest(bool acceptsAllWrites, bool hasConflict, long bump, long lastBump)
+    {
+        if (!acceptsAllWrites)
+            return RecoveryCause.ForcedPromotion;
+        if (hasConflict || (bump != 0 && bump != lastBump))
+            return RecoveryCause.Repromotion;
+        return null;
+    }
 
     /// <summary>Applies an event. Only one recovery runs at a time: the first three events must come while the phase is idle.</summary>
     public RecoveryState Step(RecoveryEvent recoveryEvent) => recoveryEvent switch
@@ -173,9 +177,11 @@ internal sealed record RecoveryState
         // If a peer accepts writes, waiting protects nothing. If the disks turn out to be old, only a prompt break helps then.
         if (!facts.PeerAcceptsWrites && ReasonToWait(facts) is { } reason)
             return this with { StartupBlock = reason };
-        return site.Role == SiteRole.Recovered ? BeginAutomatic(RecoveryCause.RebuiltSite)
-            : facts.IsCopy || facts.SitesAhead.Count > 0 ? BeginAutomatic(RecoveryCause.OldData)
-            : this with { StartupBlock = null };
+        if (site.Role == SiteRole.Recovered)
+            return BeginAutomatic(RecoveryCause.RebuiltSite);
+        if (facts.IsCopy || facts.SitesAhead.Count > 0)
+            return BeginAutomatic(RecoveryCause.OldData);
+        return this with { StartupBlock = null };
     }
 
     // Silence times out, or one dead site would turn every restart into an outage. An objection waits for an operator.
@@ -254,13 +260,20 @@ internal sealed record RecoveryState
     /// <summary>Why this node accepts no writes at all, or null.</summary>
     /// <param name="hasLease">Whether the witnesses currently confirm this site's epoch. True if there are none.</param>
     /// <param name="hasMissedWitnesses">Whether a trusted site knows of witnesses that this site's catalogue lacks.</param>
-    public WriteBlockReason? SiteBlock(SiteState site, bool hasLease, bool hasMissedWitnesses) =>
-        !site.IsLeaderSite ? new NotLeaderSite()
-        : StartupBlock ?? (hasMissedWitnesses ? new MissedWitnessSetup() : hasLease ? null : new NoLease());
+    public WriteBlockReason? SiteBlock(SiteState site, bool hasLease, bool hasMissedWitnesses)
+    {
+        if (!site.IsLeaderSite)
+            return new NotLeaderSite();
+        return StartupBlock ?? (hasMissedWitnesses ? new MissedWitnessSetup() : hasLease ? null : new NoLease());
+    }
 
     /// <summary>Why one table of the leader site accepts no writes, or null. It checks its epoch again when it applies a write.</summary>
-    public static WriteBlockReason? GetTableWriteBlock(SiteState site, TableEpochState table) =>
-        !site.HasEnteredEpoch(table) ? new AwaitingEpoch(site.IsNewInEpoch(table))
-        : table.AwaitsBreak ? new AwaitingBreak()
-        : null;
+    public static WriteBlockReason? GetTableWriteBlock(SiteState site, TableEpochState table)
+    {
+        if (!site.HasEnteredEpoch(table))
+            return new AwaitingEpoch(site.IsNewInEpoch(table));
+        if (!table.AwaitsBreak)
+            return null;
+        return new AwaitingBreak();
+    }
 }

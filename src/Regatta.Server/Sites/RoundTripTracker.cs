@@ -40,7 +40,9 @@ internal sealed class RoundTripTracker(TimeProvider time)
         Task<T?> callTask = MeasureAsync(node, call, stopping);
         await ((Task)callTask).WaitAsync(timeout, time, stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         stopping.ThrowIfCancellationRequested();
-        return callTask.IsCompleted ? await callTask : null;
+        if (!callTask.IsCompleted)
+            return null;
+        return await callTask;
     }
 
     private async Task<T?> MeasureAsync<T>(Uri node, Func<CancellationToken, Task<T?>> call, CancellationToken stopping)

@@ -38,10 +38,12 @@ internal sealed class SitePlacements(
     /// Returns the tables that this site is allowed to store, according to the given view of the catalogue. Null means all tables, and is
     /// always the result at the leader site.
     /// </summary>
-    public Placement? ReadLocalPlacement(ITableView view) =>
-        leadership.Role is SiteRole.Leader or SiteRole.Recovered || AccessRecords.ReadPlacements(view).IsEmpty
-            ? null
-            : AccessRecords.Read(view).FindPlacement(LocalIdentity);
+    public Placement? ReadLocalPlacement(ITableView view)
+    {
+        if (leadership.Role is SiteRole.Leader or SiteRole.Recovered || AccessRecords.ReadPlacements(view).IsEmpty)
+            return null;
+        return AccessRecords.Read(view).FindPlacement(LocalIdentity);
+    }
 
     public Func<string, Caller> CreateIdentityLookup()
     {

@@ -59,8 +59,17 @@ internal sealed record SiteState(Guid SiteId, bool IsFirstLeaderSite, SiteEpoch?
     /// site, it is the former leader site, whose last writes this site needs. Null before the first promotion, when the source is the
     /// original leader site.
     /// </summary>
-    public Guid? WriteOriginSiteId =>
-        LatestEpoch.Number == 0 ? null : LatestEpoch.Site == SiteId ? LatestEpoch.PromotedBy : LatestEpoch.Site;
+    public Guid? WriteOriginSiteId
+    {
+        get
+        {
+            if (LatestEpoch.Number == 0)
+                return null;
+            if (LatestEpoch.Site == SiteId)
+                return LatestEpoch.PromotedBy;
+            return LatestEpoch.Site;
+        }
+    }
 
     /// <summary>The addresses that other sites have announced for the leader site of <see cref="LatestEpoch"/>.</summary>
     public ImmutableArray<Uri> AnnouncedLeaderSiteAddresses => LastAnnouncement.Epoch == LatestEpoch ? LastAnnouncement.Addresses : [];
@@ -101,10 +110,14 @@ internal sealed record SiteState(Guid SiteId, bool IsFirstLeaderSite, SiteEpoch?
 
     public SiteEpoch NextHandoverEpoch(Guid successor) => new(AppliedEpoch.Number + 1, successor, SiteId);
 
-    public SiteEvent EventOf(SiteEpoch applied) =>
-        applied.PromotedBy != SiteId ? new SiteEvent.CatalogueEpochReplicated(applied)
-        : applied.IsForced ? new SiteEvent.ForcedPromotionApplied(applied)
-        : new SiteEvent.HandoverApplied(applied);
+    public SiteEvent EventOf(SiteEpoch applied)
+    {
+        if (applied.PromotedBy != SiteId)
+            return new SiteEvent.CatalogueEpochReplicated(applied);
+        if (applied.IsForced)
+            return new SiteEvent.ForcedPromotionApplied(applied);
+        return new SiteEvent.HandoverApplied(applied);
+    }
 
     /// <summary>
     /// Applies an event, and returns the new state and its side effects. The first event must be <see cref="SiteEvent.Restart"/>.

@@ -88,9 +88,9 @@ internal sealed class WitnessLease(TableCatalogue catalogue, TimeProvider time)
     private static (WitnessSet, long) Read(ITableView view)
     {
         using ITableCursor cursor = view.Scan(KeyRange.Single(CatalogueKeys.WitnessesKey));
-        return cursor.MoveNext()
-            ? (WitnessSet.Parser.ParseJson(Encoding.UTF8.GetString(cursor.Value)), cursor.Header.ModRevision)
-            : (new(), 0);
+        if (cursor.MoveNext())
+            return (WitnessSet.Parser.ParseJson(Encoding.UTF8.GetString(cursor.Value)), cursor.Header.ModRevision);
+        return (new(), 0);
     }
 
     private bool IsUnexpired(LeaseGrant? grant) => grant is not null && time.GetElapsedTime(grant.RequestedAt) < Duration;

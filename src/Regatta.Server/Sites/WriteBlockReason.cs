@@ -58,8 +58,12 @@ internal abstract record WriteBlockReason
         $"`regatta site promote --force --skip-sites {string.Join(',', sites.Select(UntrustedText.ShellArgument))}`";
 
     /// <summary>A refusal can advise options of a command that nobody has typed, so name that command.</summary>
-    private static string FormatErrorSuffix(string? error) => error is null ? ""
-        : error.Contains(" --", StringComparison.Ordinal) && !error.Contains("site promote", StringComparison.Ordinal)
-            ? $": {error}. The command for that is `regatta site promote --force`"
-            : $": {error}";
+    private static string FormatErrorSuffix(string? error)
+    {
+        if (error is null)
+            return "";
+        if (error.Contains(" --", StringComparison.Ordinal) && !error.Contains("site promote", StringComparison.Ordinal))
+            return $": {error}. The command for that is `regatta site promote --force`";
+        return $": {error}";
+    }
 }

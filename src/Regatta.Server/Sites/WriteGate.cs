@@ -95,10 +95,10 @@ internal sealed class WriteGate(
     public async ValueTask<ProposalOutcome> AwaitAndConfirmWitnessLeaseAsync(ValueTask<ProposalOutcome> proposal, CallDeadline deadline)
     {
         ProposalOutcome outcome = await proposal;
-        return outcome.Result is null or NotLeaderSiteResult || await WaitForWitnessLeaseAsync(deadline)
-            ? outcome
-            : new ProposalOutcome(Result: null, GroupFailure.Unknown, "the leader site has lost its lease (its witnesses' permission to "
-                + "accept writes)");
+        if (outcome.Result is null or NotLeaderSiteResult || await WaitForWitnessLeaseAsync(deadline))
+            return outcome;
+        return new ProposalOutcome(Result: null, GroupFailure.Unknown, "the leader site has lost its lease (its witnesses' permission to "
+            + "accept writes)");
     }
 
     /// <summary>

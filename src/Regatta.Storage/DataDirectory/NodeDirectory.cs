@@ -287,10 +287,12 @@ public sealed partial class NodeDirectory : IDisposable
             static identity =>
                 identity with { State = NodeState.RecoveringLostDisk, Founders = identity.AllFounders, StoreId = Guid.NewGuid() });
 
-    private NodeIdentity ThrowUnlessNew(NodeIdentity identity) =>
-        identity.State == NodeState.New
-            ? identity
-            : throw new InvalidOperationException($"{Root} belongs to history {identity.HistoryId:N} already.");
+    private NodeIdentity ThrowUnlessNew(NodeIdentity identity)
+    {
+        if (identity.State != NodeState.New)
+            throw new InvalidOperationException($"{Root} belongs to history {identity.HistoryId:N} already.");
+        return identity;
+    }
 
     private void UpdateIdentity(Func<NodeIdentity, NodeIdentity> change)
     {

@@ -61,7 +61,9 @@ internal static class NodeIdentityFile
                 InitialNodeIds = ReadInitialNodeIds(root),
                 Nodes = ReadNodes(root),
             };
-            return root.GetProperty("check").GetString() == Checksum(identity) ? identity : throw CorruptionError(path, null);
+            if (root.GetProperty("check").GetString() != Checksum(identity))
+                throw CorruptionError(path, null);
+            return identity;
         }
         catch (Exception e) when (e is JsonException or KeyNotFoundException or FormatException or InvalidOperationException)
         {
@@ -82,11 +84,14 @@ internal static class NodeIdentityFile
         ParseState(root.GetProperty("state").GetString()),
         [.. root.GetProperty("founders").EnumerateArray().Select(founder => founder.GetGuid())]);
 
-    private static SiteEpoch? ReadPredecessorEpoch(JsonElement root) =>
-        !root.TryGetProperty("succeeds", out JsonElement epoch) ? null
-        : epoch.GetString()?.Split(' ') is [var number, var site, var promotedBy]
-            ? new SiteEpoch(long.Parse(number, CultureInfo.InvariantCulture), Guid.Parse(site), Guid.Parse(promotedBy))
-            : throw new FormatException("the JSON field 'succeeds' must hold an epoch number and two GUIDs, separated by spaces");
+    private static SiteEpoch? ReadPredecessorEpoch(JsonElement root)
+    {
+        if (!root.TryGetProperty("succeeds", out JsonElement epoch))
+            return null;
+        if (epoch.GetString()?.Split(' ') is not [var number, var site, var promotedBy])
+            throw new FormatException("the JSON field 'succeeds' must hold an epoch number and two GUIDs, separated by spaces");
+        return new SiteEpoch(long.Parse(number, CultureInfo.InvariantCulture), Guid.Parse(site), Guid.Parse(promotedBy));
+    }
 
     private static string FormatEpoch(SiteEpoch epoch) =>
         string.Create(CultureInfo.InvariantCulture, $"{epoch.Number} {epoch.Site} {epoch.PromotedBy}");

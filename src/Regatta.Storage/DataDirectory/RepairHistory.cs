@@ -61,10 +61,12 @@ public sealed class RepairHistory
         return TimeSpan.FromSeconds(Math.Max(0, seconds - recent[^1].AgeSeconds(now)));
     }
 
-    private static Entry? Parse(string line) =>
-        line.Split(' ', 2) is [var time, var description] && long.TryParse(time, CultureInfo.InvariantCulture, out long seconds)
-            ? new Entry(seconds, description)
-            : null;
+    private static Entry? Parse(string line)
+    {
+        if (line.Split(' ', 2) is [var time, var description] && long.TryParse(time, CultureInfo.InvariantCulture, out long seconds))
+            return new Entry(seconds, description);
+        return null;
+    }
 
     private Entry[] InWindow(DateTimeOffset now) =>
         Array.FindAll(_entries, entry => entry.AgeSeconds(now) < RecentRepairWindow.TotalSeconds);

@@ -17,11 +17,13 @@ public static class ChecksummedFile
     }
 
     /// <returns>The content, or null if the file is missing, unreadable or damaged.</returns>
-    public static byte[]? TryRead(string path) =>
-        TryReadBytes(path) is { Length: >= sizeof(ulong) } bytes
-            && BinaryPrimitives.ReadUInt64LittleEndian(bytes) == XxHash3.HashToUInt64(bytes.AsSpan(sizeof(ulong)))
-            ? bytes[sizeof(ulong)..]
-            : null;
+    public static byte[]? TryRead(string path)
+    {
+        if (TryReadBytes(path) is { Length: >= sizeof(ulong) } bytes
+            && BinaryPrimitives.ReadUInt64LittleEndian(bytes) == XxHash3.HashToUInt64(bytes.AsSpan(sizeof(ulong))))
+            return bytes[sizeof(ulong)..];
+        return null;
+    }
 
     /// <returns>All bytes of any file, or null if it is missing or the disk cannot read it.</returns>
     internal static byte[]? TryReadBytes(string path)

@@ -103,11 +103,13 @@ internal static class MetaRecord
     }
 
     /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
-    internal static ReadOnlySpan<byte> DecodeHidden(long id, ReadOnlySpan<byte> record, string directory) =>
-        BinaryPrimitives.TryReadUInt64LittleEndian(record, out ulong checksum)
-            && checksum == XxHash3.HashToUInt64(record[sizeof(ulong)..], id)
-            ? record[sizeof(ulong)..]
-            : throw FormatError.Of(directory, "meta", HiddenKey(id), "(hidden record) is damaged");
+    internal static ReadOnlySpan<byte> DecodeHidden(long id, ReadOnlySpan<byte> record, string directory)
+    {
+        if (BinaryPrimitives.TryReadUInt64LittleEndian(record, out ulong checksum)
+            && checksum == XxHash3.HashToUInt64(record[sizeof(ulong)..], id))
+            return record[sizeof(ulong)..];
+        throw FormatError.Of(directory, "meta", HiddenKey(id), "(hidden record) is damaged");
+    }
 
     private static uint Checksum(ReadOnlySpan<byte> key, ReadOnlySpan<byte> record)
     {

@@ -31,9 +31,9 @@ internal static class DamagedSstFinder
                 FileSystem.HardLink(file, Path.Combine(linkDirectory, Path.GetFileName(file)));
             rocksdb_repair_db(options, linkDirectory, out nint error);
             if (error != 0) RocksError.TakeMessage(error);
-            return Directory.Exists(lostDirectory)
-                ? [.. Directory.EnumerateFiles(lostDirectory, "*.sst").Select(Path.GetFileName).Order(StringComparer.Ordinal)!]
-                : [];
+            if (!Directory.Exists(lostDirectory))
+                return [];
+            return [.. Directory.EnumerateFiles(lostDirectory, "*.sst").Select(Path.GetFileName).Order(StringComparer.Ordinal)!];
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {

@@ -33,11 +33,13 @@ internal sealed class PointReadCache(long maxBytes)
     /// The revision of the table's latest write, which might still be in progress. Results cached at an earlier revision count as misses,
     /// because other readers might already have seen that write.
     /// </param>
-    public PointReadResult? Find(AppliedStateBox state, long pendingRevision, ReadOnlySpan<byte> key) =>
-        _slots is not null && Volatile.Read(ref SlotOf(state, key)) is { } entry
-            && entry.State == state && entry.Result.Revision == pendingRevision && key.SequenceEqual(entry.Key)
-            ? entry.Result
-            : null;
+    public PointReadResult? Find(AppliedStateBox state, long pendingRevision, ReadOnlySpan<byte> key)
+    {
+        if (_slots is not null && Volatile.Read(ref SlotOf(state, key)) is { } entry
+            && entry.State == state && entry.Result.Revision == pendingRevision && key.SequenceEqual(entry.Key))
+            return entry.Result;
+        return null;
+    }
 
     /// <summary>Offers the result of a read to the cache. The cache stores only a sample of the results, and skips large ones.</summary>
     /// <param name="state">The table's state before the read began.</param>

@@ -16,11 +16,13 @@ internal static class RocksError
         return text;
     }
 
-    internal static StorageException Of(string text, string directory) =>
-        IsCorruption(text)
-            ? Corrupt(directory, text)
-            : new StorageException(
-                $"A storage operation failed in {directory}: {text}. Check the disk and its free space, then restart the node.");
+    internal static StorageException Of(string text, string directory)
+    {
+        if (IsCorruption(text))
+            return Corrupt(directory, text);
+        return new StorageException(
+            $"A storage operation failed in {directory}: {text}. Check the disk and its free space, then restart the node.");
+    }
 
     /// <summary>
     /// Creates the exception for a failure to open an existing database. Here, errors such as "No such file" and "Invalid argument" also

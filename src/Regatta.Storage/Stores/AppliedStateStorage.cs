@@ -44,8 +44,8 @@ internal static class AppliedStateStorage
     internal static AppliedState Decode(in PinnedValue stored, string directory)
     {
         if (!stored.Found) throw RocksError.Corrupt(directory, "the applied state is missing");
-        return AppliedStateCodec.TryDecode(stored.Bytes, out AppliedState state)
-            ? state
-            : throw FormatError.Of(directory, "meta", MetaRecord.AppliedKey, "(applied state) is damaged");
+        if (!AppliedStateCodec.TryDecode(stored.Bytes, out AppliedState state))
+            throw FormatError.Of(directory, "meta", MetaRecord.AppliedKey, "(applied state) is damaged");
+        return state;
     }
 }

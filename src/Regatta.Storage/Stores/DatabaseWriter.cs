@@ -114,9 +114,9 @@ internal sealed class DatabaseWriter(TableDatabase database, AppliedState flushe
     {
         const long flushBytes = 64 << 20;
         long freeBytes = FreeSpace.BytesAvailable(database.Directory);
-        return freeBytes < flushBytes
-            ? $"probably no space left: {freeBytes} bytes are free on its disk, and its LOG file there may say more."
-            : "see the file LOG in that directory.";
+        if (freeBytes < flushBytes)
+            return $"probably no space left: {freeBytes} bytes are free on its disk, and its LOG file there may say more.";
+        return "see the file LOG in that directory.";
     }
 
     /// <summary>

@@ -27,7 +27,15 @@ internal sealed unsafe class RangeCursor : ITableCursor
         _iterator = new FamilyIterator(database, Family.Data, view.Snapshot, start, end, bounded);
     }
 
-    public ReadOnlySpan<byte> Key => _isOnRecord ? _iterator.Key : throw NotOnRecordError();
+    public ReadOnlySpan<byte> Key
+    {
+        get
+        {
+            if (!_isOnRecord)
+                throw NotOnRecordError();
+            return _iterator.Key;
+        }
+    }
 
     public RecordHeader Header { get; private set; }
 

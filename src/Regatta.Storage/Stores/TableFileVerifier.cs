@@ -108,9 +108,9 @@ public static class TableFileVerifier
                 using PinnedValue stored = new(
                     rocksdb_get_pinned_cf(
                         database, readOptions, families[(int)Family.Meta], key, (nuint)MetaRecord.AppliedKey.Length, out error));
-                return error == 0
-                    ? AppliedStateStorage.Decode(stored, directory)
-                    : throw RocksError.ForCheck(RocksError.TakeMessage(error), directory);
+                if (error != 0)
+                    throw RocksError.ForCheck(RocksError.TakeMessage(error), directory);
+                return AppliedStateStorage.Decode(stored, directory);
             }
         }
         finally

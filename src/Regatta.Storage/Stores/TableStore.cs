@@ -304,9 +304,9 @@ public sealed partial class TableStore : ITableStore, IDisposable
 
         // The key was not found. If a write ran concurrently, it might just have deleted the key, so we cannot tell at which revision the
         // key was absent. In that case, read again from a snapshot.
-        return Volatile.Read(ref _pendingRevision) == published
-            ? new PointReadResult(published, false, default, default)
-            : GetFromSnapshot(key, withValue);
+        if (Volatile.Read(ref _pendingRevision) == published)
+            return new PointReadResult(published, false, default, default);
+        return GetFromSnapshot(key, withValue);
     }
 
     public ITableView OpenView()
@@ -394,10 +394,10 @@ public sealed partial class TableStore : ITableStore, IDisposable
         long oldest = Math.Min(_changelog.FloorRevision, applied.Revision);
         if (revision == 0) return new ChainHashLookup(true, default, oldest);
         if (revision == applied.Revision) return new ChainHashLookup(true, applied.Chain, oldest);
-        return new ChangelogReader(this, revision, ChangeParts.ChangesAndOrigin)
-            .Read(1) is ChangelogRead.Records { Items: [StoredChange record, ..] }
-            ? new ChainHashLookup(true, ChangeCodec.ReadChainHash(record.Record), oldest)
-            : new ChainHashLookup(false, default, Math.Min(_changelog.FloorRevision, applied.Revision));
+        if (new ChangelogReader(this, revision, ChangeParts.ChangesAndOrigin)
+            .Read(1) is ChangelogRead.Records { Items: [StoredChange record, ..] })
+            return new ChainHashLookup(true, ChangeCodec.ReadChainHash(record.Record), oldest);
+        return new ChainHashLookup(false, default, Math.Min(_changelog.FloorRevision, applied.Revision));
     }
 
     public IChangeReader OpenChanges(long from, ChangeParts parts) => new ChangelogReader(this, from, parts);

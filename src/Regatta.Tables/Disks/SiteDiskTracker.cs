@@ -34,10 +34,15 @@ internal sealed class SiteDiskTracker(SiteMembers members, DiskSpaceMonitor loca
     public bool IsAnyLow => localDisk.Level != DiskLevel.Normal || _isAnyPeerLow;
 
     /// <summary>The bytes that are free on each node of some majority. A node that has not reported is assumed to have enough.</summary>
-    public long MajorityFreeBytes =>
-        members.Ids.Select(id => Find(id)?.FreeBytes ?? long.MaxValue).OrderDescending().ToArray() is [_, _, ..] free
-            ? free[free.Length / 2]
-            : long.MaxValue;
+    public long MajorityFreeBytes
+    {
+        get
+        {
+            if (members.Ids.Select(id => Find(id)?.FreeBytes ?? long.MaxValue).OrderDescending().ToArray() is [_, _, ..] free)
+                return free[free.Length / 2];
+            return long.MaxValue;
+        }
+    }
 
     /// <summary>Whether the other nodes whose disks are not full form a majority.</summary>
     public bool CanPeersCommit =>

@@ -18,8 +18,12 @@ internal sealed class GroupSet
     public bool TryGetSlot(long groupId, [NotNullWhen(true)] out GroupSlot? slot) => _slots.TryGetValue(groupId, out slot);
 
     /// <exception cref="TableClosedException">The group is not running on this node.</exception>
-    public GroupSlot GetRunningSlot(long groupId) =>
-        _slots.GetValueOrDefault(groupId) is { Group: not null } slot ? slot : throw NotRunningError(groupId);
+    public GroupSlot GetRunningSlot(long groupId)
+    {
+        if (_slots.GetValueOrDefault(groupId) is not { Group: not null } slot)
+            throw NotRunningError(groupId);
+        return slot;
+    }
 
     /// <summary>Creates the slot if necessary. The caller must release its <c>LifecycleLock</c>.</summary>
     public async Task<GroupSlot> LockAsync(long groupId, CancellationToken cancellationToken)

@@ -34,10 +34,13 @@ internal sealed partial class TableGroup
 
     public bool IsLeader() => _consensus.IsLeader;
 
-    private ValueTask<ProposalOutcome> ProposeAsLeaderAsync(TableCommand command, CancellationToken cancellationToken) => IsLeader()
-        ? _batcher.ProposeAsync(command, cancellationToken)
-        : new ValueTask<ProposalOutcome>(
+    private ValueTask<ProposalOutcome> ProposeAsLeaderAsync(TableCommand command, CancellationToken cancellationToken)
+    {
+        if (IsLeader())
+            return _batcher.ProposeAsync(command, cancellationToken);
+        return new ValueTask<ProposalOutcome>(
             ProposalOutcome.Failed(GroupFailure.NoLeader, "This node is not the table's leader; nothing was written."));
+    }
 
     /// <summary>Retries after a leader change if the command is known to have had no effect.</summary>
     private async ValueTask<ProposalOutcome> ProposeOrForwardAsync(TableCommand command, CancellationToken cancellationToken)
@@ -66,10 +69,12 @@ internal sealed partial class TableGroup
         && (disk.Level == DiskLevel.Full || disk.FreeBytes - (4 * UnflushedBytes) < disk.MinFreeBytes);
 
     /// <summary>Returns why a command would be refused for lack of disk space now, or null. Cheap while no disk is low.</summary>
-    public string? GetDiskRefusal(TableCommand command) =>
-        _context.Disks.IsAnyLow
-            ? _context.Disks.GetWriteRefusalReason(_spec.GetWorstAllowedDiskLevel(command, ReadStoreStatus().Bytes))
-            : null;
+    public string? GetDiskRefusal(TableCommand command)
+    {
+        if (!_context.Disks.IsAnyLow)
+            return null;
+        return _context.Disks.GetWriteRefusalReason(_spec.GetWorstAllowedDiskLevel(command, ReadStoreStatus().Bytes));
+    }
 
     private ProposalOutcome? GetProposalRefusal(TableCommand command)
     {
@@ -104,9 +109,9 @@ internal sealed partial class TableGroup
         }
         catch (OperationCanceledException)
         {
-            return _stopToken.IsCancellationRequested || _context.FailStop.Cause is not null
-                ? new BarrierOutcome(GroupFailure.Stopped, "The table's group has stopped.")
-                : new BarrierOutcome(GroupFailure.NoLeader, _forwarder.DescribeNoLeader());
+            if (_stopToken.IsCancellationRequested || _context.FailStop.Cause is not null)
+                return new BarrierOutcome(GroupFailure.Stopped, "The table's group has stopped.");
+            return new BarrierOutcome(GroupFailure.NoLeader, _forwarder.DescribeNoLeader());
         }
     }
 
@@ -131,10 +136,10 @@ internal sealed partial class TableGroup
         }
         catch (OperationCanceledException)
         {
-            return _stopToken.IsCancellationRequested || _context.FailStop.Cause is not null
-                ? new BarrierOutcome(GroupFailure.Stopped, "The table's group has stopped.")
-                : new BarrierOutcome(
-                    GroupFailure.NoLeader, $"Leadership was not confirmed within {_context.Options.ReadBarrierTimeout.TotalSeconds} s.");
+            if (_stopToken.IsCancellationRequested || _context.FailStop.Cause is not null)
+                return new BarrierOutcome(GroupFailure.Stopped, "The table's group has stopped.");
+            return new BarrierOutcome(
+                GroupFailure.NoLeader, $"Leadership was not confirmed within {_context.Options.ReadBarrierTimeout.TotalSeconds} s.");
         }
     }
 }

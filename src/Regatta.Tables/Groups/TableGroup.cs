@@ -172,10 +172,12 @@ internal sealed partial class TableGroup : ITableGroup
         }
     }
 
-    public ValueTask<ProposalOutcome> ProposeAsync(TableCommand command, CancellationToken cancellationToken) =>
-        _context.Members.IsSingleNode
-            ? _batcher.ProposeAsync(command, cancellationToken)
-            : ProposeOrForwardAsync(command, cancellationToken);
+    public ValueTask<ProposalOutcome> ProposeAsync(TableCommand command, CancellationToken cancellationToken)
+    {
+        if (_context.Members.IsSingleNode)
+            return _batcher.ProposeAsync(command, cancellationToken);
+        return ProposeOrForwardAsync(command, cancellationToken);
+    }
 
     public ValueTask<BarrierOutcome> ReadBarrierAsync(CancellationToken cancellationToken) =>
         (_context.Members.IsSingleNode ? _leadershipCheckBarrier : _readIndexBarrier).WaitAsync(cancellationToken);

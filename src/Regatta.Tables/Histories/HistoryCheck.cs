@@ -104,11 +104,13 @@ internal sealed partial class HistoryCheck(
     /// Returns the result of the last divergence check, or null if the leader, the term or the connection to the leader has changed since.
     /// A leader that was restored from a backup can reuse a term, so only the new connection reveals the change.
     /// </summary>
-    private LeaderComparison? GetValidComparison() =>
-        _lastComparison is { } last && last.Term == log.Term && last.LeaderNodeId == getLeaderId()
-            && last.Connection == GetRaftLeaderConnection(last.LeaderNodeId)
-            ? last
-            : null;
+    private LeaderComparison? GetValidComparison()
+    {
+        if (_lastComparison is { } last && last.Term == log.Term && last.LeaderNodeId == getLeaderId()
+            && last.Connection == GetRaftLeaderConnection(last.LeaderNodeId))
+            return last;
+        return null;
+    }
 
     private bool IsConfirmed(long index) =>
         GetValidComparison() is { IsMatch: true } last && last.Index >= Math.Min(index, last.InitialLastIndex);

@@ -119,9 +119,12 @@ public sealed class GroupHost : IGroupHost
 
     internal GroupMaintenance Maintenance { get; }
 
-    public TimeSpan GetCurrentApplyDuration(long groupId) => Groups.TryGetSlot(groupId, out GroupSlot? slot) && slot.Group is { } group
-        ? TimeSpan.FromTicks(Math.Max(group.Current.CurrentApplyDuration.Ticks, slot.StagingDiskTimer.Overdue.Ticks))
-        : TimeSpan.Zero;
+    public TimeSpan GetCurrentApplyDuration(long groupId)
+    {
+        if (Groups.TryGetSlot(groupId, out GroupSlot? slot) && slot.Group is { } group)
+            return TimeSpan.FromTicks(Math.Max(group.Current.CurrentApplyDuration.Ticks, slot.StagingDiskTimer.Overdue.Ticks));
+        return TimeSpan.Zero;
+    }
 
     /// <summary>
     /// Opens the Raft log and connects to the site's other nodes, if there are any. Completes once this node has joined its site. The

@@ -138,6 +138,8 @@ public sealed class OfflineGroups : IDisposable
             entries, storage, new AppliedProgress(applied.Index, applied.Revision), new RevisionViewRequests(storage.Store), failStop,
             spec.Name, directory.Identity.SiteId, new GroupOptions().MaxApplyBatchBytes, static _ => { });
         applier.ApplyAllCommitted();
-        return failStop.Cause is { } cause ? throw new InvalidDataException(cause) : !applier.IsAwaitingSnapshot;
+        if (failStop.Cause is { } cause)
+            throw new InvalidDataException(cause);
+        return !applier.IsAwaitingSnapshot;
     }
 }

@@ -118,9 +118,9 @@ internal sealed partial class SnapshotCatchUp(
             slot.DivergedCopyReplacement = replacement = new DivergedTableReplacement(request.LeaderNodeId, context.Time.GetTimestamp());
         }
 
-        return context.Time.GetElapsedTime(replacement.StartedAt) < context.Options.ReadBarrierTimeout
-            ? request
-            : request with { MinIndex = 0 };
+        if (context.Time.GetElapsedTime(replacement.StartedAt) < context.Options.ReadBarrierTimeout)
+            return request;
+        return request with { MinIndex = 0 };
     }
 
     /// <summary>Replaces this node's diverged copy with the leader's snapshot, and moves the old copy to quarantine.</summary>

@@ -34,10 +34,13 @@ internal sealed class SnapshotServer : IAsyncDisposable
         // Give the remote reader a negative id, so that it cannot collide with the node ids of this site.
         long readerId = BitConverter.ToInt64(clientId.ToByteArray()) | long.MinValue;
         ReadOnlyMemory<byte> reply = await ServeAsync(readerId, groupId, call, request, cancellationToken).ConfigureAwait(false);
-        return (PeerMethod)call == PeerMethod.SnapshotRead && SnapshotReadReply.IsGone(reply.Span)
-            ? await PeerSnapshotReader.ReadAsync(_context.Members.Peers, groupId, request, _context.Time, cancellationToken)
-                .ConfigureAwait(false)
-            : reply;
+        if ((PeerMethod)call == PeerMethod.SnapshotRead && SnapshotReadReply.IsGone(reply.Span))
+        {
+            return await PeerSnapshotReader.ReadAsync(_context.Members.Peers, groupId, request, _context.Time, cancellationToken)
+                .ConfigureAwait(false);
+        }
+
+        return reply;
     }
 
     /// <inheritdoc cref="IGroupHost.CheckpointTableAsync"/>

@@ -154,7 +154,9 @@ internal sealed class TableRepair(
         if (state is not { Revision: > 0 } local)
             return state is not null;
         bool? contains = ReadSnapshot(snapshot => RepairRules.SnapshotContainsState(snapshot, local));
-        return contains == false ? throw RejectSnapshot(DescribeDivergence(local)) : contains == true;
+        if (contains == false)
+            throw RejectSnapshot(DescribeDivergence(local));
+        return contains == true;
     }
 
     /// <summary>Whether this node's log has the given entry, and so leads from there to all that the node has applied.</summary>

@@ -23,8 +23,15 @@ internal sealed class RevisionThrottle(TimeProvider time, Func<long> getRevision
     private TimeSpan _timeAheadOfRate;
     private long _chargedAt;
 
-    private TimeSpan TimeAheadOfRate => _timeAheadOfRate > TimeSpan.Zero
-        && _timeAheadOfRate - time.GetElapsedTime(_chargedAt) is { Ticks: > 0 } left ? left : TimeSpan.Zero;
+    private TimeSpan TimeAheadOfRate
+    {
+        get
+        {
+            if (_timeAheadOfRate > TimeSpan.Zero && _timeAheadOfRate - time.GetElapsedTime(_chargedAt) is { Ticks: > 0 } left)
+                return left;
+            return TimeSpan.Zero;
+        }
+    }
 
     /// <summary>The cost is the number of revisions that the entry can use.</summary>
     public void Charge(ReadOnlySpan<Proposal> proposals)

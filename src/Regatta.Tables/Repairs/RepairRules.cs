@@ -9,6 +9,10 @@ internal static class RepairRules
     public static bool? SnapshotContainsState(ITableReader snapshot, in AppliedState local)
     {
         ChainHashLookup remote = snapshot.ReadChainHash(Math.Min(local.Revision, snapshot.Revision));
-        return snapshot.Epoch < local.Epoch ? false : remote.Found ? remote.Chain == local.Chain : null;
+        if (snapshot.Epoch < local.Epoch)
+            return false;
+        if (!remote.Found)
+            return null;
+        return remote.Chain == local.Chain;
     }
 }

@@ -139,8 +139,9 @@ internal sealed partial class GroupRecovery(
                 + "because this node may have voted for any of them before it lost its disk";
         int intactCount = replies.Count(static reply => reply.Term is not null);
         int requiredCount = SiteBootstrap.Majority(replies.Length);
-        return intactCount < requiredCount ? $"only {intactCount} of the {replies.Length} other nodes have their data; "
-            + $"at least {requiredCount} are needed" : null;
+        if (intactCount < requiredCount)
+            return $"only {intactCount} of the {replies.Length} other nodes have their data; " + $"at least {requiredCount} are needed";
+        return null;
     }
 
     private async Task<TermReply> RequestTermAsync(IPeer peer, long group, CancellationToken cancellationToken)

@@ -32,9 +32,9 @@ internal static class MembersRequest
         if (reply.Length == 1)
             return null;
         GroupMembers members = GroupMembers.Decode(reply[1..]);
-        return members.Membership.IsEmpty
-            ? throw new IOException($"Node {peer.NodeId} does not know the members of group {group} yet")
-            : members;
+        if (members.Membership.IsEmpty)
+            throw new IOException($"Node {peer.NodeId} does not know the members of group {group} yet");
+        return members;
     }
 
     /// <summary>
@@ -51,8 +51,12 @@ internal static class MembersRequest
     /// <param name="members">The group's members, or null if they are still the site's original nodes.</param>
     /// <param name="commit">This node's commit index. The members are current as of that index.</param>
     /// <exception cref="IOException">This node's commit index is below the requested index.</exception>
-    public static ReadOnlyMemory<byte> EncodeReply(ReadOnlyMemory<byte> request, GroupMembers? members, long commit) =>
-        PeerMessageCodec.DecodeNumber(request) > commit
-            ? throw new IOException("this node lags too far behind to know the current members")
-            : members is null ? new byte[] { Format } : (byte[])[Format, .. members.Encode()];
+    public static ReadOnlyMemory<byte> EncodeReply(ReadOnlyMemory<byte> request, GroupMembers? members, long commit)
+    {
+        if (PeerMessageCodec.DecodeNumber(request) > commit)
+            throw new IOException("this node lags too far behind to know the current members");
+        if (members is null)
+            return new byte[] { Format };
+        return (byte[])[Format, .. members.Encode()];
+    }
 }

@@ -159,10 +159,11 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         using SemaphoreScope held = await site.ChangeLock.EnterAsync(cancellationToken).ConfigureAwait(false);
         // Read the node list again, because an operator may have changed it in the meantime.
         NodeList? newest = NodeList.Decode(group.Log.LatestMembers);
-        return newest is null ? SiteMembership.LeaderChangedRefusal.Reason
-            : await group.Consensus.ChangeMembersAsync(
-                new GroupMembers(next, (newest with { LastGroupIdAtVoterChange = lastGroupId }).Encode()),
-                cancellationToken).ConfigureAwait(false);
+        if (newest is null)
+            return SiteMembership.LeaderChangedRefusal.Reason;
+        return await group.Consensus.ChangeMembersAsync(
+            new GroupMembers(next, (newest with { LastGroupIdAtVoterChange = lastGroupId }).Encode()),
+            cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Returns null if the group's members already match the site's node list.</summary>

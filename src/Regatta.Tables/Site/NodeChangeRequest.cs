@@ -12,7 +12,10 @@ internal sealed record NodeChangeRequest(int NodeId, string Address)
     public byte[] Encode() => [Format, (byte)NodeId, .. Encoding.UTF8.GetBytes(Address)];
 
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
-    public static NodeChangeRequest Decode(ReadOnlyMemory<byte> request) => request.Span is [Format, var id, ..]
-        ? new NodeChangeRequest(id, Encoding.UTF8.GetString(request.Span[2..]))
-        : throw new InvalidDataException("A message between nodes is malformed: invalid membership change.");
+    public static NodeChangeRequest Decode(ReadOnlyMemory<byte> request)
+    {
+        if (request.Span is not [Format, var id, ..])
+            throw new InvalidDataException("A message between nodes is malformed: invalid membership change.");
+        return new NodeChangeRequest(id, Encoding.UTF8.GetString(request.Span[2..]));
+    }
 }

@@ -121,9 +121,12 @@ internal sealed partial class SiteBootstrap(
             throw new IOException("the node has lost its file node.json");
     }
 
-    private bool IsOwnHistory(Guid historyId) => directory.IdentityLoss is null
-        ? historyId == directory.Identity.HistoryId
-        : directory.GetTableCopies(SiteMembership.CatalogueGroupId).HistoryIds.All(own => own == historyId);
+    private bool IsOwnHistory(Guid historyId)
+    {
+        if (directory.IdentityLoss is null)
+            return historyId == directory.Identity.HistoryId;
+        return directory.GetTableCopies(SiteMembership.CatalogueGroupId).HistoryIds.All(own => own == historyId);
+    }
 
     private string DescribeConfirmationWait(int quorum, int peerCount, int answerCount)
     {

@@ -86,10 +86,12 @@ public sealed class SiteMembership : ISiteMembership
     public Task<string?> RemoveAsync(int id, CancellationToken cancellationToken) =>
         SubmitChangeAsync(new NodeChangeRequest(id, ""), cancellationToken);
 
-    public async Task<string?> CheckChangeAsync(int id, string address, CancellationToken cancellationToken) =>
-        Catalogue is { } catalogue && (await catalogue.ReadBarrierAsync(cancellationToken).ConfigureAwait(false)).Succeeded
-            ? (CheckSupported() ?? Plan(catalogue, new NodeChangeRequest(id, address)).Refusal)?.Reason
-            : NoLeaderReason;
+    public async Task<string?> CheckChangeAsync(int id, string address, CancellationToken cancellationToken)
+    {
+        if (Catalogue is { } catalogue && (await catalogue.ReadBarrierAsync(cancellationToken).ConfigureAwait(false)).Succeeded)
+            return (CheckSupported() ?? Plan(catalogue, new NodeChangeRequest(id, address)).Refusal)?.Reason;
+        return NoLeaderReason;
+    }
 
     /// <summary>Handles a request to add or remove a node, which another node has forwarded.</summary>
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
@@ -143,10 +145,14 @@ public sealed class SiteMembership : ISiteMembership
         throw new TimeoutException(reason);
     }
 
-    private Refusal? CheckSupported() =>
-        _network is null ? new Refusal("this node runs without a Raft network, so nodes cannot be added or removed")
-        : _context.Options.Engine.CanChangeMembers ? null
-        : new Refusal($"raft.engine {_context.Options.Engine} does not support adding or removing nodes");
+    private Refusal? CheckSupported()
+    {
+        if (_network is null)
+            return new Refusal("this node runs without a Raft network, so nodes cannot be added or removed");
+        if (_context.Options.Engine.CanChangeMembers)
+            return null;
+        return new Refusal($"raft.engine {_context.Options.Engine} does not support adding or removing nodes");
+    }
 
     private (NodeList Next, Refusal? Refusal) Plan(TableGroup catalogue, NodeChangeRequest change)
     {
@@ -295,10 +301,11 @@ public sealed class SiteMembership : ISiteMembership
     private Refusal? CheckQuorum(NodeList next)
     {
         int connectedCount = next.Nodes.Count(node => IsConnected(node.Id));
-        return connectedCount >= SiteBootstrap.Majority(next.Nodes.Length) ? null
-            : new Refusal(
-                $"only {connectedCount} of the remaining {next.Nodes.Length} nodes can be reached, which is not a majority: "
-                    + $"{string.Join("; ", _network!.UnreachableNodeDescriptions)}");
+        if (connectedCount >= SiteBootstrap.Majority(next.Nodes.Length))
+            return null;
+        return new Refusal(
+            $"only {connectedCount} of the remaining {next.Nodes.Length} nodes can be reached, which is not a majority: "
+                + $"{string.Join("; ", _network!.UnreachableNodeDescriptions)}");
     }
 
     /// <summary>Whether a group's membership is recorded in its own log. False if this node only inferred it from the catalogue.</summary>

@@ -171,10 +171,12 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
         return await _bootstrap.PeersHaveAllDataAsync(cancellationToken).ConfigureAwait(false);
     }
 
-    public Task<ReadOnlyMemory<byte>> CallAsync(long nodeId, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
-        Members.Ids.Contains(nodeId) && Members.GetPeer(nodeId) is { } peer
-            ? peer.CallAsync(0, PeerMethod.Node, request, cancellationToken)
-            : Task.FromException<ReadOnlyMemory<byte>>(new IOException($"Node {nodeId} is not a peer in this site."));
+    public Task<ReadOnlyMemory<byte>> CallAsync(long nodeId, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    {
+        if (Members.Ids.Contains(nodeId) && Members.GetPeer(nodeId) is { } peer)
+            return peer.CallAsync(0, PeerMethod.Node, request, cancellationToken);
+        return Task.FromException<ReadOnlyMemory<byte>>(new IOException($"Node {nodeId} is not a peer in this site."));
+    }
 
     public string GetAddress(long nodeId) => _peers.Members.GetValueOrDefault(nodeId) ?? "";
 
@@ -204,9 +206,9 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
             case PeerMethod.Disk:
                 return GetRequestTarget().Disks.HandlePeerReport(fromNode, request);
             case PeerMethod.Node:
-                return Volatile.Read(ref _nodeRequestHandler) is { } handler
-                    ? await handler(request, cancellationToken).ConfigureAwait(false)
-                    : throw new IOException("the node is starting");
+                if (Volatile.Read(ref _nodeRequestHandler) is not { } handler)
+                    throw new IOException("the node is starting");
+                return await handler(request, cancellationToken).ConfigureAwait(false);
             case PeerMethod.SnapshotOpen or PeerMethod.SnapshotRead or PeerMethod.SnapshotClose when _snapshotSource is { } source:
                 _requestTarget?.Find(group)?.RecordSnapshotRequest();
                 return await source.HandleAsync(fromNode, group, method, request, cancellationToken).ConfigureAwait(false);
@@ -215,9 +217,9 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
                 bool isStaged = _requestTarget?.EnsureSnapshotStaging(fromNode, group, snapshotHash) ?? false;
                 return new byte[] { isStaged ? (byte)1 : (byte)0 };
             default:
-                return _requestTarget?.Find(group) is { } tableGroup
-                    ? await tableGroup.RpcHandler.HandleAsync(fromNode, method, request, cancellationToken).ConfigureAwait(false)
-                    : ReplyNotRunning(group, method);
+                if (_requestTarget?.Find(group) is { } tableGroup)
+                    return await tableGroup.RpcHandler.HandleAsync(fromNode, method, request, cancellationToken).ConfigureAwait(false);
+                return ReplyNotRunning(group, method);
         }
     }
 
@@ -236,16 +238,21 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
     {
         if (_requestTarget?.Find(group) is { } tableGroup)
             return tableGroup.Term;
-        return _directory.Identity.State == NodeState.Member && _directory.IsOriginal && _log is { } log
-            ? log.ReadHardState(group)?.Term ?? 0
-            : null;
+        if (_directory.Identity.State == NodeState.Member && _directory.IsOriginal && _log is { } log)
+            return log.ReadHardState(group)?.Term ?? 0;
+        return null;
     }
 
-    private static ReadOnlyMemory<byte> ReplyNotRunning(long group, PeerMethod method) =>
-        method is PeerMethod.Propose or PeerMethod.ReadIndex
-            ? PeerMessageCodec.EncodeOutcome(
-                GroupFailure.NoLeader, "The table's group does not run on the expected leader; nothing was written.", [])
-            : throw new IOException($"group {group} does not run on this node");
+    private static ReadOnlyMemory<byte> ReplyNotRunning(long group, PeerMethod method)
+    {
+        if (method is PeerMethod.Propose or PeerMethod.ReadIndex)
+        {
+            return PeerMessageCodec.EncodeOutcome(
+                GroupFailure.NoLeader, "The table's group does not run on the expected leader; nothing was written.", []);
+        }
+
+        throw new IOException($"group {group} does not run on this node");
+    }
 
     private IGroupRequestTarget GetRequestTarget() => _requestTarget ?? throw new IOException("the node is starting");
 }

@@ -11,10 +11,15 @@ internal sealed class DiskOperationTimer
     private long _dueAt;
 
     /// <summary>How much longer the current operation has taken than its size explains. Zero if there is none. Thread-safe.</summary>
-    public TimeSpan Overdue =>
-        Volatile.Read(ref _dueAt) is not 0 and var dueAt && Stopwatch.GetTimestamp() > dueAt
-            ? Stopwatch.GetElapsedTime(dueAt)
-            : TimeSpan.Zero;
+    public TimeSpan Overdue
+    {
+        get
+        {
+            if (Volatile.Read(ref _dueAt) is not 0 and var dueAt && Stopwatch.GetTimestamp() > dueAt)
+                return Stopwatch.GetElapsedTime(dueAt);
+            return TimeSpan.Zero;
+        }
+    }
 
     /// <param name="bytes">How much the operation reads or writes.</param>
     /// <returns>Dispose of it when the operation ends.</returns>

@@ -17,10 +17,13 @@ internal sealed class PinnedTableSnapshot(SnapshotRpcClient client, SnapshotMani
             {
                 SnapshotOpenReply reply = await client.OpenAsync(new SnapshotOpenRequest(MinIndex: 0, minRevision), cancellationToken)
                     .ConfigureAwait(false);
-                return reply.Manifest is { } manifest
-                    ? new PinnedTableSnapshot(client, manifest, pinSnapshot(manifest.Id))
-                    : throw new SnapshotUnavailableException(SnapshotRefusal.Busy,
+                if (reply.Manifest is not { } manifest)
+                {
+                    throw new SnapshotUnavailableException(SnapshotRefusal.Busy,
                         "the node is already sending the maximum number of copies and snapshots; try again later, or ask another node");
+                }
+
+                return new PinnedTableSnapshot(client, manifest, pinSnapshot(manifest.Id));
             }
             catch (TimeoutException)
             {

@@ -39,9 +39,19 @@ internal ref struct SnapshotMessageReader
     /// <summary>Reads a GUID in big-endian byte order, which matches its text form.</summary>
     public Guid ReadGuid() => new(ReadBytes(16), bigEndian: true);
 
-    public long ReadNonNegative(string name) => ReadInt64() is >= 0 and var value ? value : throw Malformed($"{name} is negative");
+    public long ReadNonNegative(string name)
+    {
+        if (ReadInt64() is >= 0 and var value)
+            return value;
+        throw Malformed($"{name} is negative");
+    }
 
-    public int ReadNonNegative32(string name) => ReadInt32() is >= 0 and var value ? value : throw Malformed($"{name} is negative");
+    public int ReadNonNegative32(string name)
+    {
+        if (ReadInt32() is >= 0 and var value)
+            return value;
+        throw Malformed($"{name} is negative");
+    }
 
     /// <summary>Reads an ASCII string with a one-byte length prefix.</summary>
     public string ReadString() => Encoding.ASCII.GetString(ReadBytes(ReadByte()));

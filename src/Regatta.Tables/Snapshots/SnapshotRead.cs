@@ -88,6 +88,8 @@ internal static class SnapshotReadReply
         if (reader.Remaining != count)
             throw reader.Malformed($"it has {reader.Remaining} bytes, and {count} were asked for");
         ReadOnlyMemory<byte> bytes = message[PayloadOffset..];
-        return XxHash3.HashToUInt64(bytes.Span) == hash ? bytes : throw reader.Malformed("its checksum does not match");
+        if (XxHash3.HashToUInt64(bytes.Span) != hash)
+            throw reader.Malformed("its checksum does not match");
+        return bytes;
     }
 }

@@ -44,10 +44,15 @@ internal sealed class GroupFlusher(EntryLog log, IGroupStorage storage, GroupOpt
     /// How many bytes of log to retain for a peer that fetches a snapshot. It needs all entries that are written during the transfer, whose
     /// duration grows with the table.
     /// </summary>
-    public long CatchUpRetentionBytes =>
-        options.RetainedLogBytes > 0 && _snapshotRequestedAt is { } at && time.GetElapsedTime(at.Value) < PeerCatchUpGracePeriod
-            ? storage.EstimatedBytes / 4
-            : 0;
+    public long CatchUpRetentionBytes
+    {
+        get
+        {
+            if (options.RetainedLogBytes > 0 && _snapshotRequestedAt is { } at && time.GetElapsedTime(at.Value) < PeerCatchUpGracePeriod)
+                return storage.EstimatedBytes / 4;
+            return 0;
+        }
+    }
 
     /// <summary>Records that a peer is fetching a snapshot. Thread-safe.</summary>
     public void RecordPeerSnapshotFetch() => _snapshotRequestedAt = new(time.GetTimestamp());

@@ -77,12 +77,12 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
         }
 
         bool isExact = oldTable.ReadChainHash(lastSame).Found && newTable.ReadChainHash(lastSame).Found;
-        return isExact && lastSame == last
-            ? null
-            : new ReplacedHistory(table, isExact
-                ? lastSame + 1
-                : EstimateFirstLost(oldTable, newTable), last, 0, now)
-            { Epoch = newTable.Epoch.Number };
+        if (isExact && lastSame == last)
+            return null;
+        return new ReplacedHistory(table, isExact
+            ? lastSame + 1
+            : EstimateFirstLost(oldTable, newTable), last, 0, now)
+        { Epoch = newTable.Epoch.Number };
     }
 
     /// <summary>
@@ -96,9 +96,9 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
             return oldest;
         // A table records the revision that it jumped from only for its latest history break. If the new copy is more than one break ahead
         // of the old copy, they could have diverged anywhere, so return revision 1.
-        return newTable.Break.EarlierBreakRevision == oldTable.Break.Revision
-            ? Math.Min(oldest, newTable.Break.RevisionBeforeBreak + 1)
-            : 1;
+        if (newTable.Break.EarlierBreakRevision != oldTable.Break.Revision)
+            return 1;
+        return Math.Min(oldest, newTable.Break.RevisionBeforeBreak + 1);
     }
 
     /// <summary>

@@ -363,9 +363,12 @@ internal sealed class RocksGroupStorage : IGroupStorage
     /// Never returns null when the table is being erased from this site. The result is saved with the old database and marks it as
     /// replaced. Without that mark, the old database would look like a newer snapshot that awaits installation.
     /// </remarks>
-    private ReplacedHistory? FindLostRevisions(ITableReader next) => next.IsErased
-        ? new ReplacedHistory(_spec.Name, 1, 0, 0, _environment.Clock.GetUtcNow()) { IsErased = true }
-        : ReplacedHistory.FindLostRevisions(_spec.Name, _store, next, _environment.Clock.GetUtcNow());
+    private ReplacedHistory? FindLostRevisions(ITableReader next)
+    {
+        if (next.IsErased)
+            return new ReplacedHistory(_spec.Name, 1, 0, 0, _environment.Clock.GetUtcNow()) { IsErased = true };
+        return ReplacedHistory.FindLostRevisions(_spec.Name, _store, next, _environment.Clock.GetUtcNow());
+    }
 
     private TableStore OpenStore(UInt128 copyId)
     {

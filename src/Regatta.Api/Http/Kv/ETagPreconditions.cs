@@ -54,9 +54,8 @@ internal sealed class ETagPreconditions(KvHttpRoute route, IHeaderDictionary hea
             return null;
         if (!route.Parameters.Any(parameter => parameter.Name == name))
             throw KvHttpRequest.InvalidArgumentError($"{route.Verb} {route.Path} does not support {name}");
-        return EntityTagHeaderValue.TryParseStrictList(values, out IList<EntityTagHeaderValue>? tags)
-            ? tags
-            : throw KvHttpRequest.InvalidArgumentError(
-                $"{name} must be * or an ETag from an earlier response, including its double quotes");
+        if (!EntityTagHeaderValue.TryParseStrictList(values, out IList<EntityTagHeaderValue>? tags))
+            throw KvHttpRequest.InvalidArgumentError($"{name} must be * or an ETag from an earlier response, including its double quotes");
+        return tags;
     }
 }

@@ -96,11 +96,16 @@ internal sealed class KvHttpHandlers(
     public Task<KvHttpReply> DeleteAsync(KvHttpRequest request) => DeleteAsync(request, KeyRange.Single(request.GetKey()));
 
     /// <summary>Refuses an empty prefix, which usually comes from an unset shell variable.</summary>
-    public Task<KvHttpReply> DeletePrefixAsync(KvHttpRequest request) =>
-        request.GetBytes(HttpParameter.PrefixToDelete) is { Length: > 0 } prefix
-            ? DeleteAsync(request, KeyRange.WithPrefix(prefix))
-            : throw KvHttpRequest.InvalidArgumentError(
+    public Task<KvHttpReply> DeletePrefixAsync(KvHttpRequest request)
+    {
+        if (request.GetBytes(HttpParameter.PrefixToDelete) is not { Length: > 0 } prefix)
+        {
+            throw KvHttpRequest.InvalidArgumentError(
                 "the request names no keys to delete; name a key in the path, or add a non-empty ?prefix=PREFIX");
+        }
+
+        return DeleteAsync(request, KeyRange.WithPrefix(prefix));
+    }
 
     public Task WatchAsync(KvHttpRequest request)
     {

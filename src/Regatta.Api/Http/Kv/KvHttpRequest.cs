@@ -54,9 +54,12 @@ internal sealed class KvHttpRequest
 
     public static ServerException InvalidArgumentError(string message) => ServerError.Invalid(message).ToException();
 
-    public byte[] GetKey() => _rawUrlParts.Key.Length > 0
-        ? RawUrlParts.DecodePath(_rawUrlParts.Key)
-        : throw InvalidArgumentError($"the key is empty; {ListHint}");
+    public byte[] GetKey()
+    {
+        if (_rawUrlParts.Key.Length > 0)
+            return RawUrlParts.DecodePath(_rawUrlParts.Key);
+        throw InvalidArgumentError($"the key is empty; {ListHint}");
+    }
 
     public Problem KeyNotFoundError() =>
         Problem.Of(StatusCodes.Status404NotFound, "key_not_found", ErrorKind.KeyNotFound,
@@ -66,9 +69,14 @@ internal sealed class KvHttpRequest
     public byte[]? GetBytes(HttpParameter parameter) => _queryParameters.GetValueOrDefault(parameter.Name);
 
     /// <inheritdoc cref="GetBytes"/>
-    public string? GetString(HttpParameter parameter) => parameter.Location == ParameterLocation.Header
-        ? (string?)Http.Request.Headers[parameter.Name]
-        : GetBytes(parameter) is { } bytes ? Encoding.UTF8.GetString(bytes) : null;
+    public string? GetString(HttpParameter parameter)
+    {
+        if (parameter.Location == ParameterLocation.Header)
+            return (string?)Http.Request.Headers[parameter.Name];
+        if (GetBytes(parameter) is not { } bytes)
+            return null;
+        return Encoding.UTF8.GetString(bytes);
+    }
 
     public bool GetBool(HttpParameter parameter) => GetString(parameter)?.ToLowerInvariant() switch
     {
@@ -78,17 +86,27 @@ internal sealed class KvHttpRequest
     };
 
     /// <inheritdoc cref="GetBytes"/>
-    public long? GetNumber(HttpParameter parameter, long min, long max) => GetString(parameter) is not { } text ? null
-        : long.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out long number) && number >= min && number <= max ? number
-        : throw InvalidArgumentError($"{parameter.Name} must be a number from {min} to {max}");
+    public long? GetNumber(HttpParameter parameter, long min, long max)
+    {
+        if (GetString(parameter) is not { } text)
+            return null;
+        if (long.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out long number) && number >= min && number <= max)
+            return number;
+        throw InvalidArgumentError($"{parameter.Name} must be a number from {min} to {max}");
+    }
 
     /// <summary>Parses a parameter as a duration, which must be positive and at most <c>max</c>.</summary>
     /// <returns>Zero if the parameter is absent.</returns>
-    public TimeSpan GetDuration(HttpParameter parameter, TimeSpan max) => GetString(parameter) is not { } text ? TimeSpan.Zero
-        : !DurationText.TryParse(text, out TimeSpan duration, out string? problem)
-            ? throw InvalidArgumentError($"{parameter.Name} {problem}")
-        : duration > TimeSpan.Zero && duration <= max ? duration
-        : throw InvalidArgumentError($"{parameter.Name} must be from 1ms to {DurationText.Format(max)}");
+    public TimeSpan GetDuration(HttpParameter parameter, TimeSpan max)
+    {
+        if (GetString(parameter) is not { } text)
+            return TimeSpan.Zero;
+        if (!DurationText.TryParse(text, out TimeSpan duration, out string? problem))
+            throw InvalidArgumentError($"{parameter.Name} {problem}");
+        if (duration > TimeSpan.Zero && duration <= max)
+            return duration;
+        throw InvalidArgumentError($"{parameter.Name} must be from 1ms to {DurationText.Format(max)}");
+    }
 
     public FreshnessRequirement GetReadConsistency()
     {

@@ -15,10 +15,12 @@ internal readonly struct PreferHeader(string? header)
     public string? OpaBundleContentType => Find("modes") is null ? null : "application/vnd.openpolicyagent.bundles";
 
     /// <returns>How long the client wants to wait, capped at <paramref name="max"/>. Zero if it did not ask to wait.</returns>
-    public TimeSpan GetWaitTimeout(TimeSpan max) =>
-        ulong.TryParse(Find("wait"), NumberStyles.None, CultureInfo.InvariantCulture, out ulong seconds)
-            ? TimeSpan.FromSeconds(Math.Min(seconds, max.TotalSeconds))
-            : TimeSpan.Zero;
+    public TimeSpan GetWaitTimeout(TimeSpan max)
+    {
+        if (ulong.TryParse(Find("wait"), NumberStyles.None, CultureInfo.InvariantCulture, out ulong seconds))
+            return TimeSpan.FromSeconds(Math.Min(seconds, max.TotalSeconds));
+        return TimeSpan.Zero;
+    }
 
     private string? Find(string name)
     {

@@ -42,10 +42,12 @@ internal sealed class ResumeTokens(TableCatalogue catalogue)
         ParseResumePoint(text)
         ?? throw KvHttpRequest.InvalidArgumentError("malformed event id; send the id of an event, or the event_id of a listing, unchanged");
 
-    public ListCursor ParseCursor(string text) =>
-        text.Split('.') is [var id, var key] && ParseResumePoint(id) is { } origin && Base64Url.IsValid(key)
-            ? new ListCursor(origin, Base64Url.DecodeFromChars(key))
-            : throw KvHttpRequest.InvalidArgumentError("malformed cursor; send the next_cursor of the previous page unchanged");
+    public ListCursor ParseCursor(string text)
+    {
+        if (text.Split('.') is [var id, var key] && ParseResumePoint(id) is { } origin && Base64Url.IsValid(key))
+            return new ListCursor(origin, Base64Url.DecodeFromChars(key));
+        throw KvHttpRequest.InvalidArgumentError("malformed cursor; send the next_cursor of the previous page unchanged");
+    }
 
     private static UInt128 ToNumber(Guid id) => BinaryPrimitives.ReadUInt128BigEndian(id.ToByteArray(bigEndian: true));
 
@@ -69,8 +71,8 @@ internal sealed class ResumeTokens(TableCatalogue catalogue)
             return null;
         UInt128 epoch = ToNumber(id) ^ ToNumber(catalogue.HistoryId);
         bool isFromThisDeployment = epoch <= SiteEpoch.MaxRank;
-        return isFromThisDeployment
-            ? new WatchResumePoint(new Incarnation(catalogue.HistoryId, number), (long)epoch, start)
-            : new WatchResumePoint(new Incarnation(id, number), Epoch: 0, start);
+        if (isFromThisDeployment)
+            return new WatchResumePoint(new Incarnation(catalogue.HistoryId, number), (long)epoch, start);
+        return new WatchResumePoint(new Incarnation(id, number), Epoch: 0, start);
     }
 }

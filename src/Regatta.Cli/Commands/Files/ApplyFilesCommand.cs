@@ -96,7 +96,9 @@ internal static class ApplyFilesCommand
                 string planToken = session.Token;
                 try
                 {
-                    return plan.Changes.Length > 0 ? await WriteAsync(client, folder, transaction, token) : plan.BaseState.Revision;
+                    if (plan.Changes.Length > 0)
+                        return await WriteAsync(client, folder, transaction, token);
+                    return plan.BaseState.Revision;
                 }
                 catch (RegattaException e) when (TranslateError(e, sizeCheck, sessionWasReset: session.Token != planToken) is { } error)
                 {

@@ -137,14 +137,14 @@ internal sealed class DiffCommand
         {
             ClientOptions targetOptions =
                 LongRunningCall.WithStepTimeout(run) with { Endpoints = ClientOptions.Of(endpoints).Endpoints, Session = Session.Begin() };
-            return run.IdTokenProvider is null
+            if (run.IdTokenProvider is null
                 || new SignInFile(run.Context).Read()
-                    .Exists(saved => saved.IsValidFor(run.ConnectionOptions) && saved.IsValidFor(targetOptions))
-                ? targetOptions
-                : throw CommandException.UsageError(
-                    $"you have not signed in at {endpoints} with the same account; "
-                        + "comparing two sites needs one sign-in that is valid at both",
-                    $"run `regatta login --endpoints {endpoints}`, or use a token or client certificate that both sites accept");
+                    .Exists(saved => saved.IsValidFor(run.ConnectionOptions) && saved.IsValidFor(targetOptions)))
+                return targetOptions;
+            throw CommandException.UsageError(
+                $"you have not signed in at {endpoints} with the same account; "
+                    + "comparing two sites needs one sign-in that is valid at both",
+                $"run `regatta login --endpoints {endpoints}`, or use a token or client certificate that both sites accept");
         }
         catch (FormatException e)
         {

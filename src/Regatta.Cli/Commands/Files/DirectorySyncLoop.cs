@@ -136,8 +136,12 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
     }
 
     /// <returns>How the --check command failed, or null if it succeeded or there is none.</returns>
-    private async Task<string?> CheckAsync(Dictionary<string, ByteString> files, ulong revision, CancellationToken token) =>
-        _options.Check is { } check ? await _directory.InspectAsync(files, copy => check.RunAsync(copy, revision, token), token) : null;
+    private async Task<string?> CheckAsync(Dictionary<string, ByteString> files, ulong revision, CancellationToken token)
+    {
+        if (_options.Check is not { } check)
+            return null;
+        return await _directory.InspectAsync(files, copy => check.RunAsync(copy, revision, token), token);
+    }
 
     private async Task<bool> PassesCheckAsync(Dictionary<string, ByteString> files, ulong revision, CancellationToken token)
     {
@@ -201,9 +205,12 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
         }
     }
 
-    private Task PrintStatusAsync(ulong revision, int fileCount) => _invocation.HasOutputFormat
-        ? _invocation.PrintFieldsAsync(("revision", revision), ("keys", fileCount))
-        : _invocation.Context.PrintLineAsync($"synced {AffectedKeyCount.Format(fileCount)} at revision {revision}");
+    private Task PrintStatusAsync(ulong revision, int fileCount)
+    {
+        if (_invocation.HasOutputFormat)
+            return _invocation.PrintFieldsAsync(("revision", revision), ("keys", fileCount));
+        return _invocation.Context.PrintLineAsync($"synced {AffectedKeyCount.Format(fileCount)} at revision {revision}");
+    }
 
     private async Task RejectIfCheckFailedAsync(CancellationToken token)
     {
@@ -278,10 +285,12 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
     }
 
     /// <summary>Returns null if there are no files yet, if they have failed --check, or if --exec has not succeeded for them.</summary>
-    private SyncState? LoadWorkingState() =>
-        _liveFilesPassedCheck is not false && _directory.LoadState() is { } state && (_options.Exec is null || !state.ExecPending)
-            ? state
-            : null;
+    private SyncState? LoadWorkingState()
+    {
+        if (_liveFilesPassedCheck is not false && _directory.LoadState() is { } state && (_options.Exec is null || !state.ExecPending))
+            return state;
+        return null;
+    }
 
     private async Task<bool> TryStepAsync(string warningPrefix, Task step, CancellationToken token)
     {

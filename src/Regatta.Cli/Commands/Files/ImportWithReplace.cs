@@ -54,9 +54,11 @@ internal sealed class ImportWithReplace(WholeTableImport import, ReplaceResponse
             await _invocation.PrintFieldsAsync(("written", reply.Records), ("deleted", deleteCount), ("revision", reply.Revision));
     }
 
-    private string[] DescribePlan(string content, long? deleteCount) => target.Incarnation == 0
-        ? [$"create table {_invocation.Table} with {content}"]
-        : [
+    private string[] DescribePlan(string content, long? deleteCount)
+    {
+        if (target.Incarnation == 0)
+            return [$"create table {_invocation.Table} with {content}"];
+        return [
             $"replace the whole content of table {_invocation.Table} by {content}, at every site",
             deleteCount is { } count
                 ? $"{AffectedKeyCount.Format(count)} will be deleted"
@@ -64,6 +66,7 @@ internal sealed class ImportWithReplace(WholeTableImport import, ReplaceResponse
             "writes made during the import will be lost; the table's history, watches, leases and locks end",
             "to be able to undo this, run `regatta backup create` first",
         ];
+    }
 
     private async Task<ReplaceResponse> SendAsync(SortedImportRecords records, bool isDryRun, CancellationToken token)
     {
@@ -93,9 +96,12 @@ internal sealed class ImportWithReplace(WholeTableImport import, ReplaceResponse
             Volatile.Write(ref _sentRecordCount, records.KeyCountUpperBound);
         }
 
-        string Describe() => Volatile.Read(ref _sentRecordCount) is var sent && (sent < records.KeyCountUpperBound || isDryRun)
-            ? string.Create(CultureInfo.InvariantCulture, $"sending: {sent:N0} records")
-            : "installing the table at the leader site";
+        string Describe()
+        {
+            if (Volatile.Read(ref _sentRecordCount) is var sent && (sent < records.KeyCountUpperBound || isDryRun))
+                return string.Create(CultureInfo.InvariantCulture, $"sending: {sent:N0} records");
+            return "installing the table at the leader site";
+        }
     }
 
     // The node checks the limits too, but it does not know the line.

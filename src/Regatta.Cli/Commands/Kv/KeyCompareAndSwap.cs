@@ -23,11 +23,14 @@ internal sealed class KeyCompareAndSwap(CommandInvocation run, ByteString key) :
     {
         RangeResponse reply = await _client.Kv.RangeAsync(
             new RangeRequest { Table = run.TableNameUtf8, Key = key, Consistency = Consistency.Global }, token);
-        return reply.Kvs is [{ Lease: not 0 }]
-            ? throw new CommandException(
+        if (reply.Kvs is [{ Lease: not 0 }])
+        {
+            throw new CommandException(
                 ExitCode.Failed, $"cannot edit key {DisplayKey}: it has a lease, which saving would detach, so the key would never expire",
-                $"write the new value with `regatta kv put KEY VALUE --lease {LeaseArguments.FormatId(reply.Kvs[0].Lease)}`")
-            : reply.Kvs.FirstOrDefault();
+                $"write the new value with `regatta kv put KEY VALUE --lease {LeaseArguments.FormatId(reply.Kvs[0].Lease)}`");
+        }
+
+        return reply.Kvs.FirstOrDefault();
     }
 
     /// <param name="modRevision">The expected mod revision, or 0 if the key must not exist.</param>

@@ -48,9 +48,12 @@ internal sealed class KeySelectionOptions
         };
 
         // Reject empty arguments, so that an unset shell variable cannot select unintended keys.
-        ByteString ParseKey(string text, Symbol source) => text.Length > 0
-            ? BytesArgument.Parse(text, source.Name, run.Get(_escapedFlag))
-            : throw CommandException.UsageError(
+        ByteString ParseKey(string text, Symbol source)
+        {
+            if (text.Length > 0)
+                return BytesArgument.Parse(text, source.Name, run.Get(_escapedFlag));
+            throw CommandException.UsageError(
                 $"{source.Name} is empty", $"check for an unset shell variable; select keys with {_syntaxHint}");
+        }
     }
 }

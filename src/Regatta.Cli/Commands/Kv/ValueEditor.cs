@@ -51,10 +51,12 @@ internal static class ValueEditor
     }
 
     /// <summary>Keeps the key's extension, so that the editor picks the right syntax highlighting.</summary>
-    private static string GetTempFileName(string key) =>
-        Path.GetExtension(key) is { Length: > 1 and < 16 } extension && extension.Skip(1).All(char.IsAsciiLetterOrDigit)
-            ? "value" + extension
-            : "value.txt";
+    private static string GetTempFileName(string key)
+    {
+        if (Path.GetExtension(key) is { Length: > 1 and < 16 } extension && extension.Skip(1).All(char.IsAsciiLetterOrDigit))
+            return "value" + extension;
+        return "value.txt";
+    }
 
     /// <summary>Drops the final newline that most editors add, unless the original value ended with one.</summary>
     private static ByteString ReadEditedValue(string file, ByteString oldValue)

@@ -11,9 +11,15 @@ internal sealed record ReleasePlanYamlField(string Name, ConfigElement Node)
 {
     public uint Line => (uint)Node.Line;
 
-    public IEnumerable<ReleasePlanYamlField> Entries => Node is ConfigMap map
-        ? map.Entries.Select(static entry => new ReleasePlanYamlField(entry.Key, entry.Value))
-        : throw TypeError("a map", "{ name: value }");
+    public IEnumerable<ReleasePlanYamlField> Entries
+    {
+        get
+        {
+            if (Node is not ConfigMap map)
+                throw TypeError("a map", "{ name: value }");
+            return map.Entries.Select(static entry => new ReleasePlanYamlField(entry.Key, entry.Value));
+        }
+    }
 
     private string? Scalar => (Node as ConfigScalar)?.Text;
 
@@ -40,20 +46,31 @@ internal sealed record ReleasePlanYamlField(string Name, ConfigElement Node)
 
     public string AsText() => Scalar ?? throw CreateError($"{Name} must be a string", "put its value in quotes");
 
-    public bool AsBoolean() => bool.TryParse(Scalar, out bool value) ? value : throw TypeError("true or false", "true");
+    public bool AsBoolean()
+    {
+        if (!bool.TryParse(Scalar, out bool value))
+            throw TypeError("true or false", "true");
+        return value;
+    }
 
     public uint AsCount() => ParseNumber(Scalar) ?? throw TypeError("a whole number", "2");
 
-    public double AsNumber() => double.TryParse(Scalar, NumberStyles.Float, CultureInfo.InvariantCulture, out double value)
-        ? value
-        : throw TypeError("a number", "0.01");
+    public double AsNumber()
+    {
+        if (!double.TryParse(Scalar, NumberStyles.Float, CultureInfo.InvariantCulture, out double value))
+            throw TypeError("a number", "0.01");
+        return value;
+    }
 
     public uint AsPercent() =>
         (Scalar is [.. var digits, '%'] ? ParseNumber(digits) : null) ?? throw TypeError("a whole percentage", "20%");
 
-    public ulong AsMilliseconds() => DurationArgument.TryParse(Scalar ?? "", TimeSpan.Zero, TimeSpan.FromDays(365), out TimeSpan value)
-        ? (ulong)value.TotalMilliseconds
-        : throw TypeError("a duration of up to 365d", "10m");
+    public ulong AsMilliseconds()
+    {
+        if (!DurationArgument.TryParse(Scalar ?? "", TimeSpan.Zero, TimeSpan.FromDays(365), out TimeSpan value))
+            throw TypeError("a duration of up to 365d", "10m");
+        return (ulong)value.TotalMilliseconds;
+    }
 
     public CommandException CreateError(string problem, string hint) =>
         CommandException.UsageError($"{Node.SourceLocation}: {KeyFileTree.EscapeForDisplay(problem)}", KeyFileTree.EscapeForDisplay(hint));

@@ -94,7 +94,14 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
         .Where(static detail => detail.Text.Length > 0)
         .Select(static detail => $"  {detail.Label + ":",-12}{KeyFileTree.EscapeForDisplay(detail.Text)}");
 
-    private static string StateOf(RingSite site) => site.IsSilent ? "silent" : site.IsCurrent ? "current" : "behind";
+    private static string StateOf(RingSite site)
+    {
+        if (site.IsSilent)
+            return "silent";
+        if (site.IsCurrent)
+            return "current";
+        return "behind";
+    }
 
     private string Describe(RingSite site) => site switch
     {
@@ -114,13 +121,23 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
         return $"{string.Join(", ", shownSites.Select(Describe))} and {ring.Sites.Count - MaxSites} more";
     }
 
-    private string StateOf(RingStatus ring, RingPlan plan) =>
-        status.Release == 0 ? "stable"
-        : ring.Release != status.Release
-            ? (plan.Approve && !_summary.IsRollback && !(status.IsApproved && plan == _summary.NextRing) ? "needs_approval" : "waiting")
-        : status.Phase == ReleasePhase.Interrupted ? "interrupted"
-        : ring.Name == status.Ring && status.Phase != ReleasePhase.AwaitingApproval ? StateNames.ToSnakeCase(status.Phase)
-        : "released";
+    private string StateOf(RingStatus ring, RingPlan plan)
+    {
+        if (status.Release == 0)
+            return "stable";
+        if (ring.Release != status.Release)
+        {
+            if (plan.Approve && !_summary.IsRollback && !(status.IsApproved && plan == _summary.NextRing))
+                return "needs_approval";
+            return "waiting";
+        }
+
+        if (status.Phase == ReleasePhase.Interrupted)
+            return "interrupted";
+        if (ring.Name == status.Ring && status.Phase != ReleasePhase.AwaitingApproval)
+            return StateNames.ToSnakeCase(status.Phase);
+        return "released";
+    }
 
     private object?[] ToRow(RingStatus ring, RingPlan plan) =>
     [

@@ -9,7 +9,10 @@ internal static class ReleaseWebhookStatusView
         ? null
         : [("pending", webhook.Pending), ("dropped", webhook.Dropped), ("problem", webhook.Problem.Length > 0 ? webhook.Problem : null)];
 
-    public static string DescribeProblems(WebhookStatus? webhook) => webhook is null or { Problem: "", Dropped: 0 }
-        ? ""
-        : $"{webhook.Pending} events pending, {webhook.Dropped} dropped" + (webhook.Problem.Length > 0 ? $"; {webhook.Problem}" : "");
+    public static string DescribeProblems(WebhookStatus? webhook)
+    {
+        if (webhook is null or { Problem: "", Dropped: 0 })
+            return "";
+        return $"{webhook.Pending} events pending, {webhook.Dropped} dropped" + (webhook.Problem.Length > 0 ? $"; {webhook.Problem}" : "");
+    }
 }

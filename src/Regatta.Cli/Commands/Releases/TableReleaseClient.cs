@@ -51,12 +51,19 @@ internal sealed class TableReleaseClient(CommandInvocation run, string name)
     public async Task<ReleaseStatus> RequireNoActiveReleaseAsync(CancellationToken token)
     {
         ReleaseStatus status = await GetStatusAsync(token);
-        return GetInProgressError(status) is { } error ? throw error : status;
+        if (GetInProgressError(status) is { } error)
+            throw error;
+        return status;
     }
 
-    public CommandException? GetInProgressError(ReleaseStatus status) => status.Release == 0 ? null : new CommandException(
-        ExitCode.Failed, $"release {status.NameOf(status.Release)} of table {name} is still in progress; nothing was changed",
-        $"wait for it with `{FormatCommand("status", "--watch")}`, or run `{FormatCommand("abort")}`");
+    public CommandException? GetInProgressError(ReleaseStatus status)
+    {
+        if (status.Release == 0)
+            return null;
+        return new CommandException(
+            ExitCode.Failed, $"release {status.NameOf(status.Release)} of table {name} is still in progress; nothing was changed",
+            $"wait for it with `{FormatCommand("status", "--watch")}`, or run `{FormatCommand("abort")}`");
+    }
 
     /// <param name="request">The release or rollback whose changes to list. An empty request lists the draft's unreleased changes.</param>
     public async Task<ReleaseChanges> DiffAsync(ReleaseDiffRequest request, CancellationToken token)

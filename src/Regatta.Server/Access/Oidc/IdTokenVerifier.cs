@@ -154,9 +154,11 @@ internal sealed class IdTokenVerifier(OidcOptions options, IssuerKeyCache keys, 
     {
         try
         {
-            return !IsIdToken(token) ? Caller.Refused("the token is not an ID token; send the issuer's id_token")
-                : ClaimValues(token, "azp").Except(_clientIds).Any() ? _wrongAudienceRefusal
-                : ReadIdentity(token);
+            if (!IsIdToken(token))
+                return Caller.Refused("the token is not an ID token; send the issuer's id_token");
+            if (ClaimValues(token, "azp").Except(_clientIds).Any())
+                return _wrongAudienceRefusal;
+            return ReadIdentity(token);
         }
         catch (InvalidOperationException)
         {

@@ -79,12 +79,14 @@ internal sealed partial class IssuerKeyCache(
             .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
     }
 
-    private static IssuerSigningKeys Parse(StoredIssuer stored, string source) =>
-        OidcIssuerClient.Parse(source, () => new JsonWebKeySet(stored.Keys).GetSigningKeys().Where(IsStrong).ToList())
-            is { Count: > 0 } keys
-            ? new IssuerSigningKeys(stored, [.. keys])
-            : throw new IssuerException(
-                $"{source} has no usable signing keys: Regatta needs elliptic-curve keys, or RSA keys of at least 2048 bits");
+    private static IssuerSigningKeys Parse(StoredIssuer stored, string source)
+    {
+        if (OidcIssuerClient.Parse(source, () => new JsonWebKeySet(stored.Keys).GetSigningKeys().Where(IsStrong).ToList())
+            is { Count: > 0 } keys)
+            return new IssuerSigningKeys(stored, [.. keys]);
+        throw new IssuerException(
+            $"{source} has no usable signing keys: Regatta needs elliptic-curve keys, or RSA keys of at least 2048 bits");
+    }
 
     private static bool IsStrong(SecurityKey key) => key is ECDsaSecurityKey or AsymmetricSecurityKey { KeySize: >= 2048 };
 

@@ -39,19 +39,26 @@ public sealed class OidcIssuerClient(HttpMessageHandler handler) : HttpMessageIn
         string url = issuer.TrimEnd('/') + "/.well-known/openid-configuration";
         string document = await GetAsync(url, cancellationToken);
         OpenIdConnectConfiguration metadata = Parse(url, () => new OpenIdConnectConfiguration(document));
-        return metadata.Issuer == issuer
-            ? metadata
-            : throw new IssuerException(
+        if (metadata.Issuer != issuer)
+        {
+            throw new IssuerException(
                 $"the configured URL does not match the issuer '{metadata.Issuer}' that the identity provider reports at {url}; "
                 + "the two must be identical");
+        }
+
+        return metadata;
     }
 
     public static IssuerException UnexpectedStatusError(string url, HttpStatusCode status) =>
         new($"the identity provider at {url} answered with HTTP status {(int)status}");
 
     /// <exception cref="IssuerException">The URL is not safe for keys and tokens.</exception>
-    public static string RequireSecure(string? url) =>
-        IsSecure(url) ? url! : throw new IssuerException($"the identity provider's address '{url}' must be an https:// URL");
+    public static string RequireSecure(string? url)
+    {
+        if (!IsSecure(url))
+            throw new IssuerException($"the identity provider's address '{url}' must be an https:// URL");
+        return url!;
+    }
 
     internal static T Parse<T>(string source, Func<T> parse)
     {
@@ -69,9 +76,9 @@ public sealed class OidcIssuerClient(HttpMessageHandler handler) : HttpMessageIn
     {
         using HttpRequestMessage request = new(HttpMethod.Get, RequireSecure(url));
         using HttpResponseMessage response = await SendAsync(request, cancellationToken);
-        return response.StatusCode == HttpStatusCode.OK
-            ? Encoding.UTF8.GetString(await response.Content.ReadAsByteArrayAsync(cancellationToken))
-            : throw UnexpectedStatusError(url, response.StatusCode);
+        if (response.StatusCode != HttpStatusCode.OK)
+            throw UnexpectedStatusError(url, response.StatusCode);
+        return Encoding.UTF8.GetString(await response.Content.ReadAsByteArrayAsync(cancellationToken));
     }
 
     /// <summary>Sends a request, and buffers the response.</summary>

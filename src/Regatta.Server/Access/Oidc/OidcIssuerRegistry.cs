@@ -73,8 +73,10 @@ internal sealed class OidcIssuerRegistry
         }
     }
 
-    private IEnumerable<Task> StartKeyRefreshes(string token) =>
-        ReadIssuerUrl(token) is { } url
-            ? _verifiers.Where(issuer => issuer.IsIssuerUrl(url)).Select(issuer => issuer.RefreshKeysIfNeededAsync(token))
-            : [];
+    private IEnumerable<Task> StartKeyRefreshes(string token)
+    {
+        if (ReadIssuerUrl(token) is not { } url)
+            return [];
+        return _verifiers.Where(issuer => issuer.IsIssuerUrl(url)).Select(issuer => issuer.RefreshKeysIfNeededAsync(token));
+    }
 }

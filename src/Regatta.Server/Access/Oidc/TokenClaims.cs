@@ -35,10 +35,10 @@ internal static class TokenClaims
         }
 
         // A private Google account with a company's address stays verified after its owner has left the company.
-        return GoogleIssuerUrls.Contains(token.Issuer) && !ClaimValues(token, "hd").Any()
-            && !address.EndsWith("@gmail.com", StringComparison.Ordinal)
-            ? "Google does not manage your email address: sign in with a Google Workspace or Gmail account"
-            : null;
+        if (GoogleIssuerUrls.Contains(token.Issuer) && !ClaimValues(token, "hd").Any()
+            && !address.EndsWith("@gmail.com", StringComparison.Ordinal))
+            return "Google does not manage your email address: sign in with a Google Workspace or Gmail account";
+        return null;
     }
 
     private static IEnumerable<string> NestedClaimValues(JsonWebToken token, string outer, string[] path)

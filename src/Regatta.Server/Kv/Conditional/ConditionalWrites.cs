@@ -32,7 +32,9 @@ internal sealed class ConditionalWrites(Authorizer access, ReadPipeline reads, W
         WriteResult result = await (ttl > 0
             ? leases.PutWithTtlAsync(call, table, (TxnOp.Put)operation, ttl, compare)
             : writes.ExecuteAsync(call, table, CommandForms.ConditionalTxn(compare, operation)));
-        return result.Result is TxnResult { Succeeded: true } ? result : throw ConditionFailedError(condition);
+        if (result.Result is not TxnResult { Succeeded: true })
+            throw ConditionFailedError(condition);
+        return result;
     }
 
     private static ServerException ConditionFailedError(KeyCondition condition)

@@ -94,9 +94,9 @@ internal sealed class KeyReverts(
             return plan;
         TableHistory.LabelRevert(call, $"revision {plan.Difference.EarlierRevision}");
         WriteResult result = await writes.ExecuteAsync(call, table, TableHistory.CreateRevertTxn(plan.Difference.Keys));
-        return result.Result is TxnResult { Succeeded: true }
-            ? (result.Header, plan.Difference)
-            : throw KeyChangedError.ToException(WriteOutcome.NotApplied);
+        if (result.Result is not TxnResult { Succeeded: true })
+            throw KeyChangedError.ToException(WriteOutcome.NotApplied);
+        return (result.Header, plan.Difference);
     }
 
     /// <summary>Takes the second newest version if <c>state</c> is null. Ignores changes after <c>revision</c>.</summary>
@@ -129,10 +129,13 @@ internal sealed class KeyReverts(
             $"nothing to revert to: the key's available history starts at revision {oldest}. If the key was created at that revision, "
             + "delete the key instead; otherwise, look for the older value in a backup")
             .ToException();
-        return isTimeKnown
-            ? version
-            : throw ServerError.FailedPrecondition(
+        if (!isTimeKnown)
+        {
+            throw ServerError.FailedPrecondition(
                 $"cannot tell which value the key had at that time: it changed at revision {version.Revision}, "
                 + $"and the time of that change is unknown; {ChooseRevisionHint}").ToException();
+        }
+
+        return version;
     }
 }

@@ -71,11 +71,14 @@ internal sealed class TableDiffer(ReadScheduler scheduler, ServerOptions options
                         _ =>
                         {
                             bool isDone = !past.TryReadMore(PageBytes);
-                            return past.ChangedKeyCount > MaxDifferingKeys || past.KeyBytes > MaxTotalKeyBytes
-                                || past.ValueBytes > 2 * options.MaxRequestBytes
-                                ? throw LimitExceededError(
-                                    past.ChangedKeyCount, past.KeyBytes > MaxTotalKeyBytes ? null : 2 * options.MaxRequestBytes)
-                                : isDone;
+                            if (past.ChangedKeyCount > MaxDifferingKeys || past.KeyBytes > MaxTotalKeyBytes
+                                || past.ValueBytes > 2 * options.MaxRequestBytes)
+                            {
+                                throw LimitExceededError(
+                                    past.ChangedKeyCount, past.KeyBytes > MaxTotalKeyBytes ? null : 2 * options.MaxRequestBytes);
+                            }
+
+                            return isDone;
                         },
                         isLarge: true, token);
                     foreach ((ReadOnlyMemory<byte> key, KeyRecord? earlier) in past.Records)

@@ -206,9 +206,12 @@ internal sealed class TableHistory(
     private static long ModRevision(ITableReader table, ReadOnlyMemory<byte> key) =>
         table.Get(key.Span, withValue: false) is { Found: true } read ? read.Header.ModRevision : 0;
 
-    private static RequiredAccess[] RequiredReadAccess(ByteString table, DiffTarget? state) => state is DiffTarget.OtherTable other
-        ? [RequiredAccess.ReadAll(table.DecodeName()), RequiredAccess.ReadAll(other.Name)]
-        : [RequiredAccess.ReadAll(table.DecodeName())];
+    private static RequiredAccess[] RequiredReadAccess(ByteString table, DiffTarget? state)
+    {
+        if (state is DiffTarget.OtherTable other)
+            return [RequiredAccess.ReadAll(table.DecodeName()), RequiredAccess.ReadAll(other.Name)];
+        return [RequiredAccess.ReadAll(table.DecodeName())];
+    }
 
     /// <summary>Runs a read barrier. For a staged table, returns this site's ring table.</summary>
     private async Task<ServedTable> GetFreshSourceAsync(Call call, ServedTable table)
@@ -268,7 +271,9 @@ internal sealed class TableHistory(
         long[] estimates = await Task.WhenAll(site.Members.Select(node => site.GetRevisionAtAsync(node, table, requestedTime, token)));
         long revision =
             await RefineRevisionAsync(table.Group.Reader, Math.Min(estimates.Max(), table.Group.Reader.Revision), unixTimeMs, token);
-        return revision > 0 ? revision : throw ServerError.FailedPrecondition(
+        if (revision > 0)
+            return revision;
+        throw ServerError.FailedPrecondition(
             table.Group.Reader.RevisionTimes is [var first, ..]
                 ? $"that time is too far back: the changelog begins at {first.Time.UtcDateTime:yyyy-MM-dd'T'HH:mm:ss'Z'}; "
                     + "restore a backup under another name, and pass that name to `regatta table revert --like`"

@@ -115,9 +115,9 @@ internal sealed class LeaseOperations(
     {
         // Ignore the client's require-leader flag at a follower site, which forwards renewals and needs no local Raft leader. etcd's Go
         // client sets that flag on every keep-alive stream.
-        return leadership.IsLeaderSite
-            ? leaders.ServeWhileHasLeaderAsync(call, table, ServeAsync, cancellationToken)
-            : ServeAsync(cancellationToken);
+        if (leadership.IsLeaderSite)
+            return leaders.ServeWhileHasLeaderAsync(call, table, ServeAsync, cancellationToken);
+        return ServeAsync(cancellationToken);
 
         async Task ServeAsync(CancellationToken token)
         {

@@ -97,8 +97,8 @@ internal sealed class QuotaAdmin(
         await dryRuns.EndIfDryRunAsync(call, catalogue.Group, change, deadline);
         ProposalOutcome outcome =
             await gate.AwaitAndConfirmWitnessLeaseAsync(catalogue.Group.ProposeAsync(change, deadline.Token), deadline);
-        return outcome.Result is PutResult or DeleteRangeResult
-            ? new QuotaChanged { Revision = (ulong)outcome.Result.Revision }
-            : throw RaftErrors.FromProposal(outcome, deadline);
+        if (outcome.Result is PutResult or DeleteRangeResult)
+            return new QuotaChanged { Revision = (ulong)outcome.Result.Revision };
+        throw RaftErrors.FromProposal(outcome, deadline);
     }
 }

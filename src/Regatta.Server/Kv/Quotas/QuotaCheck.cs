@@ -35,9 +35,9 @@ internal sealed class QuotaCheck(
             ThrowIfRateExceeded(quotaSet, access.GetCaller(call).Name, writtenBytes);
         if (writtenBytes == 0 || quotaSet.MaxBytesOf(table.Name) is not { } maxBytes)
             return default;
-        return sizes.GetOrStart(table).TryReserve(new WriteGrowth(writtenBytes, writtenBytes), maxBytes) is { } reservation
-            ? new ValueTask<IDisposable?>(reservation)
-            : AdmitNearLimitAsync(table, command, deadline);
+        if (sizes.GetOrStart(table).TryReserve(new WriteGrowth(writtenBytes, writtenBytes), maxBytes) is { } reservation)
+            return new ValueTask<IDisposable?>(reservation);
+        return AdmitNearLimitAsync(table, command, deadline);
     }
 
     /// <summary>Checks again after read barriers, because this node might have missed a recent deletion or quota increase.</summary>
@@ -66,10 +66,12 @@ internal sealed class QuotaCheck(
     /// <returns>Zero if the write is accepted. Otherwise, how long to wait before the next attempt.</returns>
     public TimeSpan ChargeRate(Call call, long bytes) => ChargeRate(quotas.Current, access.GetCaller(call).Name, bytes);
 
-    private TimeSpan ChargeRate(QuotaSet quotaSet, string identity, long bytes) =>
-        quotaSet.Rates.TryGetValue(identity, out RateRecord? rate) || quotaSet.Rates.TryGetValue(AccessRule.Everybody, out rate)
-            ? rates.Charge(identity, rate, bytes)
-            : TimeSpan.Zero;
+    private TimeSpan ChargeRate(QuotaSet quotaSet, string identity, long bytes)
+    {
+        if (quotaSet.Rates.TryGetValue(identity, out RateRecord? rate) || quotaSet.Rates.TryGetValue(AccessRule.Everybody, out rate))
+            return rates.Charge(identity, rate, bytes);
+        return TimeSpan.Zero;
+    }
 
     private ServerException TableFullError(string subject, string remedy, string table, long maxBytes)
     {

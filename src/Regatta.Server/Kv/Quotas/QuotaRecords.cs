@@ -60,9 +60,9 @@ internal sealed partial class QuotaRecords : JsonSerializerContext
     private static TableCommand ToCommand(string name, object? record)
     {
         byte[] key = Encoding.UTF8.GetBytes(name);
-        return record is null
-            ? new DeleteRangeCommand(KeyRange.Single(key), WantPrevious: false, WantCount: false)
-            : new PutCommand(key, JsonSerializer.SerializeToUtf8Bytes(record, record.GetType(), Default), WantPrevious: false);
+        if (record is null)
+            return new DeleteRangeCommand(KeyRange.Single(key), WantPrevious: false, WantCount: false);
+        return new PutCommand(key, JsonSerializer.SerializeToUtf8Bytes(record, record.GetType(), Default), WantPrevious: false);
     }
 
     private static ImmutableSortedDictionary<string, T> Read<T>(ITableView view, string prefix, JsonTypeInfo<T> type)

@@ -76,11 +76,13 @@ internal sealed partial class TableSizeMonitor(
     }
 
     /// <summary>Null if the table has no valid tracker, for example after a snapshot has replaced its store.</summary>
-    private TableSizeTracker? Find(ServedTable table) =>
-        _trackers.TryGetValue(table, out TableSizeTracker? size) && !size.Counter.IsInvalid
-            && table.Group.Reader.SizeCounter == size.Counter
-            ? size
-            : null;
+    private TableSizeTracker? Find(ServedTable table)
+    {
+        if (_trackers.TryGetValue(table, out TableSizeTracker? size) && !size.Counter.IsInvalid
+            && table.Group.Reader.SizeCounter == size.Counter)
+            return size;
+        return null;
+    }
 
     private TableSizeTracker Start(ServedTable table)
     {

@@ -28,9 +28,11 @@ internal readonly record struct WriteGrowth(long AddedBytes, long NetBytes)
         var txn = (TxnCommand)command;
         (WriteGrowth success, WriteGrowth failure) = (Estimate(txn.Success, table), Estimate(txn.Failure, table));
         // A branch that adds no bytes never exceeds the quota, so only the other branch matters.
-        return failure.AddedBytes == 0 ? success
-            : success.AddedBytes == 0 ? failure
-            : new WriteGrowth(Math.Max(success.AddedBytes, failure.AddedBytes), Math.Max(success.NetBytes, failure.NetBytes));
+        if (failure.AddedBytes == 0)
+            return success;
+        if (success.AddedBytes == 0)
+            return failure;
+        return new WriteGrowth(Math.Max(success.AddedBytes, failure.AddedBytes), Math.Max(success.NetBytes, failure.NetBytes));
     }
 
     private static WriteGrowth Estimate(ImmutableArray<TxnOp> branch, ITableReader table)

@@ -110,18 +110,24 @@ internal sealed class ReleaseAckTracker
     public ReleaseAckState GetState(ReaderId reader)
     {
         string? name = FindApplication(reader);
-        return name is null ? ReleaseAckState.AcceptedOrExempt
-            : _rejections.ContainsKey(name) ? ReleaseAckState.Rejected
-            : !_nonBlockingAcksByApp.TryGetValue(name, out ReleaseAck? ack) ? ReleaseAckState.Pending
-            : ack.CanReject ? ReleaseAckState.AcceptedOrExempt
-            : ReleaseAckState.AckedWithoutRejectRight;
+        if (name is null)
+            return ReleaseAckState.AcceptedOrExempt;
+        if (_rejections.ContainsKey(name))
+            return ReleaseAckState.Rejected;
+        if (!_nonBlockingAcksByApp.TryGetValue(name, out ReleaseAck? ack))
+            return ReleaseAckState.Pending;
+        if (ack.CanReject)
+            return ReleaseAckState.AcceptedOrExempt;
+        return ReleaseAckState.AckedWithoutRejectRight;
     }
 
     /// <summary>When the reader's application accepted the release, or null if it has not.</summary>
-    public TimeSpan? FindAcceptanceTime(ReaderId reader) =>
-        FindApplication(reader) is { } name && _nonBlockingAcksByApp.GetValueOrDefault(name) is { RejectionReason: null } ack
-            ? ack.Since
-            : null;
+    public TimeSpan? FindAcceptanceTime(ReaderId reader)
+    {
+        if (FindApplication(reader) is { } name && _nonBlockingAcksByApp.GetValueOrDefault(name) is { RejectionReason: null } ack)
+            return ack.Since;
+        return null;
+    }
 
     public void WriteTo(TableFeedback feedback)
     {

@@ -132,10 +132,14 @@ internal sealed class ReleaseFeedbackCollector(
     /// Narrows a requested range to the part that was returned before the read's limit was reached. If the result is not in key order, the
     /// returned keys do not form a range, so only the first one counts.
     /// </summary>
-    private static KeyRange[] ReturnedRanges(KeyRange keys, long limit, bool isInKeyOrder, RangePage? page) =>
-        limit <= 0 || page is not { More: true, Records: [.., var last] } ? [keys]
-        : isInKeyOrder ? [KeyRange.Interval(keys.Start, (byte[])[.. last.Key.Span, 0])]
-        : [KeyRange.Single(page.Records[0].Key)];
+    private static KeyRange[] ReturnedRanges(KeyRange keys, long limit, bool isInKeyOrder, RangePage? page)
+    {
+        if (limit <= 0 || page is not { More: true, Records: [.., var last] })
+            return [keys];
+        if (isInKeyOrder)
+            return [KeyRange.Interval(keys.Start, (byte[])[.. last.Key.Span, 0])];
+        return [KeyRange.Single(page.Records[0].Key)];
+    }
 
     private static bool IsUnreadable(Exception e) => e is TableClosedException or StorageException or ServerException;
 

@@ -63,10 +63,12 @@ internal sealed class TrackedReader(TimeSpan firstSeenAt, CancellationToken disc
 
     public TimeSpan LastSeenAt(TimeSpan now) => WatchCount > 0 ? now : _lastSeenAt;
 
-    public bool IsActive(TimeSpan now) =>
-        IsWatcher
-            ? now - LastSeenAt(now) <= (2 * _longPollGap) + ReconnectGracePeriod
-            : IsPoller && now - _lastSeenAt <= (2 * _peakPollInterval) + ReconnectGracePeriod;
+    public bool IsActive(TimeSpan now)
+    {
+        if (IsWatcher)
+            return now - LastSeenAt(now) <= (2 * _longPollGap) + ReconnectGracePeriod;
+        return IsPoller && now - _lastSeenAt <= (2 * _peakPollInterval) + ReconnectGracePeriod;
+    }
 
     public bool MayResume(TimeSpan now) =>
         IsWatcher ? now - _lastSeenAt <= MaxLongPollGap : !disconnected.IsCancellationRequested && now - _lastSeenAt <= MaxPollInterval;

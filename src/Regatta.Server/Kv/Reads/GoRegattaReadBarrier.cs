@@ -49,9 +49,9 @@ internal sealed class GoRegattaReadBarrier(
             if (!catalogue.FollowsGoRegatta)
                 return requirement;
             // Go Regatta would ignore the revision of a read.
-            return query.IsGoCompatible() && query.Revision == 0
-                ? requirement with { Consistency = ReadConsistency.Global }
-                : throw ServerError.Unavailable($"this node cannot catch up with Go Regatta now: {e.Message}").ToException();
+            if (query.IsGoCompatible() && query.Revision == 0)
+                return requirement with { Consistency = ReadConsistency.Global };
+            throw ServerError.Unavailable($"this node cannot catch up with Go Regatta now: {e.Message}").ToException();
         }
     }
 

@@ -133,9 +133,9 @@ internal sealed class LocalReads(
         ServedTable table = tables.GetEvenIfSyncing(name);
         if (requirement.ReplacedGroupId != 0)
         {
-            return table.Predecessor is { } replaced && replaced.Group.GroupId == requirement.ReplacedGroupId
-                ? replaced
-                : throw ServerError.TableClosed.ToException();
+            if (table.Predecessor is { } replaced && replaced.Group.GroupId == requirement.ReplacedGroupId)
+                return replaced;
+            throw ServerError.TableClosed.ToException();
         }
 
         if (table.IsInitialSyncDone)
@@ -149,7 +149,9 @@ internal sealed class LocalReads(
         }
 
         // Fail if the table was replaced during the wait, because the session was checked only against the old table.
-        return tables.Get(name) == table ? table : throw ServerError.TableClosed.ToException();
+        if (tables.Get(name) != table)
+            throw ServerError.TableClosed.ToException();
+        return table;
     }
 
     private static bool IsPointRead(Query query) =>
@@ -178,10 +180,14 @@ internal sealed class LocalReads(
     }
 
     /// <param name="revision">The revision to read, which this node must already have applied, or 0 for the newest.</param>
-    private static ITableView OpenView(ITableReader table, long revision) =>
-        revision == 0 ? table.OpenView()
-        : revision < table.CompactRevision ? throw CompactedError.ToException()
-        : table.OpenViewAt(revision) ?? throw NoPastReadsError.ToException();
+    private static ITableView OpenView(ITableReader table, long revision)
+    {
+        if (revision == 0)
+            return table.OpenView();
+        if (revision < table.CompactRevision)
+            throw CompactedError.ToException();
+        return table.OpenViewAt(revision) ?? throw NoPastReadsError.ToException();
+    }
 
     private static void ThrowIfOverLimits(Query query, Limits limits)
     {
@@ -233,9 +239,9 @@ internal sealed class LocalReads(
                 ? TableQueries.EvaluateEtcd(view, txn, reader.CompactRevision)
                 : await scheduler.ReadAsync(
                     () => new TxnReader(view, txn, _pageBytes), TxnWorkLimiter.HasManyOperations(txn), txn.IsCount(), deadline.Token);
-            return evaluated is TxnResult result
-                ? new ReadResult(table.Header(result.Revision), Page: null, await sorted.AddPastReadsAsync(table, txn, result, deadline))
-                : throw RaftErrors.FromRefusal(((TxnRefusedResult)evaluated).Reason).ToException();
+            if (evaluated is not TxnResult result)
+                throw RaftErrors.FromRefusal(((TxnRefusedResult)evaluated).Reason).ToException();
+            return new ReadResult(table.Header(result.Revision), Page: null, await sorted.AddPastReadsAsync(table, txn, result, deadline));
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {

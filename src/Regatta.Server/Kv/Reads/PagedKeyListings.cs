@@ -61,7 +61,9 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
             ?? throw ServerError.TableNotFound(table.DecodeName()).ToException();
         WatchResumePoint origin = cursor?.WatchOrigin
             ?? new(incarnation, page.ForcedEpoch, new WatchStart(page.Revision + 1, EventsToSkip: 0, Chain: null));
-        return origin.Incarnation == incarnation && origin.Epoch == page.ForcedEpoch ? origin : throw HistoryChangedError.ToException();
+        if (origin.Incarnation == incarnation && origin.Epoch == page.ForcedEpoch)
+            return origin;
+        throw HistoryChangedError.ToException();
     }
 
     /// <summary>

@@ -271,9 +271,9 @@ internal sealed class ReadPipeline(
             return tables.Find(table) is not null || tables.Snapshot.FindFault(table.Span) is not null;
         }
 
-        return await ChangeWaiter.TryWaitUntilAsync(IsKnown, time, deadline.Token)
-            ? tables.Find(table)
-            : throw deadline.NotArrivedError($"the table has not been replicated to this node yet, and {reason}");
+        if (!await ChangeWaiter.TryWaitUntilAsync(IsKnown, time, deadline.Token))
+            throw deadline.NotArrivedError($"the table has not been replicated to this node yet, and {reason}");
+        return tables.Find(table);
     }
 
     /// <summary>Decides whether this site can answer a read itself. May wait for the local copy of the table to catch up.</summary>

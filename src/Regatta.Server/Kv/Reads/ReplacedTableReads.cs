@@ -42,9 +42,9 @@ internal sealed class ReplacedTableReads(
         bool isTransient = failure is TableClosedException or ServerException { Error.Kind: ErrorKind.Unavailable or ErrorKind.NoLeader };
         if (!isTransient || tables.CloseError is not null)
             return false;
-        return requirement.ReplacedGroupId != 0
-            ? tables.FindReplaced(name)?.Group.GroupId != requirement.ReplacedGroupId
-            : snapshot.TryGet(name.Span, out ServedTable? table) && catalogue.FindTombstone(table.Group.GroupId) is { ReplacedBy: > 0 };
+        if (requirement.ReplacedGroupId != 0)
+            return tables.FindReplaced(name)?.Group.GroupId != requirement.ReplacedGroupId;
+        return snapshot.TryGet(name.Span, out ServedTable? table) && catalogue.FindTombstone(table.Group.GroupId) is { ReplacedBy: > 0 };
     }
 
     public async Task DelayRetryAsync(CallDeadline deadline)

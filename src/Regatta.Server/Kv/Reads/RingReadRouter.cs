@@ -27,8 +27,14 @@ internal sealed class RingReadRouter(
 
     /// <summary>A read that another site forwarded uses the table that it names, because that site has already chosen.</summary>
     /// <returns>Null unless the table is staged.</returns>
-    public StagedReadSource? Choose(Call call, ServedTable? table) =>
-        alias.Resolve(table) is not { } choice ? null : call.IsFromSite ? choice with { RingTable = null } : choice;
+    public StagedReadSource? Choose(Call call, ServedTable? table)
+    {
+        if (alias.Resolve(table) is not { } choice)
+            return null;
+        if (call.IsFromSite)
+            return choice with { RingTable = null };
+        return choice;
+    }
 
     /// <summary>
     /// Confirms that the table is still staged, by waiting for this node to catch up with the leader site. Does so only if the client's
@@ -40,9 +46,9 @@ internal sealed class RingReadRouter(
     /// </remarks>
     public Task ConfirmStagedAsync(Call call, ServedTable table, long sessionRevision, long requestedRevision)
     {
-        return !call.IsFromSite && (NeedsConfirmation(sessionRevision) || NeedsConfirmation(requestedRevision))
-            ? TryRefreshPlanAsync(call, table)
-            : Task.CompletedTask;
+        if (!call.IsFromSite && (NeedsConfirmation(sessionRevision) || NeedsConfirmation(requestedRevision)))
+            return TryRefreshPlanAsync(call, table);
+        return Task.CompletedTask;
 
         bool NeedsConfirmation(long revision) =>
             revision - StagedRevisionScheme.RevisionStride > table.Group.Reader.Revision
@@ -69,11 +75,16 @@ internal sealed class RingReadRouter(
     /// Waits until this node's release plan, or other state that <c>Choose</c> relied on, is as fresh as the read requires.
     /// <c>VerifySourceAfterRead</c> can then tell whether the right table was chosen. This method can run concurrently with the read.
     /// </summary>
-    public Task WaitForFreshRoutingAsync(Call call, StagedReadSource? choice, Query query, in FreshnessRequirement requirement) =>
-        choice is null || !NeedsLatest(query, requirement) ? Task.CompletedTask
-        : choice.RingTable is not null ? ConfirmPlanAsync(call, choice.Table, requirement)
-        : requirement.Consistency == ReadConsistency.Site && !gate.CanWrite(choice.Table) ? ConfirmRingMissingAsync(call, choice)
-        : Task.CompletedTask;
+    public Task WaitForFreshRoutingAsync(Call call, StagedReadSource? choice, Query query, in FreshnessRequirement requirement)
+    {
+        if (choice is null || !NeedsLatest(query, requirement))
+            return Task.CompletedTask;
+        if (choice.RingTable is not null)
+            return ConfirmPlanAsync(call, choice.Table, requirement);
+        if (requirement.Consistency == ReadConsistency.Site && !gate.CanWrite(choice.Table))
+            return ConfirmRingMissingAsync(call, choice);
+        return Task.CompletedTask;
+    }
 
     /// <summary>
     /// Checks that the table that served a read (the one that the client named, or a ring's copy of it) is still the right choice. For
@@ -111,10 +122,12 @@ internal sealed class RingReadRouter(
     /// Marks a read's staleness as unknown if the result might not be what this site's ring should see. That is the case if the read was
     /// not redirected to the ring's own table, and the staged table has changed since staging began.
     /// </summary>
-    public static ReadOrigin ClearStalenessIfNotFromRing(StagedReadSource? choice, ReadOrigin origin) =>
-        choice is { RingTable: null } && choice.Table.Group.Reader.Revision != choice.StagedSinceRevision
-            ? origin with { Staleness = null }
-            : origin;
+    public static ReadOrigin ClearStalenessIfNotFromRing(StagedReadSource? choice, ReadOrigin origin)
+    {
+        if (choice is { RingTable: null } && choice.Table.Group.Reader.Revision != choice.StagedSinceRevision)
+            return origin with { Staleness = null };
+        return origin;
+    }
 
     /// <summary>Whether the read might have gone to the wrong table, because this node's ring state can be out of date.</summary>
     public bool ShouldRetry(Call call, ByteString name, StagedReadSource? choice, Exception failure) =>

@@ -59,10 +59,12 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
     }
 
     /// <summary>Reads of past revisions can safely run after the commit, because past revisions never change.</summary>
-    public async ValueTask<TxnResult> AddPastReadsAsync(ServedTable table, TxnCommand txn, TxnResult result, CallDeadline deadline) =>
-        PastRevisions(txn).Any()
-            ? result with { Responses = await AddPastReadsAsync(txn, result.Succeeded, result.Responses, table, new(), deadline) }
-            : result;
+    public async ValueTask<TxnResult> AddPastReadsAsync(ServedTable table, TxnCommand txn, TxnResult result, CallDeadline deadline)
+    {
+        if (PastRevisions(txn).Any())
+            return result with { Responses = await AddPastReadsAsync(txn, result.Succeeded, result.Responses, table, new(), deadline) };
+        return result;
+    }
 
     private async Task<ImmutableArray<TxnOpResult>> AddPastReadsAsync(
         TxnCommand txn, bool succeeded, ImmutableArray<TxnOpResult> responses, ServedTable table, StrongBox<long> bytes,
@@ -91,8 +93,12 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
         return [.. results];
     }
 
-    private static IEnumerable<long> PastRevisions(TxnCommand txn) => !txn.IsEtcd ? []
-        : txn.Operations.OfType<TxnOp.Select>().Select(static read => read.Selection.Revision).Where(static revision => revision > 0);
+    private static IEnumerable<long> PastRevisions(TxnCommand txn)
+    {
+        if (!txn.IsEtcd)
+            return [];
+        return txn.Operations.OfType<TxnOp.Select>().Select(static read => read.Selection.Revision).Where(static revision => revision > 0);
+    }
 
     /// <exception cref="ServerException">The revision cannot be read.</exception>
     public static ITableView OpenPastView(ITableReader table, long revision)
@@ -101,8 +107,8 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
             throw ServerError.OtherRing(revision).ToException();
         if (revision > table.Revision)
             throw RaftErrors.FromRefusal(TxnRefusal.FutureRevision).ToException();
-        return revision < table.CompactRevision
-            ? throw RaftErrors.FromRefusal(TxnRefusal.Compacted).ToException()
-            : table.OpenViewAt(revision) ?? throw RaftErrors.FromRefusal(TxnRefusal.Compacted).ToException();
+        if (revision < table.CompactRevision)
+            throw RaftErrors.FromRefusal(TxnRefusal.Compacted).ToException();
+        return table.OpenViewAt(revision) ?? throw RaftErrors.FromRefusal(TxnRefusal.Compacted).ToException();
     }
 }

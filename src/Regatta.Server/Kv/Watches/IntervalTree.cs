@@ -68,14 +68,23 @@ internal sealed class IntervalTree<T>
         return order < 0 ? (before, node.SetChildren(after, node.Right)) : (node.SetChildren(node.Left, before), after);
     }
 
-    private static Node? Join(Node? before, Node? after) => before is null || after is null ? before ?? after
-        : before.Priority > after.Priority ? before.SetChildren(before.Left, Join(before.Right, after))
-        : after.SetChildren(Join(before, after.Left), after.Right);
+    private static Node? Join(Node? before, Node? after)
+    {
+        if (before is null || after is null)
+            return before ?? after;
+        if (before.Priority > after.Priority)
+            return before.SetChildren(before.Left, Join(before.Right, after));
+        return after.SetChildren(Join(before, after.Left), after.Right);
+    }
 
-    private static int Compare(in KeyRange first, in KeyRange second) =>
-        first.Start.Span.SequenceCompareTo(second.Start.Span) is not 0 and var byStart ? byStart
-        : first.Kind != second.Kind ? (int)first.Kind - (int)second.Kind
-        : first.End.Span.SequenceCompareTo(second.End.Span);
+    private static int Compare(in KeyRange first, in KeyRange second)
+    {
+        if (first.Start.Span.SequenceCompareTo(second.Start.Span) is not 0 and var byStart)
+            return byStart;
+        if (first.Kind != second.Kind)
+            return (int)first.Kind - (int)second.Kind;
+        return first.End.Span.SequenceCompareTo(second.End.Span);
+    }
 
     /// <summary>A treap node, which holds one range and its value. Its priority is at least as high as that of its descendants.</summary>
     private sealed class Node(KeyRange range, T value, int priority)

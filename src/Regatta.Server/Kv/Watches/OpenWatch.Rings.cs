@@ -52,9 +52,12 @@ internal sealed partial class OpenWatch
         // Check this after reading the item, because the table might have become staged during the read.
         StagedRevisionScheme staging = SourceTable.Group.Reader.RevisionScheme;
         if (!staging.CanWatchFrom(Start.Revision))
-            return IsAwaitingRing && barrier is null && item is not WatchItem.Ended { Reason: WatchEndReason.Replaced }
-                ? null
-                : OtherRingEnd;
+        {
+            if (IsAwaitingRing && barrier is null && item is not WatchItem.Ended { Reason: WatchEndReason.Replaced })
+                return null;
+            return OtherRingEnd;
+        }
+
         return RecordReported(
             SourceTable != Table && RevisionOf(item) is { } revision ? ClampRevision(item, staging.ToClientRevision(revision)) : item);
     }

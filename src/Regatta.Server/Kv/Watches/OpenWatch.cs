@@ -43,10 +43,15 @@ internal sealed partial class OpenWatch
     public ServedTable SourceTable { get; private set; }
 
     /// <summary>Has the newest revision of <c>SourceTable</c>, as clients see it.</summary>
-    public ReplyHeader LatestHeader =>
-        SourceTable == Table
-            ? Table.Header()
-            : Table.Header(SourceTable.Group.Reader.RevisionScheme.ToClientRevision(SourceTable.Group.Reader.Revision));
+    public ReplyHeader LatestHeader
+    {
+        get
+        {
+            if (SourceTable == Table)
+                return Table.Header();
+            return Table.Header(SourceTable.Group.Reader.RevisionScheme.ToClientRevision(SourceTable.Group.Reader.Revision));
+        }
+    }
 
     /// <summary>The client's address and port.</summary>
     public required string ClientAddress { get; init; }

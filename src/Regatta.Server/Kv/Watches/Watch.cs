@@ -563,9 +563,9 @@ internal sealed partial class Watch
                 || Math.Max(next, _nextRevision) <= _minProgressRevision)
                 return null;
             _isProgressDue = false;
-            return next >= _nextRevision
-                ? new WatchItem.Progress(next - 1, previousChain)
-                : new WatchItem.Progress(_nextRevision - 1, _previousChain);
+            if (next >= _nextRevision)
+                return new WatchItem.Progress(next - 1, previousChain);
+            return new WatchItem.Progress(_nextRevision - 1, _previousChain);
         }
     }
 }

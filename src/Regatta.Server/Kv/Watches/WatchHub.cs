@@ -237,14 +237,19 @@ internal sealed class WatchHub(
         CatalogueKeys.EpochOf(missing.Number) < catalogue.Epoch.Number
         && tables.Snapshot.CatalogueRevision == catalogue.Group.Reader.Revision;
 
-    private ServerError IncarnationMismatchError(Incarnation expected, Incarnation actual) =>
-        expected.History == actual.History && expected.Number > actual.Number && !IsTableLost(expected)
-            ? ServerError.Unavailable(
+    private ServerError IncarnationMismatchError(Incarnation expected, Incarnation actual)
+    {
+        if (expected.History == actual.History && expected.Number > actual.Number && !IsTableLost(expected))
+        {
+            return ServerError.Unavailable(
                 $"cannot start the watch: it is for a newer incarnation of the table (id {expected}), which has not reached this node yet; "
-                + "try again")
-            : ServerError.FailedPrecondition(
-                $"the watch cannot continue: it began on table id {expected}, but on this node the table of that name has id {actual}. "
-                + $"The original table was deleted, was lost in a recovery, or belongs to another deployment; {ReadAgainHint}");
+                + "try again");
+        }
+
+        return ServerError.FailedPrecondition(
+            $"the watch cannot continue: it began on table id {expected}, but on this node the table of that name has id {actual}. "
+            + $"The original table was deleted, was lost in a recovery, or belongs to another deployment; {ReadAgainHint}");
+    }
 
     private static ChainHash? ChainHashAt(ServedTable table, long revision)
     {
@@ -257,10 +262,10 @@ internal sealed class WatchHub(
             if (revision == newest)
                 return reader.ReadChainHash(revision) is { Found: true } read ? read.Chain : null;
             // Check the record's revision: staged tables skip revision numbers, and the changelog then returns the next record.
-            return reader.OpenChanges(revision, ChangeParts.ChangesAndOrigin).Read(1) is ChangelogRead.Records { Items: [var record, ..] }
-                && record.Revision == revision
-                ? ChangeCodec.ReadChainHash(record.Record)
-                : null;
+            if (reader.OpenChanges(revision, ChangeParts.ChangesAndOrigin).Read(1) is ChangelogRead.Records { Items: [var record, ..] }
+                && record.Revision == revision)
+                return ChangeCodec.ReadChainHash(record.Record);
+            return null;
         }
         catch (Exception e) when (e is TableClosedException or ArgumentOutOfRangeException or StorageException or InvalidDataException)
         {
@@ -271,12 +276,14 @@ internal sealed class WatchHub(
 
     // Returns the old table that a restore has replaced. A watch can use it while the restored table is still being copied to this node.
     // Returns null if there is no old table, or if the request shows that the client has already seen the restored one.
-    private ServedTable? FindReplacedTable(WatchCommand.Create request) =>
-        tables.FindReplaced(request.Table) is { } replaced
+    private ServedTable? FindReplacedTable(WatchCommand.Create request)
+    {
+        if (tables.FindReplaced(request.Table) is { } replaced
             && request.Start.Revision <= alias.GetReadSource(replaced).Group.Reader.Revision + 1
-            && (request.ExpectedIncarnation ?? replaced.Incarnation) == replaced.Incarnation
-            ? replaced
-            : null;
+            && (request.ExpectedIncarnation ?? replaced.Incarnation) == replaced.Incarnation)
+            return replaced;
+        return null;
+    }
 
     private long LatestBreakRevision(ServedTable watched)
     {

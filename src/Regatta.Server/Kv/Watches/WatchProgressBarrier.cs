@@ -35,10 +35,10 @@ internal sealed class WatchProgressBarrier
         long revision = Math.Max(first.LatestHeader.Revision, watches.Max(static watch => watch.LastSentRevision));
         // Report nothing if a watch starts in the future: a client that resumed from the reported revision would get events from before
         // that watch's start.
-        return watches.All(watch => watch.Table.Group == first.Table.Group && watch.SourceTable.Group == first.SourceTable.Group
-                && watch.Start.Revision <= revision + 1 && !watch.IsAwaitingRing)
-            ? new WatchProgressBarrier(watches, revision)
-            : null;
+        if (watches.All(watch => watch.Table.Group == first.Table.Group && watch.SourceTable.Group == first.SourceTable.Group
+            && watch.Start.Revision <= revision + 1 && !watch.IsAwaitingRing))
+            return new WatchProgressBarrier(watches, revision);
+        return null;
     }
 
     /// <summary>Records that a watch has sent all its events up to the barrier's revision, or has ended.</summary>

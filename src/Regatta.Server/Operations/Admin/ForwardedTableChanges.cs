@@ -30,10 +30,13 @@ internal sealed class ForwardedTableChanges(
             throw deadline.ExpiredError($"{message}, but has not been replicated to this node yet", WriteOutcome.Applied);
         }
 
-        return served.Snapshot.FindFault(forwarded.Table.Span) is { } fault
-            ? throw new ServerException(
-                ErrorKind.Unknown, $"{message}, but this node cannot serve it: {fault.Message}", WriteOutcome.Applied)
-            : groupId;
+        if (served.Snapshot.FindFault(forwarded.Table.Span) is { } fault)
+        {
+            throw new ServerException(
+                ErrorKind.Unknown, $"{message}, but this node cannot serve it: {fault.Message}", WriteOutcome.Applied);
+        }
+
+        return groupId;
     }
 
     public async Task DeleteAsync(Call call, string name, CallDeadline deadline)
@@ -51,8 +54,10 @@ internal sealed class ForwardedTableChanges(
         }
     }
 
-    private ForwardedCall Prepare(Call call, string name) =>
-        router.PrepareAdmin(call, ByteString.CopyFromUtf8(name), comparesHistory: false) is { IsToGoRegatta: false } forwarded
-            ? forwarded
-            : throw LeaderSiteRunsGoError.ToException();
+    private ForwardedCall Prepare(Call call, string name)
+    {
+        if (router.PrepareAdmin(call, ByteString.CopyFromUtf8(name), comparesHistory: false) is not { IsToGoRegatta: false } forwarded)
+            throw LeaderSiteRunsGoError.ToException();
+        return forwarded;
+    }
 }

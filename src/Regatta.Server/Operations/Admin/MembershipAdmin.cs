@@ -104,10 +104,11 @@ internal sealed class MembershipAdmin(
             return $"node {duplicate.Id} has the address {duplicate.Address} already";
         SiteMember? unreachable = membership.Nodes.Select(static node => new SiteMember(node.Id, node.Address))
             .FirstOrDefault(node => node.NodeId != added.NodeId && IsUnreachableFrom(node, added));
-        return unreachable is null ? null
-            : $"node {unreachable.NodeId} has the address {unreachable.Address}, "
-                + $"which node {added.NodeId} at {added.Address} cannot reach: "
-                + $"restart node {unreachable.NodeId} with raft.initial-members={unreachable.NodeId}=HOST:PORT and a matching raft.address";
+        if (unreachable is null)
+            return null;
+        return $"node {unreachable.NodeId} has the address {unreachable.Address}, "
+            + $"which node {added.NodeId} at {added.Address} cannot reach: "
+            + $"restart node {unreachable.NodeId} with raft.initial-members={unreachable.NodeId}=HOST:PORT and a matching raft.address";
     }
 
     private static bool IsUnreachableFrom(SiteMember node, SiteMember other) =>

@@ -71,7 +71,9 @@ internal sealed class TableMaintenance(
             throw RaftErrors.FromRefusal(TxnRefusal.FutureRevision).ToException();
         ChainHashLookup read = reader.ReadChainHash(reader.RevisionScheme.ToStoredRevision(revision > 0 ? revision : newest.Revision));
         bool isBeforeBreak = revision > 0 && revision < reader.Break.Revision;
-        return read.Found && !isBeforeBreak ? (newest, read) : throw RaftErrors.FromRefusal(TxnRefusal.Compacted).ToException();
+        if (read.Found && !isBeforeBreak)
+            return (newest, read);
+        throw RaftErrors.FromRefusal(TxnRefusal.Compacted).ToException();
     }
 
     /// <summary>Collects a table's hashes at one revision from all nodes of the site.</summary>
@@ -107,9 +109,9 @@ internal sealed class TableMaintenance(
         using CallDeadline deadline = deadlines.Start(call);
         try
         {
-            return await site.MoveLeaderAsync(table, (long)nodeId, deadline.Token) is { } error
-                ? throw error.ToException()
-                : alias.LatestHeader(table);
+            if (await site.MoveLeaderAsync(table, (long)nodeId, deadline.Token) is { } error)
+                throw error.ToException();
+            return alias.LatestHeader(table);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {

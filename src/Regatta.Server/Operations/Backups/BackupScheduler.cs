@@ -130,9 +130,9 @@ internal sealed partial class BackupScheduler(
     {
         try
         {
-            return (await backups.PruneAsync((int)_options.Keep, scheduledOnly: true, token)).KeptBackupWarnings is [var first, ..]
-                ? first
-                : null;
+            if ((await backups.PruneAsync((int)_options.Keep, scheduledOnly: true, token)).KeptBackupWarnings is not [var first, ..])
+                return null;
+            return first;
         }
         catch (Exception e) when (!token.IsCancellationRequested)
         {

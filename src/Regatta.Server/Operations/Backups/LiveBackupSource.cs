@@ -29,9 +29,9 @@ internal sealed class LiveBackupSource(
     public async Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken)
     {
         BarrierOutcome barrier = await catalogue.Group.ReadBarrierAsync(cancellationToken);
-        return barrier.Succeeded
-            ? ReadCatalogue()
-            : throw new SourceUnavailableException($"the list of tables cannot be read: {barrier.Reason}");
+        if (!barrier.Succeeded)
+            throw new SourceUnavailableException($"the list of tables cannot be read: {barrier.Reason}");
+        return ReadCatalogue();
     }
 
     /// <summary>

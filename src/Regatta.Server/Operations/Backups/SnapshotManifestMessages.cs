@@ -52,16 +52,25 @@ internal static class SnapshotManifestMessages
             static file => new SnapshotFile(file.Name, ReadSize(file.Bytes), ReadHash(file.Hash)))]);
     }
 
-    private static UInt128 ReadHash(ByteString bytes) =>
-        bytes.Length == HashBytes
-            ? BinaryPrimitives.ReadUInt128BigEndian(bytes.Span)
-            : throw new InvalidDataException("each hash in the backup must have 16 bytes");
+    private static UInt128 ReadHash(ByteString bytes)
+    {
+        if (bytes.Length != HashBytes)
+            throw new InvalidDataException("each hash in the backup must have 16 bytes");
+        return BinaryPrimitives.ReadUInt128BigEndian(bytes.Span);
+    }
 
     // Bounds each file's size, so that the sum cannot overflow.
-    private static long ReadSize(ulong bytes) =>
-        bytes <= MaxFileBytes ? (long)bytes : throw new InvalidDataException($"the backup has a file of {bytes} bytes, which is too large");
+    private static long ReadSize(ulong bytes)
+    {
+        if (bytes <= MaxFileBytes)
+            return (long)bytes;
+        throw new InvalidDataException($"the backup has a file of {bytes} bytes, which is too large");
+    }
 
-    private static long ToInt64(ulong value) =>
-        value <= long.MaxValue ? (long)value : throw new InvalidDataException($"the backup's metadata contains the number {value}, "
-            + "which is too large");
+    private static long ToInt64(ulong value)
+    {
+        if (value <= long.MaxValue)
+            return (long)value;
+        throw new InvalidDataException($"the backup's metadata contains the number {value}, " + "which is too large");
+    }
 }

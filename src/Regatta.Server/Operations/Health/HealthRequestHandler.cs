@@ -60,12 +60,17 @@ internal sealed class HealthRequestHandler(
     }
 
     /// <summary>Null if the <see cref="NodeStallDetector.GetLagScore">lag</see> is unknown, or the caller may not list tables.</summary>
-    public TimeSpan? GetLagScore(Call call, string table) =>
-        served.Snapshot.Find(table) is { } servedTable && access.AllowsListing(call)
-            ? progress.GetLagScore(
+    public TimeSpan? GetLagScore(Call call, string table)
+    {
+        if (served.Snapshot.Find(table) is { } servedTable && access.AllowsListing(call))
+        {
+            return progress.GetLagScore(
                 alias.GetReadSource(servedTable),
-                isBehindClient: sessions.IsAheadOfNode(call, ByteString.CopyFromUtf8(table), servedTable))
-            : null;
+                isBehindClient: sessions.IsAheadOfNode(call, ByteString.CopyFromUtf8(table), servedTable));
+        }
+
+        return null;
+    }
 
     private IEnumerable<TableHealth> DescribeTables(Call call, FollowingResponse replication)
     {

@@ -80,17 +80,22 @@ internal sealed class NodeStatusHandler(
             + "add an administrator and revoke it again, or grant it again to keep it");
 
     /// <param name="owner">Whose tokens to include, or null for all.</param>
-    public IEnumerable<string> TokenExpiryWarnings(string? owner) => policies.Policy.ExpiringTokens(time.GetUtcNow())
-        .Where(token => owner is null || token.Owner.Name == owner)
-        .Select(static token => $"{token.Owner} at {token.ExpiresAt:u}").ToArray() is [_, ..] tokens
-        ? [$"tokens expire soon: {NameList.FormatNames(tokens)}; create new ones with `regatta access token create`"]
-        : [];
+    public IEnumerable<string> TokenExpiryWarnings(string? owner)
+    {
+        if (policies.Policy.ExpiringTokens(time.GetUtcNow())
+            .Where(token => owner is null || token.Owner.Name == owner)
+            .Select(static token => $"{token.Owner} at {token.ExpiresAt:u}").ToArray() is [_, ..] tokens)
+            return [$"tokens expire soon: {NameList.FormatNames(tokens)}; create new ones with `regatta access token create`"];
+        return [];
+    }
 
     /// <summary>At the leader site, names the joined sites that are still refused after a restore.</summary>
-    public IEnumerable<string> UnadmittedSiteWarnings() =>
-        leadership.IsLeaderSite && policies.Policy.Invitations.SitesAwaitingAdmission.ToArray() is [_, ..] sites
-            ? [$"joined sites wait to be admitted after a restore: {NameList.FormatNames(sites)}"]
-            : [];
+    public IEnumerable<string> UnadmittedSiteWarnings()
+    {
+        if (leadership.IsLeaderSite && policies.Policy.Invitations.SitesAwaitingAdmission.ToArray() is [_, ..] sites)
+            return [$"joined sites wait to be admitted after a restore: {NameList.FormatNames(sites)}"];
+        return [];
+    }
 
     private static string DescribeDiscardedWrites(string directory, ReplacedHistory history) => string.Create(
         CultureInfo.InvariantCulture,
@@ -98,12 +103,16 @@ internal sealed class NodeStatusHandler(
             + $"because the new leader site does not have them; `regatta site surplus` shows them; "
             + $"delete {directory} when you no longer need them, to clear this message");
 
-    private static string DescribeLostWrites(string directory, ReplacedHistory history) =>
-        history.Epoch > 0 ? DescribeDiscardedWrites(directory, history) : string.Create(
+    private static string DescribeLostWrites(string directory, ReplacedHistory history)
+    {
+        if (history.Epoch > 0)
+            return DescribeDiscardedWrites(directory, history);
+        return string.Create(
             CultureInfo.InvariantCulture,
             $"table '{history.Table}': revisions {history.FirstRevision} to {history.LastRevision} were lost at {history.At:u}, "
                 + $"because older copies of data directories were restored; this node's former state is kept in {directory}: "
                 + $"delete that directory when you no longer need it, to clear this message");
+    }
 
     private string Id => options.RaftNodeId.ToString(CultureInfo.InvariantCulture);
 

@@ -33,9 +33,9 @@ internal sealed class ReplicationHealthCheck(IReadOnlyList<FollowedTable> tables
             [
                 HealthFindings.Of(Kind.Unchecked, "the staleness is unknown: a node or table is new, or the leader site runs Go Regatta"),
             ];
-        return site.StalenessMs > _lagThresholdMs
-            ? [HealthFindings.Of(Kind.Lagging, "a node lags behind the other nodes of the site")]
-            : [];
+        if (site.StalenessMs > _lagThresholdMs)
+            return [HealthFindings.Of(Kind.Lagging, "a node lags behind the other nodes of the site")];
+        return [];
     }
 
     private static ulong StalenessMsOf(FollowedTable table) =>

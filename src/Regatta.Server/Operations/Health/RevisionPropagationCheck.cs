@@ -54,9 +54,9 @@ internal sealed class RevisionPropagationCheck(
                 + "where you read it";
         if (requested > (ulong)table.Revision)
             return $"this node has the table only up to revision {table.Revision}; check the number, or ask at the leader site";
-        return table.MayHaveDiscarded((long)requested)
-            ? $"revision {requested} may have been discarded in a recovery; ask about {table.Break.Revision} or a later one"
-            : null;
+        if (!table.MayHaveDiscarded((long)requested))
+            return null;
+        return $"revision {requested} may have been discarded in a recovery; ask about {table.Break.Revision} or a later one";
     }
 
     /// <summary>This node must have the revision too, because the site's history is compared with its own.</summary>
@@ -142,31 +142,36 @@ internal sealed class RevisionPropagationCheck(
         IEnumerable<Caller> identities = nodes.Where(static node => node.Who is not null)
             .Select(SitePlacements.IdentityOf).DefaultIfEmpty(Caller.FromSiteName(site.Name));
         bool hasTable = site.Leads || site.Positions.Any(position => position.Table == table && position.Incarnation != 0);
-        return hasTable || identities.Any(identity => policies.Policy.CanReplicate(identity, table))
-            ? null
-            : new RevisionAtSite
-            {
-                Id = site.Id,
-                Name = site.Name,
-                Presence = Presence.Excluded,
-                Reason = "the site is not allowed to have the table",
-            };
+        if (hasTable || identities.Any(identity => policies.Policy.CanReplicate(identity, table)))
+            return null;
+        return new RevisionAtSite
+        {
+            Id = site.Id,
+            Name = site.Name,
+            Presence = Presence.Excluded,
+            Reason = "the site is not allowed to have the table",
+        };
     }
 
     /// <summary>
     /// Returns an Unknown result if the given site is in another ring, or null otherwise. Such a site does store our ring's copy of the
     /// table, but its clients never see our revisions, because they read their own ring's copy.
     /// </summary>
-    private RevisionAtSite? CheckOtherRing(SiteReport site, ReleasePlan? plan) =>
-        plan?.RingOf(site.Name).Name is { } ring && ring != plan.RingOf(options.ClusterName).Name
-            ? new RevisionAtSite
+    private RevisionAtSite? CheckOtherRing(SiteReport site, ReleasePlan? plan)
+    {
+        if (plan?.RingOf(site.Name).Name is { } ring && ring != plan.RingOf(options.ClusterName).Name)
+        {
+            return new RevisionAtSite
             {
                 Id = site.Id,
                 Name = site.Name,
                 Presence = Presence.Unknown,
                 Reason = $"the site is in ring '{ring}', which has its own revisions; see `regatta release status`",
-            }
-            : null;
+            };
+        }
+
+        return null;
+    }
 
     private static (Presence, string) CompareHistories(TablePosition remote, ITableReader local)
     {
@@ -174,8 +179,8 @@ internal sealed class RevisionPropagationCheck(
             return (Presence.Unknown, "the site is ahead of this node; ask there");
         if (local.ReadChainHash((long)remote.Revision) is not { Found: true } read)
             return (Presence.Unknown, "the site is too far behind to compare histories");
-        return remote.Revision == 0 || WireBytes.EncodeHash(read.Chain.Value) == remote.ChainHash
-            ? (Presence.Present, "")
-            : (Presence.Unknown, "the site's history differs from this node's");
+        if (remote.Revision == 0 || WireBytes.EncodeHash(read.Chain.Value) == remote.ChainHash)
+            return (Presence.Present, "");
+        return (Presence.Unknown, "the site's history differs from this node's");
     }
 }

@@ -66,9 +66,11 @@ internal sealed class SiteHealthReporter(
             gossip.RequestUrgentRound();
 
         TimeSpan interval = positions.HasTrackedTables ? RevisionWaitPollInterval : ReportForwardInterval;
-        return !IsReporter ? interval
-            : HasUnreportedChanges() ? MinLoopDelay
-            : TimeSpan.FromTicks(Math.Clamp((_nextReportAt - latest.Uptime).Ticks, MinLoopDelay.Ticks, interval.Ticks));
+        if (!IsReporter)
+            return interval;
+        if (HasUnreportedChanges())
+            return MinLoopDelay;
+        return TimeSpan.FromTicks(Math.Clamp((_nextReportAt - latest.Uptime).Ticks, MinLoopDelay.Ticks, interval.Ticks));
     }
 
     private bool HasUnreportedChanges() => latest.Uptime >= _extraReportAllowedAt

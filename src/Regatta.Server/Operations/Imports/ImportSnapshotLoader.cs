@@ -76,12 +76,12 @@ internal sealed partial class ImportSnapshotLoader(
                 $"cannot import into table '{existing.Name}', because it uses staged releases; import under another name");
         using ITableView view = reader.OpenView();
         using ITableCursor keys = view.Scan(KeyRange.From(default));
-        return keys.MoveNext()
-            ? new ServerError(
-                ErrorKind.AlreadyExists,
-                $"table '{existing.Name}' already has keys, so nothing was imported: import under another name, "
-                    + $"or first delete the table and its keys with `regatta table delete {existing.Name}`")
-            : null;
+        if (!keys.MoveNext())
+            return null;
+        return new ServerError(
+            ErrorKind.AlreadyExists,
+            $"table '{existing.Name}' already has keys, so nothing was imported: import under another name, "
+                + $"or first delete the table and its keys with `regatta table delete {existing.Name}`");
     }
 
     /// <summary>Also records the current epoch. Doing so later would use up a revision, and they must match the source's.</summary>

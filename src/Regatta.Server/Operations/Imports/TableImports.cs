@@ -110,7 +110,9 @@ internal sealed partial class TableImports(
         ProposalOutcome outcome = await gate.AwaitAndConfirmWitnessLeaseAsync(table.Group.ProposeAsync(batch, deadline.Token), deadline);
         ReplicatedResult result = outcome.ResultOrThrow<ReplicatedResult>(deadline);
         status.Revision = result.Revision;
-        return result.IsApplied ? status : (await FindAsync(first.Table, first.Incarnation, deadline)).Status;
+        if (result.IsApplied)
+            return status;
+        return (await FindAsync(first.Table, first.Incarnation, deadline)).Status;
     }
 
     public async Task<ImportStatus> FinishAsync(Call call, ImportFinishRequest request)

@@ -126,10 +126,9 @@ internal sealed class TableReplacements(
         HistoryBreak skipsAll = new(revision, RevisionBeforeBreak: 0, EarlierBreakRevision: 0);
         try
         {
-            return Interlocked.Increment(ref _activeBuildCount) <= MaxConcurrentBuilds
-                ? await groups.BuildSnapshotAsync(catalogue.Incarnation, revision, epoch: default, skipsAll, pages, cancellationToken)
-                : throw new ServerException(
-                    ErrorKind.Overloaded, $"this node is replacing {MaxConcurrentBuilds} tables already; wait for one");
+            if (Interlocked.Increment(ref _activeBuildCount) <= MaxConcurrentBuilds)
+                return await groups.BuildSnapshotAsync(catalogue.Incarnation, revision, epoch: default, skipsAll, pages, cancellationToken);
+            throw new ServerException(ErrorKind.Overloaded, $"this node is replacing {MaxConcurrentBuilds} tables already; wait for one");
         }
         finally
         {

@@ -84,9 +84,11 @@ internal sealed partial class TablePurger(
         }
 
         _errorsByGroup = errors;
-        return errors.Count > 0 ? RetryDelay
-            : orders.Length > 0 || served.Snapshot.ExcludedByPlacement.Count > 0 ? RecheckInterval
-            : Timeout.InfiniteTimeSpan;
+        if (errors.Count > 0)
+            return RetryDelay;
+        if (orders.Length > 0 || served.Snapshot.ExcludedByPlacement.Count > 0)
+            return RecheckInterval;
+        return Timeout.InfiniteTimeSpan;
     }
 
     /// <summary>Includes the tables that this site is not allowed to store, with revision 0.</summary>

@@ -14,11 +14,16 @@ internal sealed class OfflineBackupSource(
 {
     public string? NodeName => null;
 
-    public Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken) =>
-        disk.Tables.FirstOrDefault(static table => table.HasDiverged) is { } diverged
-            ? throw new IOException(
-                $"table '{diverged.Name}' has diverged from the other nodes on this disk: use another disk, or name tables with --tables")
-            : Task.FromResult(catalogue);
+    public Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken)
+    {
+        if (disk.Tables.FirstOrDefault(static table => table.HasDiverged) is { } diverged)
+        {
+            throw new IOException(
+                $"table '{diverged.Name}' has diverged from the other nodes on this disk: use another disk, or name tables with --tables");
+        }
+
+        return Task.FromResult(catalogue);
+    }
 
     public Task<IBackupSnapshot?> OpenSnapshotAsync(string table, CancellationToken cancellationToken)
     {

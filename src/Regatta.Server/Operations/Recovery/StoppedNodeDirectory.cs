@@ -171,11 +171,13 @@ public sealed class StoppedNodeDirectory : IDisposable
     }
 
     /// <summary>Marks a table that was only partly fetched or restored, so that it is not mistaken for a complete one.</summary>
-    private OfflineTableSummary MarkIfIncomplete(CatalogueTable table, OfflineTableSummary onDisk) =>
-        onDisk.Problem is null && (_initialSyncStore.IsGroupReused(table)
-            || onDisk.Revision < Math.Max(table.FirstRevision, _initialSyncStore.Get(table.GroupId).TargetRevision))
-            ? onDisk with { Problem = "it had not been fully replicated to this node, or the site is not allowed to store it" }
-            : onDisk;
+    private OfflineTableSummary MarkIfIncomplete(CatalogueTable table, OfflineTableSummary onDisk)
+    {
+        if (onDisk.Problem is null && (_initialSyncStore.IsGroupReused(table)
+            || onDisk.Revision < Math.Max(table.FirstRevision, _initialSyncStore.Get(table.GroupId).TargetRevision)))
+            return onDisk with { Problem = "it had not been fully replicated to this node, or the site is not allowed to store it" };
+        return onDisk;
+    }
 
     /// <summary>
     /// Returns the Raft groups of all tables that the node might open. This includes deleted tables: when a table is replaced, a node can

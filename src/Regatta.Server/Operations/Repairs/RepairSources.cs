@@ -27,11 +27,11 @@ internal sealed class RepairSources(
     public RepairUpstream? GetUpstream(GroupSpec spec)
     {
         string name = spec.GroupId == CatalogueKeys.CatalogueGroupId ? LeaderSiteTables.CatalogueTableName : spec.Name;
-        return leadership.IsLeaderSite || catalogue.FollowsGoRegatta
-            ? null
-            : new RepairUpstream(
-                _ => UpstreamSnapshotFetcher.CreateFetchCall(sites, name, spec.Incarnation, leadership.LatestEpoch),
-                (state, token) => VerifyWithUpstreamAsync(name, state, token));
+        if (leadership.IsLeaderSite || catalogue.FollowsGoRegatta)
+            return null;
+        return new RepairUpstream(
+            _ => UpstreamSnapshotFetcher.CreateFetchCall(sites, name, spec.Incarnation, leadership.LatestEpoch),
+            (state, token) => VerifyWithUpstreamAsync(name, state, token));
     }
 
     /// <summary>
@@ -85,7 +85,10 @@ internal sealed class RepairSources(
                 throw new IOException("this site must first replicate the catalogue, which holds the access rules");
         }
 
-        return leadership.IsLeaderSite ? throw new IOException("this site has become the leader site")
-            : first.IsStaged ? first.CompactedRevision : 0;
+        if (leadership.IsLeaderSite)
+            throw new IOException("this site has become the leader site");
+        if (!first.IsStaged)
+            return 0;
+        return first.CompactedRevision;
     }
 }

@@ -74,8 +74,9 @@ internal sealed class BoundedJsonSchema
             ThrowOnHugeNumber(json.RootElement);
             if (Evaluate(json, EvaluationOptions.Default).IsValid)
                 return null;
-            return value.Length > MaxValueBytesToExplain ? "the value is too large to locate the "
-                + "mismatch" : Explain(Evaluate(json, DetailedOutput));
+            if (value.Length > MaxValueBytesToExplain)
+                return "the value is too large to locate the " + "mismatch";
+            return Explain(Evaluate(json, DetailedOutput));
         }
         catch (JsonException e)
         {
@@ -100,11 +101,14 @@ internal sealed class BoundedJsonSchema
     private static BuildOptions CreateIsolatedOptions(Dialect dialect) =>
         new() { Dialect = dialect, SchemaRegistry = new(), DialectRegistry = new() };
 
-    private static Dialect DialectOf(JsonElement root) =>
-        root.ValueKind != JsonValueKind.Object || !root.TryGetProperty("$schema", out JsonElement id) ? Dialects[0]
-        : Array.Find(Dialects, dialect => dialect.Id == new Uri(id.ToString()))
+    private static Dialect DialectOf(JsonElement root)
+    {
+        if (root.ValueKind != JsonValueKind.Object || !root.TryGetProperty("$schema", out JsonElement id))
+            return Dialects[0];
+        return Array.Find(Dialects, dialect => dialect.Id == new Uri(id.ToString()))
             ?? throw new FormatException(
                 "$schema must name draft 2020-12, 2019-09, 7 or 6 by its URI, such as https://json-schema.org/draft/2020-12/schema");
+    }
 
     private static void ThrowOnHugeNumber(JsonElement root)
     {

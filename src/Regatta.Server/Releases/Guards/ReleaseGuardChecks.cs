@@ -22,10 +22,13 @@ internal static class ReleaseGuardChecks
     /// <param name="table">The table's number of keys and total size before the changes.</param>
     public static IAsyncEnumerable<string> FindViolationsAsync(
         ReleasePlan plan, IReadOnlyList<ValueChange> changes, (long Keys, long Bytes) table, SchemaGuard schemas,
-        CancellationToken cancellationToken) =>
-        plan.Guards is not { } guards ? AsyncEnumerable.Empty<string>()
-        : CheckDeletions(guards, changes, table.Keys).Concat(CheckGrowth(guards, changes, table.Bytes)).ToAsyncEnumerable()
+        CancellationToken cancellationToken)
+    {
+        if (plan.Guards is not { } guards)
+            return AsyncEnumerable.Empty<string>();
+        return CheckDeletions(guards, changes, table.Keys).Concat(CheckGrowth(guards, changes, table.Bytes)).ToAsyncEnumerable()
             .Concat(schemas.FindMismatchesAsync(plan, changes, cancellationToken));
+    }
 
     public static async Task<string[]> TruncateListAsync(IAsyncEnumerable<string> violations) =>
         TruncateList(await violations.Take(MaxListedViolations + 1).ToArrayAsync(), MaxListedViolations);

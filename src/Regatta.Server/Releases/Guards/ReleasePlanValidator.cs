@@ -58,11 +58,13 @@ internal static class ReleasePlanValidator
     }
 
     /// <summary>The last ring is exempt, because it also takes sites that are added later.</summary>
-    public static ServerError? CheckEmptyRings(ReleasePlan plan, IReadOnlyCollection<string> sites) =>
-        plan.Rings.SkipLast(1).FirstOrDefault(ring => !sites.Any(site => plan.RingOf(site).Name == ring.Name)) is { } empty
-            ? ErrorAt(empty.Line, $"ring '{empty.Name}' matches no known site; start the site first, or use one of: "
-                + Truncate(string.Join(", ", sites.Distinct().Order(StringComparer.Ordinal)), MaxDetailLength))
-            : null;
+    public static ServerError? CheckEmptyRings(ReleasePlan plan, IReadOnlyCollection<string> sites)
+    {
+        if (plan.Rings.SkipLast(1).FirstOrDefault(ring => !sites.Any(site => plan.RingOf(site).Name == ring.Name)) is not { } empty)
+            return null;
+        return ErrorAt(empty.Line, $"ring '{empty.Name}' matches no known site; start the site first, or use one of: "
+            + Truncate(string.Join(", ", sites.Distinct().Order(StringComparer.Ordinal)), MaxDetailLength));
+    }
 
     private static int UnknownFieldBytes(ReleasePlan plan) =>
         plan.CalculateSize() - ReleasePlan.Parser.WithDiscardUnknownFields(true).ParseFrom(plan.ToByteArray()).CalculateSize();
@@ -105,9 +107,9 @@ internal static class ReleasePlanValidator
             {
                 if (earlier.Sites.FirstOrDefault(other => Covers(other, site) || Covers(site, other)) is not { } conflict)
                     continue;
-                return conflict == site
-                    ? $"site {Quoted(site)} is in two rings, '{earlier.Name}' and '{ring.Name}'; remove it from one"
-                    : $"{Quoted(site)} overlaps {Quoted(conflict)} in ring '{earlier.Name}'; change one so that no site is in two rings";
+                if (conflict == site)
+                    return $"site {Quoted(site)} is in two rings, '{earlier.Name}' and '{ring.Name}'; remove it from one";
+                return $"{Quoted(site)} overlaps {Quoted(conflict)} in ring '{earlier.Name}'; change one so that no site is in two rings";
             }
         }
 

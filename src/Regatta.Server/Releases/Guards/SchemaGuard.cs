@@ -74,17 +74,26 @@ internal sealed class SchemaGuard(ISchemaEvaluator evaluator)
     {
         public SchemaInput Input => new(IsSchema: Change is null, Change?.After.Memory ?? Encoding.UTF8.GetBytes(Rule.Schema));
 
-        public string? FindLenientSyntax() => IsStrict && StrictJson.FindViolation(Input.Json.Span) is { } violation
-            ? $"{Quoted(Change!.Key)} is not valid JSON: {violation}; if all readers accept that, end the key in .jsonc, "
-                + "or add `lenient-json: true` to the guards"
-            : null;
+        public string? FindLenientSyntax()
+        {
+            if (IsStrict && StrictJson.FindViolation(Input.Json.Span) is { } violation)
+            {
+                return $"{Quoted(Change!.Key)} is not valid JSON: {violation}; if all readers accept that, end the key in .jsonc, "
+                    + "or add `lenient-json: true` to the guards";
+            }
+
+            return null;
+        }
 
         public string DescribeExceededLimit() =>
             $"checking {(Change is null ? "" : $"{Quoted(Change.Key)} against ")}the schema for {Quoted(Rule.Prefix)} takes too long or "
             + "needs too much memory; simplify the schema, use smaller values, or try again if the node was overloaded";
 
-        public string Describe(string problem) => Change is null
-            ? $"the schema for {Quoted(Rule.Prefix)} is not valid: {problem.TrimEnd('.')}; correct the schema"
-            : $"{Quoted(Change.Key)} does not match the schema for {Quoted(Rule.Prefix)}: {problem}";
+        public string Describe(string problem)
+        {
+            if (Change is null)
+                return $"the schema for {Quoted(Rule.Prefix)} is not valid: {problem.TrimEnd('.')}; correct the schema";
+            return $"{Quoted(Change.Key)} does not match the schema for {Quoted(Rule.Prefix)}: {problem}";
+        }
     }
 }

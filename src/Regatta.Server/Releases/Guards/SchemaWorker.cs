@@ -68,9 +68,12 @@ public sealed class SchemaWorker
         try
         {
             if (!input.IsSchema)
-                return _schema is null
-                    ? "the schema is not valid"
-                    : TextExcerpt.Truncate(_schema.Validate(input.Json) ?? "", MaxProblemLength);
+            {
+                if (_schema is null)
+                    return "the schema is not valid";
+                return TextExcerpt.Truncate(_schema.Validate(input.Json) ?? "", MaxProblemLength);
+            }
+
             _schema = null;
             _schema = new BoundedJsonSchema(input.Json.Span);
             return "";

@@ -54,9 +54,9 @@ internal sealed class ExternalCheckRunner(HttpClient http, TimeProvider time)
 
     private static ReleaseCheck ExpandVariables(ReleaseCheck check, string table, string ring, long release)
     {
-        return check.HasHttp
-            ? new ReleaseCheck(check) { Http = Substitute(check.Http) }
-            : new ReleaseCheck(check) { Prometheus = Substitute(check.Prometheus), Query = Substitute(check.Query) };
+        if (check.HasHttp)
+            return new ReleaseCheck(check) { Http = Substitute(check.Http) };
+        return new ReleaseCheck(check) { Prometheus = Substitute(check.Prometheus), Query = Substitute(check.Query) };
 
         string Substitute(string text) =>
             text.Replace("$table", table, StringComparison.Ordinal).Replace("$ring", ring, StringComparison.Ordinal)
@@ -105,10 +105,13 @@ internal sealed class ExternalCheckRunner(HttpClient http, TimeProvider time)
         {
             Array.Resize(ref body, MaxBodyBytes + 1);
             length += await stream.ReadAtLeastAsync(body.AsMemory(length), body.Length - length, throwOnEndOfStream: false, token);
-            return length > MaxBodyBytes
-                ? ExternalCheckResult.Unusable(
-                    $"returned more than {MaxBodyBytes >> 20} MiB", "aggregate the result, for example with max()")
-                : ExternalCheckResult.FromPrometheus(check, (int)response.StatusCode, body[..length]);
+            if (length > MaxBodyBytes)
+            {
+                return ExternalCheckResult.Unusable(
+                    $"returned more than {MaxBodyBytes >> 20} MiB", "aggregate the result, for example with max()");
+            }
+
+            return ExternalCheckResult.FromPrometheus(check, (int)response.StatusCode, body[..length]);
         }
         finally
         {

@@ -84,9 +84,11 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
         string note = FormatList("silent before the start", skipped);
         if (expected.Length == 0)
         {
-            return IsLastRing ? NewEvidence(Kind.Sites, Pass, "there is no site to wait for" + note)
-                : skipped.Length > 0 ? NewEvidence(Kind.Sites, Unknown, "the ring needs at least one site" + note)
-                : NewEvidence(Kind.Sites, Unknown, "no known site belongs to the ring; compare the plan with `regatta status`");
+            if (IsLastRing)
+                return NewEvidence(Kind.Sites, Pass, "there is no site to wait for" + note);
+            if (skipped.Length > 0)
+                return NewEvidence(Kind.Sites, Unknown, "the ring needs at least one site" + note);
+            return NewEvidence(Kind.Sites, Unknown, "no known site belongs to the ring; compare the plan with `regatta status`");
         }
 
         string[] missing = [.. expected.Where(site => HealthDiagnosis.IsSilent(site) || !HasRelease(site))
@@ -117,12 +119,16 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
             stored.Denied.TryAdd(ring.Name, feedback.Denied);
         string detail =
             $"{feedback.Accepted} accepted, {rejections.Length} rejected" + (rejections is [var first, ..] ? Quote(first.Rejection) : "");
-        return rejections.Length > _thresholds.MaxRejections ? NewEvidence(Kind.Applications, ifRejected, detail)
-            : stored.Denied.TryGetValue(ring.Name, out Rejection? denied)
-                && rejections.All(entry => entry.Rejection.Application != denied.Application)
-                ? NewEvidence(Kind.Applications, ifDenied,
-                    $"{detail}; an application tried to reject, but lacks the right `reject`{Quote(denied)}")
-            : NewEvidence(Kind.Applications, Pass, detail);
+        if (rejections.Length > _thresholds.MaxRejections)
+            return NewEvidence(Kind.Applications, ifRejected, detail);
+        if (stored.Denied.TryGetValue(ring.Name, out Rejection? denied)
+            && rejections.All(entry => entry.Rejection.Application != denied.Application))
+        {
+            return NewEvidence(Kind.Applications, ifDenied,
+                $"{detail}; an application tried to reject, but lacks the right `reject`{Quote(denied)}");
+        }
+
+        return NewEvidence(Kind.Applications, Pass, detail);
 
         static string Quote(Rejection rejection) => $" ({rejection.Application}: {rejection.Reason})";
     }
@@ -172,11 +178,13 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
         string turnover = reporting.Values.Any(static readers => readers.LeftEarly > Math.Max(readers.Before, 1))
             ? "; new readers keep leaving within the bake time: they crash, or reconnect too often"
             : "";
-        return lost is not null && !HasReleasePassedRing ? NewEvidence(Kind.Readers, Fail, $"{lost} were lost{turnover}")
-            : missing is not null ? NewEvidence(Kind.Readers, Unknown, $"{missing} are missing{turnover}")
-            : unproven is not null && !HasReleasePassedRing && !IsLastRing && MinReaders > 0
-                ? PendingEvidence(Kind.Readers, $"waiting for {unproven}{DescribeUncounted(current.Proof)}{turnover}")
-            : NewEvidence(Kind.Readers, Pass, $"{reporting.Values.Sum(static readers => readers.Present)} reading changed keys");
+        if (lost is not null && !HasReleasePassedRing)
+            return NewEvidence(Kind.Readers, Fail, $"{lost} were lost{turnover}");
+        if (missing is not null)
+            return NewEvidence(Kind.Readers, Unknown, $"{missing} are missing{turnover}");
+        if (unproven is not null && !HasReleasePassedRing && !IsLastRing && MinReaders > 0)
+            return PendingEvidence(Kind.Readers, $"waiting for {unproven}{DescribeUncounted(current.Proof)}{turnover}");
+        return NewEvidence(Kind.Readers, Pass, $"{reporting.Values.Sum(static readers => readers.Present)} reading changed keys");
     }
 
     /// <summary>Null if the share of lost readers is within the plan's limit.</summary>
@@ -188,11 +196,13 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
     private DatedEvidence EvaluateMinReaders(ProofCounts proof)
     {
         string needed = $"{MinReaders} needed{DescribeUncounted(proof)}";
-        return MinReaders == 0 ? NewEvidence(Kind.Proof, Pass, "none: the plan waives it with min-readers: 0")
-            : proof.Baked >= MinReaders ? NewEvidence(Kind.Proof, Pass, $"readers that have lived with the change: {proof.Baked}, {needed}")
-            : proof.Baking >= MinReaders
-                ? PendingEvidence(Kind.Proof, $"readers that have the change, but not yet for the bake time: {proof.Baking}, {needed}")
-            : NewEvidence(Kind.Proof, Unknown, $"readers that have the change: {proof.Baking}, {needed}; the plan has no check");
+        if (MinReaders == 0)
+            return NewEvidence(Kind.Proof, Pass, "none: the plan waives it with min-readers: 0");
+        if (proof.Baked >= MinReaders)
+            return NewEvidence(Kind.Proof, Pass, $"readers that have lived with the change: {proof.Baked}, {needed}");
+        if (proof.Baking >= MinReaders)
+            return PendingEvidence(Kind.Proof, $"readers that have the change, but not yet for the bake time: {proof.Baking}, {needed}");
+        return NewEvidence(Kind.Proof, Unknown, $"readers that have the change: {proof.Baking}, {needed}; the plan has no check");
     }
 
     private static string DescribeUncounted(ProofCounts proof) => (proof.Unanswered > 0 ? $"; {proof.Unanswered} yet to answer" : "")

@@ -30,7 +30,9 @@ internal sealed record ReleaseProgress(Decision Decision, string? LaggingRing, D
             : HasOutdatedRing ? $"ring '{LaggingRing}' has not applied the latest step"
             : IsOverdue ? $"release {name} is stuck: it has missed its deadline"
             : null;
-        return problem is null ? null : new HealthFinding
+        if (problem is null)
+            return null;
+        return new HealthFinding
         {
             Kind = HealthFinding.Types.Kind.ReleaseStuck,
             Table = Decision.Table,

@@ -21,9 +21,9 @@ internal static class WebhookSecrets
         {
             string text = await File.ReadAllTextAsync(Path.Combine(options.WebhookSecretsDir, table), cancellationToken);
             string[] lines = text.Split('\n', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
-            return lines.Length > 0 && lines.All(IsSecret)
-                ? [.. lines.Select(static line => Convert.FromBase64String(line[SecretPrefix.Length..]))]
-                : throw LoadError("the secret file is malformed");
+            if (lines.Length > 0 && lines.All(IsSecret))
+                return [.. lines.Select(static line => Convert.FromBase64String(line[SecretPrefix.Length..]))];
+            throw LoadError("the secret file is malformed");
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {

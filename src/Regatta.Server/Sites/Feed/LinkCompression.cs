@@ -36,7 +36,9 @@ internal static class LinkCompression
                 throw Invalid($"its frames do not state a length of {length} bytes");
             byte[] data = GC.AllocateUninitializedArray<byte>((int)length);
             using Decompressor zstd = new();
-            return zstd.Unwrap(frames.Span, data.AsSpan()) == length ? WireBytes.Wrap(data) : throw Invalid("it ends early");
+            if (zstd.Unwrap(frames.Span, data.AsSpan()) != length)
+                throw Invalid("it ends early");
+            return WireBytes.Wrap(data);
         }
         catch (ZstdException e)
         {

@@ -47,9 +47,12 @@ internal static class ReplicationFeedMessages
     }
 
     /// <exception cref="ServerException">The epoch's ids are not 16 bytes long.</exception>
-    public static SiteEpoch ReadEpoch(Protocol.Mvcc.SiteEpoch? epoch) => epoch is null or { Site.Length: 16, By.Length: 16 }
-        ? CommandProtoMapper.FromProto(epoch)
-        : throw ServerError.Invalid("invalid epoch: the fields 'site' and 'by' must be 16 bytes each").ToException();
+    public static SiteEpoch ReadEpoch(Protocol.Mvcc.SiteEpoch? epoch)
+    {
+        if (epoch is null or { Site.Length: 16, By.Length: 16 })
+            return CommandProtoMapper.FromProto(epoch);
+        throw ServerError.Invalid("invalid epoch: the fields 'site' and 'by' must be 16 bytes each").ToException();
+    }
 
     /// <summary>
     /// Builds the part of a replication response that reports the table's state and any error. The changes are encoded separately.

@@ -126,10 +126,14 @@ internal sealed class ReplicationSource(
 
     /// <summary>Returns why this node must not send a table's changes or watermarks, or null if sending is allowed.</summary>
     /// <param name="followedEpoch">The latest epoch that the requesting site knows.</param>
-    public ServerError? GetServeError(ServedTable table, SiteEpoch followedEpoch) =>
-        table != Catalogue && table.Group.UnavailableReason is not null ? ServerError.TableClosed
-        : gate.GetRefusal(table, followedEpoch) is { } refusal ? gate.ToError(refusal, table.Name)
-        : progress.GetStallError(table.Group);
+    public ServerError? GetServeError(ServedTable table, SiteEpoch followedEpoch)
+    {
+        if (table != Catalogue && table.Group.UnavailableReason is not null)
+            return ServerError.TableClosed;
+        if (gate.GetRefusal(table, followedEpoch) is { } refusal)
+            return gate.ToError(refusal, table.Name);
+        return progress.GetStallError(table.Group);
+    }
 
     /// <summary>Sends a consistent snapshot of a table, in Go Regatta's format.</summary>
     public async Task SendSnapshotAsync(
@@ -253,6 +257,8 @@ internal sealed class ReplicationSource(
         if (!leadership.IsLeaderSite && name != CatalogueName && name.Length <= TableName.MaxLength && tables.Find(name) is null)
             throw gate.ToError(RelayRefusal.InitialSyncPending, name.DecodeName()).ToException();
         ServedTable table = name == CatalogueName && tables.CloseError is null ? Catalogue : tables.Get(name);
-        return GetServeError(table, followedEpoch) is { } refusal ? throw refusal.ToException() : table;
+        if (GetServeError(table, followedEpoch) is { } refusal)
+            throw refusal.ToException();
+        return table;
     }
 }

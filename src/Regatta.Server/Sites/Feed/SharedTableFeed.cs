@@ -132,9 +132,11 @@ internal sealed partial class SharedTableFeed(ServedTable table, ChangeBatchCach
         try
         {
             BarrierOutcome outcome = await table.Group.ReadBarrierAsync(limit.Token);
-            return outcome.Succeeded ? null : limit.Token.IsCancellationRequested || outcome.Reason is null
-                ? ServerError.NoLeader
-                : ServerError.Unavailable(outcome.Reason);
+            if (outcome.Succeeded)
+                return null;
+            if (limit.Token.IsCancellationRequested || outcome.Reason is null)
+                return ServerError.NoLeader;
+            return ServerError.Unavailable(outcome.Reason);
         }
         catch (Exception e)
         {

@@ -25,9 +25,12 @@ internal sealed class SnapshotCompression(ServerOptions options, TimeProvider ti
     private long _waitingBytes;
 
     /// <exception cref="InvalidDataException">The compressed reply is damaged or too large.</exception>
-    public static ReadOnlyMemory<byte> Decode(FilesResponse response) => response.UncompressedBytes == 0
-        ? response.Reply.Memory
-        : LinkCompression.Decompress(response.Reply, response.UncompressedBytes, MaxReplyBytes).Memory;
+    public static ReadOnlyMemory<byte> Decode(FilesResponse response)
+    {
+        if (response.UncompressedBytes == 0)
+            return response.Reply.Memory;
+        return LinkCompression.Decompress(response.Reply, response.UncompressedBytes, MaxReplyBytes).Memory;
+    }
 
     /// <summary>Compresses the reply in place, if the follower accepts that and it pays.</summary>
     public async Task CompressAsync(FilesRequest request, FilesResponse response, CancellationToken cancellationToken)

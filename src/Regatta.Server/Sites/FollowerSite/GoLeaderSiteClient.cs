@@ -116,13 +116,15 @@ internal sealed class GoLeaderSiteClient(
     public void Dispose() => _snapshotFetchSlots.Dispose();
 
     private static async Task<LeaderSiteException?> FindShardMismatchAsync(
-        IGoRegattaClient node, ServedTable table, CancellationToken token) =>
-        await node.GetShardIdAsync(table.Name, token) is var shard && shard == table.GoShardId
-            ? null
-            : new LeaderSiteException(LeaderSiteFailure.Refused, shard > table.GoShardId
-                ? "the leader site has created the table again, or restored it; it is replaced here within replication.reconcile-interval"
-                : $"the leader site has an older table of that name (shard {shard}) than this site (shard {table.GoShardId}); if it was "
-                    + "rebuilt, start the nodes of this site with empty data directories");
+        IGoRegattaClient node, ServedTable table, CancellationToken token)
+    {
+        if (await node.GetShardIdAsync(table.Name, token) is var shard && shard == table.GoShardId)
+            return null;
+        return new LeaderSiteException(LeaderSiteFailure.Refused, shard > table.GoShardId
+            ? "the leader site has created the table again, or restored it; it is replaced here within replication.reconcile-interval"
+            : $"the leader site has an older table of that name (shard {shard}) than this site (shard {table.GoShardId}); if it was "
+                + "rebuilt, start the nodes of this site with empty data directories");
+    }
 
     private static async Task ThrowIfShardDiffersAsync(IGoRegattaClient node, ServedTable table, CancellationToken token)
     {
@@ -139,8 +141,10 @@ internal sealed class GoLeaderSiteClient(
             snapshot.ReadPages(revision, cancellationToken).ToAsyncEnumerable(), cancellationToken);
     }
 
-    private ServedTable Find(string name, Incarnation? incarnation) =>
-        served.Snapshot.Find(name) is { } table && table.Incarnation == incarnation
-            ? table
-            : throw new TableClosedException($"Table '{name}' was deleted or replaced.");
+    private ServedTable Find(string name, Incarnation? incarnation)
+    {
+        if (served.Snapshot.Find(name) is { } table && table.Incarnation == incarnation)
+            return table;
+        throw new TableClosedException($"Table '{name}' was deleted or replaced.");
+    }
 }

@@ -115,24 +115,28 @@ internal sealed class InitialSyncTracker(
     {
         if (table.MayHoldLostTable)
             return follower.IsStreaming(table.Group.GroupId) ? table.Group.Reader.Revision : InitialSyncTarget.ReusedGroupRevision;
-        return gate.CanWrite(table)
-            ? table.Group.Reader.Revision
-            : Math.Min(GetLeaderSiteRevision(table.Group.GroupId), table.Freshness.Latest?.Revision ?? InitialSyncTarget.UnknownRevision);
+        if (gate.CanWrite(table))
+            return table.Group.Reader.Revision;
+        return Math.Min(GetLeaderSiteRevision(table.Group.GroupId), table.Freshness.Latest?.Revision ?? InitialSyncTarget.UnknownRevision);
     }
 
     // Go Regatta's list of tables has no revisions, so the catalogue counts as fetched once all listed tables have been created here.
-    private long CatalogueTargetRevision() =>
-        leadership.IsLeaderSite
-            || (catalogue.FollowsGoRegatta && GetLeaderSiteRevision(CatalogueKeys.CatalogueGroupId) < InitialSyncTarget.UnknownRevision)
-            ? catalogue.Group.Reader.Revision
-            : GetLeaderSiteRevision(CatalogueKeys.CatalogueGroupId);
+    private long CatalogueTargetRevision()
+    {
+        if (leadership.IsLeaderSite
+            || (catalogue.FollowsGoRegatta && GetLeaderSiteRevision(CatalogueKeys.CatalogueGroupId) < InitialSyncTarget.UnknownRevision))
+            return catalogue.Group.Reader.Revision;
+        return GetLeaderSiteRevision(CatalogueKeys.CatalogueGroupId);
+    }
 
     /// <summary>
     /// Returns the table's revision at the leader site, as this node last learned it through replication, or
     /// <c>InitialSyncTarget.UnknownRevision</c>. The revision is returned even if the leader site has since become unreachable.
     /// </summary>
-    private long GetLeaderSiteRevision(long groupId) =>
-        follower.GetStatus(groupId) is { } status && (status.State == PullState.Following || status.LeaderSiteRevision > 0)
-            ? status.LeaderSiteRevision
-            : InitialSyncTarget.UnknownRevision;
+    private long GetLeaderSiteRevision(long groupId)
+    {
+        if (follower.GetStatus(groupId) is { } status && (status.State == PullState.Following || status.LeaderSiteRevision > 0))
+            return status.LeaderSiteRevision;
+        return InitialSyncTarget.UnknownRevision;
+    }
 }

@@ -105,11 +105,17 @@ internal sealed class ReplicationAdmin(
 
     /// <summary>Works only on the table's Raft leader, which is the node that pulls its changes.</summary>
     /// <returns>Null if the replacement has started, otherwise the error.</returns>
-    public ServerError? StartAdoptingLeaderSiteCopy(ServedTable table, bool isDryRun) => leadership.IsLeaderSite
-        ? new ServerError(ErrorKind.FailedPrecondition,
-            "`regatta table adopt` works only at a follower site, but this is the leader site; "
-                + "run it at the site whose copy of the table you want to replace with the leader site's")
-        : follower.AllowAdoptingLeaderSiteCopy(table.Group.GroupId, isDryRun);
+    public ServerError? StartAdoptingLeaderSiteCopy(ServedTable table, bool isDryRun)
+    {
+        if (leadership.IsLeaderSite)
+        {
+            return new ServerError(ErrorKind.FailedPrecondition,
+                "`regatta table adopt` works only at a follower site, but this is the leader site; "
+                    + "run it at the site whose copy of the table you want to replace with the leader site's");
+        }
+
+        return follower.AllowAdoptingLeaderSiteCopy(table.Group.GroupId, isDryRun);
+    }
 
     /// <summary>Asks the table's Raft leader, once, to replace the table with the leader site's copy.</summary>
     /// <returns>

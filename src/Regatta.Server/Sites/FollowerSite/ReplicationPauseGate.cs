@@ -38,9 +38,15 @@ internal sealed class ReplicationPauseGate(
     /// <summary>
     /// The error for commands that depend on replication. Null unless replication is paused for a reason that an operator must fix.
     /// </summary>
-    public ServerError? PauseError => _lastCheck.PauseReason is { Length: > 0 } reason && !IsBypassed
-        ? ServerError.FailedPrecondition($"{reason}; `regatta status` shows what to do")
-        : null;
+    public ServerError? PauseError
+    {
+        get
+        {
+            if (_lastCheck.PauseReason is { Length: > 0 } reason && !IsBypassed)
+                return ServerError.FailedPrecondition($"{reason}; `regatta status` shows what to do");
+            return null;
+        }
+    }
 
     private bool IsBypassed => leadership.IsLeaderSite || catalogue.FollowsGoRegatta;
 
@@ -99,9 +105,9 @@ internal sealed class ReplicationPauseGate(
         // and then back off.
         long requestedAt = Volatile.Read(ref _checkRequestedAt);
         TimeSpan waited = time.GetElapsedTime(Math.Max(_reasonChangedAt, requestedAt));
-        return _lastCheck.AllowsStream(requestedAt)
-            ? PollInterval
-            : TimeSpan.FromTicks(Math.Clamp(waited.Ticks / 8, MinPollInterval.Ticks, PollInterval.Ticks / 4));
+        if (_lastCheck.AllowsStream(requestedAt))
+            return PollInterval;
+        return TimeSpan.FromTicks(Math.Clamp(waited.Ticks / 8, MinPollInterval.Ticks, PollInterval.Ticks / 4));
     }
 
     private void Publish(CataloguePullCheck result)

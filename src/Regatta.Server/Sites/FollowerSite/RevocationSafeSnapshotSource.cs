@@ -47,7 +47,9 @@ internal sealed partial class RevocationSafeSnapshotSource(
             await snapshots.DownloadAndStageAsync(group, table, incarnation, Math.Max(minRevision, revocationRevision), cancellationToken);
         // Fail if the local catalogue changed during the fetch. The change might be a revocation, accepted by a node that has not heard of
         // the new leader site yet. Installing the snapshot would undo that revocation.
-        return group.Reader.Revision == localRevision ? install : throw new IOException("this site's catalogue has changed meanwhile");
+        if (group.Reader.Revision != localRevision)
+            throw new IOException("this site's catalogue has changed meanwhile");
+        return install;
     }
 
     /// <summary>
@@ -92,11 +94,14 @@ internal sealed partial class RevocationSafeSnapshotSource(
 
         // Refuse the leader site's catalogue if it has no access rules and ours does. Installing it would give everyone access to this
         // site.
-        return hasRules && reply.HasNoRules
-            ? throw new IOException(
+        if (hasRules && reply.HasNoRules)
+        {
+            throw new IOException(
                 "the leader site has no access rules, so this site keeps its own rather than become open to everybody; add rules there "
-                + "with `regatta access grant`")
-            : (long)reply.Revision;
+                + "with `regatta access grant`");
+        }
+
+        return (long)reply.Revision;
     }
 
     [LoggerMessage(LogLevel.Warning,

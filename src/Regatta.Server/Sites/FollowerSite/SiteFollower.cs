@@ -92,9 +92,14 @@ internal sealed class SiteFollower
         cancellationToken);
 
     /// <summary>Null if another node pulls the table.</summary>
-    public PullStatus? GetStatus(long groupId) => !_catalogue.FollowsGoRegatta ? _puller.GetStatus(groupId)
-        : groupId == CatalogueKeys.CatalogueGroupId ? _goTableListSync.Status
-        : _goPuller.GetStatus(groupId);
+    public PullStatus? GetStatus(long groupId)
+    {
+        if (!_catalogue.FollowsGoRegatta)
+            return _puller.GetStatus(groupId);
+        if (groupId == CatalogueKeys.CatalogueGroupId)
+            return _goTableListSync.Status;
+        return _goPuller.GetStatus(groupId);
+    }
 
     /// <inheritdoc cref="TablePuller.IsStreaming"/>
     public bool IsStreaming(long groupId) => _puller.Find(groupId)?.IsStreaming == true;
@@ -167,10 +172,10 @@ internal sealed class SiteFollower
                     ? null
                     : _smallerOnlySnapshots),
             });
-        return _leadership.IsLeaderSite
-            ? tables
-            : tables.Prepend(
-                new PullTarget(LeaderSiteTables.CatalogueTableName, _catalogue.Incarnation, _catalogue.Group) { Epoch = epoch });
+        if (_leadership.IsLeaderSite)
+            return tables;
+        return tables.Prepend(
+            new PullTarget(LeaderSiteTables.CatalogueTableName, _catalogue.Incarnation, _catalogue.Group) { Epoch = epoch });
     }
 
     private Task<TimeSpan> RefreshAsync(ChangeWaiter next, CancellationToken cancellationToken)

@@ -77,10 +77,13 @@ internal sealed class UpstreamRoutes(
     /// normally report this id, but they might be down or have forgotten it in a restart.
     /// </summary>
     /// <returns>An empty list if there is no need to ask, or if no configured address belongs to a known site.</returns>
-    public IEnumerable<Uri> PickDiscoveryNodes() => FirstLeaderSite is null && leadership.LatestEpoch.Number == 0 && MayUseRelays
-        && (RelayRoutes().Length > 0 || gossip.AddressableNodes().Any(node => _configuredAddresses.Contains(new Uri(node.Address))))
-        ? gossip.PromotableSiteAddresses().Except(_configuredAddresses).Shuffle().Take(MaxDiscoveryNodes)
-        : [];
+    public IEnumerable<Uri> PickDiscoveryNodes()
+    {
+        if (FirstLeaderSite is null && leadership.LatestEpoch.Number == 0 && MayUseRelays
+            && (RelayRoutes().Length > 0 || gossip.AddressableNodes().Any(node => _configuredAddresses.Contains(new Uri(node.Address)))))
+            return gossip.PromotableSiteAddresses().Except(_configuredAddresses).Shuffle().Take(MaxDiscoveryNodes);
+        return [];
+    }
 
     /// <summary>
     /// Returns the addresses of the leader site's nodes, or an empty array if they are unknown. After this site's own planned promotion,
@@ -94,10 +97,10 @@ internal sealed class UpstreamRoutes(
             return [.. gossip.AddressesOf(source).Union(source == state.LatestEpoch.Site ? state.AnnouncedLeaderSiteAddresses : [])];
         if (_configuredAddresses.IsEmpty)
             return [];
-        return LeaderSiteRank == _configuredAddresses.Length && FirstLeaderSite is { } firstLeaderSite
-            && gossip.AddressesOf(firstLeaderSite) is { IsEmpty: false } registered
-            ? registered
-            : [.. _configuredAddresses.Where(address => RelayAt(address) is null)];
+        if (LeaderSiteRank == _configuredAddresses.Length && FirstLeaderSite is { } firstLeaderSite
+            && gossip.AddressesOf(firstLeaderSite) is { IsEmpty: false } registered)
+            return registered;
+        return [.. _configuredAddresses.Where(address => RelayAt(address) is null)];
     }
 
     /// <summary>

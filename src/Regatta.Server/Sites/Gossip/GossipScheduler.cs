@@ -63,7 +63,9 @@ internal sealed class GossipScheduler(
     public async Task<IEnumerable<string>> ReannounceAsync(CancellationToken cancellationToken)
     {
         GossipPartners possibleLeaders = GetPartners(site => reports.Find(CommandProtoMapper.Id(site)) is not { Report.Leads: false });
-        return catalogue.Epoch.IsForced ? await gossip.AnnounceAsync([.. possibleLeaders.PromotableNodes], cancellationToken) : [];
+        if (!catalogue.Epoch.IsForced)
+            return [];
+        return await gossip.AnnounceAsync([.. possibleLeaders.PromotableNodes], cancellationToken);
     }
 
     /// <summary>Makes the next gossip round contact more nodes. Call this when there are signs that the leader site has changed.</summary>
@@ -76,9 +78,9 @@ internal sealed class GossipScheduler(
     private async Task<TimeSpan> RegisterAsync(CancellationToken stopping)
     {
         await gossip.EnsureRegisteredAsync(_registrationCheckCount++ % RoundsPerIdleGossip == 0, stopping);
-        return _registrationCheckCount < StartupRegistrationChecks && !gossip.IsRegistrationPending
-            ? RoundInterval / StartupRegistrationChecks
-            : RoundInterval;
+        if (_registrationCheckCount < StartupRegistrationChecks && !gossip.IsRegistrationPending)
+            return RoundInterval / StartupRegistrationChecks;
+        return RoundInterval;
     }
 
     private Task RunRoundAsync(CancellationToken stopping)

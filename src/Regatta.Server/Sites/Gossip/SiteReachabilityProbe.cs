@@ -31,7 +31,9 @@ internal sealed class SiteReachabilityProbe(EpochGossip gossip, RoundTripTracker
                 return null;
         }
 
-        return calls is [var first, ..] ? await first : null;
+        if (calls is not [var first, ..])
+            return null;
+        return await first;
     }
 
     private async Task<string?> CallAsync(Guid site, Uri address, int attempts, CancellationToken cancellationToken)

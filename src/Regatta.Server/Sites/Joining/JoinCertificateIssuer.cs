@@ -50,9 +50,11 @@ internal sealed class JoinCertificateIssuer(
 
     /// <summary>Issues a certificate to a joining node. The node supplies only the key, and all names come from the invitation.</summary>
     /// <exception cref="ServerException">This node cannot issue certificates.</exception>
-    public RedeemResponse Issue(InvitationRecord invitation, PublicKey key) => !UsesTls
-        ? new RedeemResponse { Upstream = { invitation.Upstream } }
-        : WithAuthority(authority => new RedeemResponse
+    public RedeemResponse Issue(InvitationRecord invitation, PublicKey key)
+    {
+        if (!UsesTls)
+            return new RedeemResponse { Upstream = { invitation.Upstream } };
+        return WithAuthority(authority => new RedeemResponse
         {
             Upstream = { invitation.Upstream },
             Certificate = authority.IssueJoined(invitation.Who, invitation.Hosts, key, time.GetUtcNow(), options.CertificateLifetime),
@@ -60,6 +62,7 @@ internal sealed class JoinCertificateIssuer(
             JoinAuthorities = siteCerts.Current.JoinAuthorities,
             ClientAuthorities = clientCerts?.Current.Authorities ?? "",
         });
+    }
 
     private T WithAuthority<T>(Func<CertificateAuthority, T> action)
     {

@@ -62,10 +62,12 @@ internal sealed class JoinCredentialFiles(string dataDirectory, JoinToken token)
     public static bool Exist(string dataDirectory) => MirroredFile.Exists(TokenPath(dataDirectory));
 
     /// <returns>Null if the node has not joined with a token.</returns>
-    public static JoinCredentialFiles? Find(string dataDirectory) =>
-        Exist(dataDirectory)
-            ? new JoinCredentialFiles(dataDirectory, JoinTokenText.Parse(File.ReadAllText(TokenPath(dataDirectory))))
-            : null;
+    public static JoinCredentialFiles? Find(string dataDirectory)
+    {
+        if (!Exist(dataDirectory))
+            return null;
+        return new JoinCredentialFiles(dataDirectory, JoinTokenText.Parse(File.ReadAllText(TokenPath(dataDirectory))));
+    }
 
     /// <summary>Creates this node's private key, unless an earlier attempt already did. The key is durable on return.</summary>
     public void EnsurePrivateKey()

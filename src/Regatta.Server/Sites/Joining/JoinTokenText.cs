@@ -35,9 +35,9 @@ internal static class JoinTokenText
         try
         {
             ReadOnlySpan<byte> bytes = Base64Url.DecodeFromChars(text);
-            return bytes.Length > ChecksumBytes && bytes.EndsWith(Checksum(bytes[..^ChecksumBytes]))
-                ? JoinToken.Parser.ParseFrom(bytes[..^ChecksumBytes])
-                : null;
+            if (bytes.Length > ChecksumBytes && bytes.EndsWith(Checksum(bytes[..^ChecksumBytes])))
+                return JoinToken.Parser.ParseFrom(bytes[..^ChecksumBytes]);
+            return null;
         }
         catch (Exception e) when (e is FormatException or InvalidProtocolBufferException)
         {

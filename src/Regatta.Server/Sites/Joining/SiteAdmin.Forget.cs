@@ -96,8 +96,8 @@ internal sealed partial class SiteAdmin
             return $"another site has '{name}' in its certificate, too: use --force to lock out both";
         if (!matches.All(HealthDiagnosis.IsSilent))
             return $"site '{name}' is still running: stop it first, or use --force if it is compromised";
-        return latestReports.Uptime.TotalMilliseconds < HealthDiagnosis.SilenceTimeoutMs
-            ? "this node has just started, and cannot tell yet whether the site is gone: try again in a few seconds"
-            : null;
+        if (latestReports.Uptime.TotalMilliseconds < HealthDiagnosis.SilenceTimeoutMs)
+            return "this node has just started, and cannot tell yet whether the site is gone: try again in a few seconds";
+        return null;
     }
 }

@@ -111,8 +111,13 @@ internal sealed class SiteInviter(
         string name = request.Site;
         InvitationRecord[] invitations = [.. policy.Invitations.ForSite(name)];
         if (request.Add)
-            return invitations.Length > 0 ? null : ServerError.NotFound(
+        {
+            if (invitations.Length > 0)
+                return null;
+            return ServerError.NotFound(
                 $"--add works only for invited sites, and '{name}' has not been invited; check the name, or omit --add for a new site");
+        }
+
         if (invitations.Any(static record => record.IsRestoredAndUnadmitted))
             return new ServerError(
                 ErrorKind.AlreadyExists, $"{SiteInvitations.NotAdmittedMessage(name)}. For a node without its key, use --add");
@@ -120,11 +125,14 @@ internal sealed class SiteInviter(
             return new ServerError(ErrorKind.AlreadyExists,
                 $"the site '{name}' has already joined: use --add to add a node to it. "
                     + $"To replace the whole site, run `regatta site forget {name}` first");
-        return invitations.Length == 0 && ((hasReported && !policy.IsSiteForgotten(name)) || NamesInUse(policy).Contains(name))
-            ? new ServerError(ErrorKind.AlreadyExists,
+        if (invitations.Length == 0 && ((hasReported && !policy.IsSiteForgotten(name)) || NamesInUse(policy).Contains(name)))
+        {
+            return new ServerError(ErrorKind.AlreadyExists,
                 $"the name '{name}' is taken (sites, identities and groups share one namespace): "
-                    + $"choose another name. To reuse the name of a site that no longer exists, run `regatta site forget {name}` first")
-            : null;
+                    + $"choose another name. To reuse the name of a site that no longer exists, run `regatta site forget {name}` first");
+        }
+
+        return null;
     }
 
     /// <summary>

@@ -127,9 +127,9 @@ internal sealed class SiteRequestHandler(
             access.AdmitLeaderSite(call);
         else
             access.AdmitSite(call);
-        return request.HistoryId == CommandProtoMapper.Id(catalogue.HistoryId)
-            ? inventory.HandleAsync(request, access.GetReplicableTableFilter(call), call.Cancellation)
-            : throw OtherDeploymentError();
+        if (request.HistoryId != CommandProtoMapper.Id(catalogue.HistoryId))
+            throw OtherDeploymentError();
+        return inventory.HandleAsync(request, access.GetReplicableTableFilter(call), call.Cancellation);
     }
 
     // A recovered site has the former leader site's certificates, but another id.

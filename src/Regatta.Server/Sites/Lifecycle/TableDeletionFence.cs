@@ -80,10 +80,12 @@ internal sealed class TableDeletionFence(
     /// waits for that table to be deleted or replaced.
     /// </summary>
     /// <exception cref="IOException">The request is of another kind.</exception>
-    public async Task<ReadOnlyMemory<byte>> HandleWhileStartingAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
-        NodeRequest.Parser.ParseFrom(request.Span) is ({ Retire: not null } or { RetireDryRun: not null }) and var parsed
-            ? (await HandleAsync(parsed, cancellationToken)).ToByteArray()
-            : throw new IOException("the node is starting");
+    public async Task<ReadOnlyMemory<byte>> HandleWhileStartingAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    {
+        if (NodeRequest.Parser.ParseFrom(request.Span) is ({ Retire: not null } or { RetireDryRun: not null }) and var parsed)
+            return (await HandleAsync(parsed, cancellationToken)).ToByteArray();
+        throw new IOException("the node is starting");
+    }
 
     /// <summary>
     /// Tries to commit a <c>MarkRetiringCommand</c>, which marks the table as about to be deleted or replaced. Returns an empty response if
@@ -147,9 +149,9 @@ internal sealed class TableDeletionFence(
     {
         try
         {
-            return node == options.RaftNodeId
-                ? await HandleAsync(request, cancellationToken)
-                : await rpc.CallAsync(node, request, cancellationToken);
+            if (node == options.RaftNodeId)
+                return await HandleAsync(request, cancellationToken);
+            return await rpc.CallAsync(node, request, cancellationToken);
         }
         catch (Exception e) when (e is IOException or OperationCanceledException or TableClosedException)
         {

@@ -15,9 +15,15 @@ internal sealed class NodeAddresses(ServerOptions options, ISitePeerRpc link)
     /// <summary>Whether the nodes of this site use TLS with each other.</summary>
     public bool PeersUseTls { get; set; }
 
-    public string AdvertisedUrl => options.ApiAdvertiseAddress.Length > 0
-        ? options.ApiAdvertiseAddress
-        : UrlOf(ApiAddress)?.GetLeftPart(UriPartial.Authority) ?? ApiAddress.ToString();
+    public string AdvertisedUrl
+    {
+        get
+        {
+            if (options.ApiAdvertiseAddress.Length > 0)
+                return options.ApiAdvertiseAddress;
+            return UrlOf(ApiAddress)?.GetLeftPart(UriPartial.Authority) ?? ApiAddress.ToString();
+        }
+    }
 
     /// <summary>The URL at which other sites reach this node. Null if there is no such URL, or if it is not known yet.</summary>
     public Uri? ReplicationUrl { get; set; }
@@ -57,8 +63,8 @@ internal sealed class NodeAddresses(ServerOptions options, ISitePeerRpc link)
     {
         if (EtcdPorts.GetValueOrDefault(table) is not { } address)
             return "";
-        return Uri.TryCreate(AdvertisedUrl, UriKind.Absolute, out Uri? url)
-            ? new UriBuilder(url) { Port = address.Port }.Uri.GetLeftPart(UriPartial.Authority)
-            : address.ToString();
+        if (Uri.TryCreate(AdvertisedUrl, UriKind.Absolute, out Uri? url))
+            return new UriBuilder(url) { Port = address.Port }.Uri.GetLeftPart(UriPartial.Authority);
+        return address.ToString();
     }
 }

@@ -28,15 +28,19 @@ internal sealed class NodeAdminClient(
 
     public string ReplicationUrl => addresses.ReplicationUrl?.GetLeftPart(UriPartial.Authority) ?? "";
 
-    public Task<ReplicaHashes> HashAsync(long nodeId, ServedTable table, long revision, CancellationToken deadline) =>
-        nodeId == options.RaftNodeId
-            ? hashing.HashAsync(table, revision, deadline)
-            : RequestHashesAsync(nodeId, revision, new NodeRequest { Hash = CreateHashRequest(table, revision) }, deadline);
+    public Task<ReplicaHashes> HashAsync(long nodeId, ServedTable table, long revision, CancellationToken deadline)
+    {
+        if (nodeId == options.RaftNodeId)
+            return hashing.HashAsync(table, revision, deadline);
+        return RequestHashesAsync(nodeId, revision, new NodeRequest { Hash = CreateHashRequest(table, revision) }, deadline);
+    }
 
-    public Task<ReplicaHashes> GetChainHashAsync(long nodeId, ServedTable table, long revision, CancellationToken deadline) =>
-        nodeId == options.RaftNodeId
-            ? hashing.GetChainHashAsync(table, revision, deadline)
-            : RequestHashesAsync(nodeId, revision, new NodeRequest { Chain = CreateHashRequest(table, revision) }, deadline);
+    public Task<ReplicaHashes> GetChainHashAsync(long nodeId, ServedTable table, long revision, CancellationToken deadline)
+    {
+        if (nodeId == options.RaftNodeId)
+            return hashing.GetChainHashAsync(table, revision, deadline);
+        return RequestHashesAsync(nodeId, revision, new NodeRequest { Chain = CreateHashRequest(table, revision) }, deadline);
+    }
 
     public async Task<Member> DescribeAsync(long nodeId, CancellationToken deadline)
     {
@@ -94,8 +98,12 @@ internal sealed class NodeAdminClient(
         return (long)((await TryCallAsync(nodeId, new NodeRequest { RevisionAt = request }, deadline))?.RevisionAt?.Revision ?? 0);
     }
 
-    public async Task<ServerError?> MoveLeaderAsync(ServedTable table, long nodeId, CancellationToken deadline) =>
-        await table.Group.MoveLeaderAsync(nodeId, deadline) is { } error ? new ServerError(ErrorKind.Unavailable, error) : null;
+    public async Task<ServerError?> MoveLeaderAsync(ServedTable table, long nodeId, CancellationToken deadline)
+    {
+        if (await table.Group.MoveLeaderAsync(nodeId, deadline) is not { } error)
+            return null;
+        return new ServerError(ErrorKind.Unavailable, error);
+    }
 
     /// <returns>An empty string if the node has no etcd port for the table, or does not answer quickly.</returns>
     private async Task<string> GetEtcdUrlAsync(long nodeId, string table, CancellationToken deadline)
@@ -115,9 +123,9 @@ internal sealed class NodeAdminClient(
         try
         {
             NodeResponse response = await rpc.CallAsync(nodeId, request, deadline);
-            return PeerRpcClient.ErrorOf(response) is { } error
-                ? ReplicaHashes.Failed(nodeId, revision, error)
-                : ReplicaHashes.FromMessage(response.Hash);
+            if (PeerRpcClient.ErrorOf(response) is { } error)
+                return ReplicaHashes.Failed(nodeId, revision, error);
+            return ReplicaHashes.FromMessage(response.Hash);
         }
         catch (Exception e) when (e is IOException or OperationCanceledException)
         {

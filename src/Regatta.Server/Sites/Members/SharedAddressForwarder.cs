@@ -17,10 +17,12 @@ internal sealed class SharedAddressForwarder(PeerRpcClient rpc, ServerOptions op
     private static readonly TimeSpan VoterQueryTimeout = TimeSpan.FromSeconds(10);
 
     /// <summary>The <c>node_id</c> of a request for this node: 0 if it has an address of its own.</summary>
-    public static ulong TargetNodeIdOf(SiteNodeRecord node, IEnumerable<SiteNodeRecord> nodes) =>
-        nodes.Any(other => other.Site == node.Site && other.Address == node.Address && other.NodeId != node.NodeId)
-            ? (ulong)node.NodeId
-            : 0;
+    public static ulong TargetNodeIdOf(SiteNodeRecord node, IEnumerable<SiteNodeRecord> nodes)
+    {
+        if (!nodes.Any(other => other.Site == node.Site && other.Address == node.Address && other.NodeId != node.NodeId))
+            return 0;
+        return (ulong)node.NodeId;
+    }
 
     public bool IsForPeer(ulong nodeId) => nodeId != 0 && nodeId != (ulong)options.RaftNodeId;
 
@@ -30,9 +32,12 @@ internal sealed class SharedAddressForwarder(PeerRpcClient rpc, ServerOptions op
         TimeSpan timeout = request.Vote is { Kind: Kind.Query } ? VoterQueryTimeout : PeerTimeout;
         NodeResponse? response =
             rpc.PeerIds.Contains((long)nodeId) ? await rpc.TryCallAsync((long)nodeId, request, timeout, cancellationToken) : null;
-        return response is { Refusal: null }
-            ? response
-            : throw ServerError.Unavailable(response?.Refusal.Message ?? $"node {options.RaftNodeId} cannot reach node {nodeId}")
+        if (response is not { Refusal: null })
+        {
+            throw ServerError.Unavailable(response?.Refusal.Message ?? $"node {options.RaftNodeId} cannot reach node {nodeId}")
                 .ToException();
+        }
+
+        return response;
     }
 }

@@ -17,9 +17,9 @@ internal sealed class TableCapacityCheck(INodeAdminClient site, ServedTables ser
         int newTableCount = Interlocked.Increment(ref _pendingCreateCount);
         try
         {
-            return await FindShortageAsync(newTableCount, cancellationToken) is { } shortage
-                ? throw ServerError.FailedPrecondition($"the table was not created: {shortage}").ToException()
-                : await create();
+            if (await FindShortageAsync(newTableCount, cancellationToken) is { } shortage)
+                throw ServerError.FailedPrecondition($"the table was not created: {shortage}").ToException();
+            return await create();
         }
         finally
         {

@@ -58,9 +58,9 @@ internal sealed class TableHashing(ServerOptions options)
         }
 
         ChainHashLookup chain = table.Group.Reader.ReadChainHash(revision);
-        return chain.Found
-            ? new ReplicaHashes(options.RaftNodeId, revision, null, chain.Chain, null)
-            : Failed(revision, CompactedError(revision, chain.OldestRevision));
+        if (chain.Found)
+            return new ReplicaHashes(options.RaftNodeId, revision, null, chain.Chain, null);
+        return Failed(revision, CompactedError(revision, chain.OldestRevision));
     }
 
     private async Task<ReplicaHashes> HashViewAsync(ViewWithChainHash exact, CancellationToken deadline)

@@ -35,10 +35,9 @@ internal sealed class GoTableComparison(GoLeaderSiteClient leader, TimeProvider 
             () => snapshot.ReadPairs(cancellationToken)
                 .Aggregate(default(ContentDigest), static (sum, pair) => sum.WithPair(pair.Key.Span, pair.Value.Span)),
             cancellationToken);
-        return local == remote
-            ? new PlannedTable { Name = table.Name, Revision = (ulong)revision, EqualKeys = local.KeyCount }
-            : throw MismatchError(
-                table, $"at revision {revision} the content differs ({local.KeyCount} keys here, {remote.KeyCount} there)");
+        if (local != remote)
+            throw MismatchError(table, $"at revision {revision} the content differs ({local.KeyCount} keys here, {remote.KeyCount} there)");
+        return new PlannedTable { Name = table.Name, Revision = (ulong)revision, EqualKeys = local.KeyCount };
     }
 
     private static ServerException MismatchError(ServedTable table, string detail) => ServerError.FailedPrecondition(

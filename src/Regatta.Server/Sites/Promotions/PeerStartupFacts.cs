@@ -23,9 +23,14 @@ internal sealed record PeerStartupFacts(bool AnyNodeAcceptsWrites = false, bool 
     }
 
     public static PeerStartupFacts Merge(
-        PeerStartupFacts facts, NodeHealth peer) => peer.AcceptsWrites ? facts with { AnyNodeAcceptsWrites = true } : facts with
+        PeerStartupFacts facts, NodeHealth peer)
+    {
+        if (peer.AcceptsWrites)
+            return facts with { AnyNodeAcceptsWrites = true };
+        return facts with
         {
             IsDirectoryCopy = facts.IsDirectoryCopy || peer.Findings.Any(static finding => finding.Message == CopyMessage),
             KnowsNewerData = facts.KnowsNewerData || peer.Findings.Any(static finding => finding.Kind == Kind.Diverged),
         };
+    }
 }

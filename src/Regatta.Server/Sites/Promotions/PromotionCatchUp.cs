@@ -24,10 +24,16 @@ internal sealed record CatchUpResult(
     PromotionPlan Plan, Uri[] ClaimedLeaderSiteAddresses, HashSet<long> FetchedOrAbandonedIncarnations, Dictionary<string, long> Fallbacks)
 {
     /// <summary>An old table must jump past the revisions of the new one, even if those are ahead of the clock.</summary>
-    public BreakFloors? Floors => Fallbacks.Count == 0
-        ? null
-        : new BreakFloors(Default: 0, Plan.Tables.Where(static table => table.FallsBack)
-            .ToDictionary(table => Fallbacks[table.Name], static table => (long)table.FormerLeaderRevision + 1));
+    public BreakFloors? Floors
+    {
+        get
+        {
+            if (Fallbacks.Count == 0)
+                return null;
+            return new BreakFloors(Default: 0, Plan.Tables.Where(static table => table.FallsBack)
+                .ToDictionary(table => Fallbacks[table.Name], static table => (long)table.FormerLeaderRevision + 1));
+        }
+    }
 }
 
 /// <summary>

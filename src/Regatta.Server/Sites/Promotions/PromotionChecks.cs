@@ -81,9 +81,12 @@ internal sealed class PromotionChecks(
             && served.Snapshot.Tables.All(table => gate.CanWrite(table) || gate.CanWrite(table.SubscribeToInitialSync(next)));
     }
 
-    public string DescribeProgress() => gate is { IsLeaderSite: true, SiteWideBlockReason: { } reason }
-        ? $"this site is the leader site, but is {reason.Describe()}"
-        : "this site may still become the leader site; `regatta status` shows whether it has";
+    public string DescribeProgress()
+    {
+        if (gate is { IsLeaderSite: true, SiteWideBlockReason: { } reason })
+            return $"this site is the leader site, but is {reason.Describe()}";
+        return "this site may still become the leader site; `regatta status` shows whether it has";
+    }
 
     /// <summary>Waits for the end of this site's promotion, and returns each table's last revision before it.</summary>
     /// <param name="before">Revisions from before the promotion. Empty if this site was already the leader site.</param>
@@ -102,7 +105,9 @@ internal sealed class PromotionChecks(
                     throw ServerError.FailedPrecondition(DescribeProgress()).ToException();
                 if (gate.SiteWideBlockReason is not (WriteBlockReason.NoLease or WriteBlockReason.MissedWitnessSetup))
                     withoutLeaseSince = time.GetTimestamp();
-                return time.GetElapsedTime(withoutLeaseSince) < PromotionCampaign.VoteTimeout ? false : throw NoLeaseError.ToException();
+                if (time.GetElapsedTime(withoutLeaseSince) < PromotionCampaign.VoteTimeout)
+                    return false;
+                throw NoLeaseError.ToException();
             },
             time, deadline);
         return [.. PromotedTableRows.List(catalogue.Epoch, served.Snapshot.Tables, before, deadline)];

@@ -58,9 +58,9 @@ internal sealed class PromotionSourceTrust(ITableView catalogue, bool hasTls, IR
             return node with { Response = null, Error = $"it is not trusted, because no site has registered {node.Address.Authority}" };
         if (record is not null && PlacementOf(record) is { } limit)
             response = RestrictTo(limit, response);
-        return GetNameIfUntrusted(node.Address) is { } name && !trustedSites.Contains(name)
-            ? node with { Site = name, Response = null, UntrustedResponse = response }
-            : node with { Response = response };
+        if (GetNameIfUntrusted(node.Address) is { } name && !trustedSites.Contains(name))
+            return node with { Site = name, Response = null, UntrustedResponse = response };
+        return node with { Response = response };
     }
 
     /// <summary>

@@ -43,13 +43,20 @@ internal sealed partial class StartupCheck(
         .Select(static name => $"this site has started without an answer from site {name}, which may have been promoted");
 
     /// <summary>Reports old disks while they hold this node's writes. Thread-safe.</summary>
-    public IEnumerable<HealthFinding> OldDiskFindings() => gate is { IsLeaderSite: true, StartupBlock: not null }
-        ? PeerStartupFacts.FindingsOf(
-            directory.MayLackWrites, _facts is { } facts && facts.Site.AppliedEpoch == catalogue.Epoch ? facts.SitesAhead : [])
-        : LacksOwnPromotion ? [HealthFindings.Of(HealthFinding.Types.Kind.Other, LacksOwnPromotionMessage)]
-        : survey.FollowsOwnAddress && reports.RecentLeaderSite(leadership.SiteId) is null
-            ? [HealthFindings.Of(HealthFinding.Types.Kind.Other, FollowsOwnAddressMessage)]
-        : [];
+    public IEnumerable<HealthFinding> OldDiskFindings()
+    {
+        if (gate is { IsLeaderSite: true, StartupBlock: not null })
+        {
+            return PeerStartupFacts.FindingsOf(
+                directory.MayLackWrites, _facts is { } facts && facts.Site.AppliedEpoch == catalogue.Epoch ? facts.SitesAhead : []);
+        }
+
+        if (LacksOwnPromotion)
+            return [HealthFindings.Of(HealthFinding.Types.Kind.Other, LacksOwnPromotionMessage)];
+        if (survey.FollowsOwnAddress && reports.RecentLeaderSite(leadership.SiteId) is null)
+            return [HealthFindings.Of(HealthFinding.Types.Kind.Other, FollowsOwnAddressMessage)];
+        return [];
+    }
 
     /// <summary>Reports that this site and its successor wait for each other, because both lack the handover. Thread-safe.</summary>
     public IEnumerable<HealthFinding> ForgottenHandoverFindings()

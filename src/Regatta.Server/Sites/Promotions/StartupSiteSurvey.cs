@@ -242,7 +242,9 @@ internal sealed class StartupSiteSurvey(
 
         // Only a peer can compare a table that is not open here. In one that awaits its handover, the node might have only the former
         // leader site's last writes, or also later ones that this site has lost.
-        return isUndecided ? throw new OperationCanceledException("A table cannot be compared yet.") : false;
+        if (isUndecided)
+            throw new OperationCanceledException("A table cannot be compared yet.");
+        return false;
 
         // A site that has just pulled its own handover is still opening the tables that the catalogue has brought.
         async Task WaitUntilOpenAsync(InventoryTable row)

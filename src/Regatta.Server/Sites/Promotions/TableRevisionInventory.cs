@@ -127,10 +127,13 @@ internal sealed class TableRevisionInventory(
     {
         PromotionSourceTrust trust = ReadTrust();
         InventoryResult[] filtered = [.. remotes.Select(node => trust.Filter(node, trustedSites))];
-        return trustedSites.Except(filtered.Select(static node => node.Site)).FirstOrDefault() is { } unknown
-            ? throw ServerError.Invalid($"--trust-sites names '{unknown}', which is not among the sites that this site tried to contact; "
-                + "use a name shown by `regatta site promote --force --dry-run`").ToException()
-            : new TableCopyRanking(local, filtered);
+        if (trustedSites.Except(filtered.Select(static node => node.Site)).FirstOrDefault() is { } unknown)
+        {
+            throw ServerError.Invalid($"--trust-sites names '{unknown}', which is not among the sites that this site tried to contact; "
+                + "use a name shown by `regatta site promote --force --dry-run`").ToException();
+        }
+
+        return new TableCopyRanking(local, filtered);
     }
 
     /// <summary>With a mistyped name, a promotion would take data from the site that the operator wants to leave out.</summary>
@@ -206,19 +209,22 @@ internal sealed class TableRevisionInventory(
                 _ = CommandProtoMapper.FromProto(table.Epoch);
             site = trust.GetNameIfUntrusted(address)
                 ?? SiteNodeRecord.GetDisplayName(CommandProtoMapper.Id(response.Node.Site), response.Node.SiteName);
-            return skipped.Contains(site)
-                ? new InventoryResult(address, site, null, Skipped)
-                : new InventoryResult(address, site, response);
+            if (skipped.Contains(site))
+                return new InventoryResult(address, site, null, Skipped);
+            return new InventoryResult(address, site, response);
         }
         catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
         {
             // A refusal aborts the promotion only if it comes from a trusted site. An untrusted site must not be able to block a promotion.
-            return trust.GetNameIfUntrusted(address) is not null
-                ? new InventoryResult(address, site, null, $"it refuses this site ({e.Message})")
-                : throw ServerError.FailedPrecondition(
+            if (trust.GetNameIfUntrusted(address) is null)
+            {
+                throw ServerError.FailedPrecondition(
                     $"cannot promote this site: site {site} is running, but refused to list its tables ({e.Message}); "
                     + $"nothing was changed. Site {site} would not follow the new leader site, so two sites could accept writes. "
                     + $"Promote another site, or accept that risk with `regatta site promote --force --skip-sites {site}`").ToException();
+            }
+
+            return new InventoryResult(address, site, null, $"it refuses this site ({e.Message})");
         }
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
         {

@@ -29,10 +29,10 @@ internal sealed class CallRelayPolicy(
         served.ThrowIfClosed();
         access.Authorize(call, RequiredAccess.OfCallingSite(isClientCall ? AccessRights.Forward : AccessRights.Follow));
         progress.ThrowIfCutOffFromOtherSites();
-        return hopCount < MaxHops
-            ? true
-            : throw ServerError.Unavailable(
-                $"the call was forwarded through {MaxHops} relays without reaching the leader site; "
-                + "use `regatta status` to check whether the relays follow each other in a loop").ToException();
+        if (hopCount < MaxHops)
+            return true;
+        throw ServerError.Unavailable(
+            $"the call was forwarded through {MaxHops} relays without reaching the leader site; "
+            + "use `regatta status` to check whether the relays follow each other in a loop").ToException();
     }
 }

@@ -113,9 +113,9 @@ internal sealed class UpstreamOfferExchange(
                 || (Staleness(table) > EndpointSelector.StaleLagThreshold
                     && StateOf(table) is null or PullState.Following or PullState.CatchingUp))
             .Select(static table => table.Group.GroupId)];
-        return stale.Length == 0 || (!upstream.IsSlow && AllTables.Any(table => StateOf(table) == PullState.Snapshot))
-            ? Task.CompletedTask
-            : sites.ReselectUpstreamNodeAsync(MeasureLagAsync, cancellationToken);
+        if (stale.Length == 0 || (!upstream.IsSlow && AllTables.Any(table => StateOf(table) == PullState.Snapshot)))
+            return Task.CompletedTask;
+        return sites.ReselectUpstreamNodeAsync(MeasureLagAsync, cancellationToken);
 
         async Task<TimeSpan?> MeasureLagAsync(Uri node, CancellationToken token)
         {
@@ -187,8 +187,8 @@ internal sealed class UpstreamOfferExchange(
             return freshness.Staleness(table) ?? UpstreamOffer.UnknownStaleness;
         if (served.Snapshot.Tables.Max(static other => other.Freshness.Latest?.Timestamp) is { } newest)
             return time.GetElapsedTime(newest);
-        return served.HasCatalogue && served.Snapshot.Tables.Count == 0 && !IsInterrupted()
-            ? TimeSpan.Zero
-            : UpstreamOffer.UnknownStaleness;
+        if (served.HasCatalogue && served.Snapshot.Tables.Count == 0 && !IsInterrupted())
+            return TimeSpan.Zero;
+        return UpstreamOffer.UnknownStaleness;
     }
 }

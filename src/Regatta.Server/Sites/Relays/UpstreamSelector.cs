@@ -51,9 +51,12 @@ internal sealed partial class UpstreamSelector(
     private Task IdentifyCandidatesAsync(CancellationToken cancellationToken) =>
         IdentifyAsync(routes.UnidentifiedAddresses.Concat(routes.PickDiscoveryNodes()), cancellationToken);
 
-    private Task IdentifyAsync(IEnumerable<Uri> nodes, CancellationToken cancellationToken) => routes.MayUseRelays
-        ? Task.WhenAll(nodes.Select(node => offers.TryIdentifySiteAsync(node, OfferQueryInterval, cancellationToken)))
-        : Task.CompletedTask;
+    private Task IdentifyAsync(IEnumerable<Uri> nodes, CancellationToken cancellationToken)
+    {
+        if (routes.MayUseRelays)
+            return Task.WhenAll(nodes.Select(node => offers.TryIdentifySiteAsync(node, OfferQueryInterval, cancellationToken)));
+        return Task.CompletedTask;
+    }
 
     private async Task<TimeSpan> CheckAsync(CancellationToken cancellationToken)
     {

@@ -90,9 +90,12 @@ internal sealed class DownstreamReportHandler(
         items.AddRange(kept);
     }
 
-    private UnprivilegedReportSender? SourceOf(Call call) => call.CallingSite is { } site && !placements.IsPromotable(site)
-        ? new UnprivilegedReportSender(string.Join('\0', [site.Name, .. site.Groups]), placements.IsRelay(site))
-        : null;
+    private UnprivilegedReportSender? SourceOf(Call call)
+    {
+        if (call.CallingSite is { } site && !placements.IsPromotable(site))
+            return new UnprivilegedReportSender(string.Join('\0', [site.Name, .. site.Groups]), placements.IsRelay(site));
+        return null;
+    }
 
     private void Redact(Call call, RepeatedField<SiteReport> sites)
     {

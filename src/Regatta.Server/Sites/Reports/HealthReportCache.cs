@@ -82,10 +82,12 @@ internal sealed class HealthReportCache(TimeProvider time, long maxBytes)
     }
 
     /// <summary>The leader site at the end of a site's chain of upstreams, or null if its report is missing or not recent.</summary>
-    public Guid? RecentLeaderSite(Guid site) =>
-        UpstreamPathFrom(CommandProtoMapper.Id(site)) is [.., { Report.Leads: true } leader] && IsRecent(leader)
-            ? CommandProtoMapper.Id(leader.Report.Id)
-            : null;
+    public Guid? RecentLeaderSite(Guid site)
+    {
+        if (UpstreamPathFrom(CommandProtoMapper.Id(site)) is [.., { Report.Leads: true } leader] && IsRecent(leader))
+            return CommandProtoMapper.Id(leader.Report.Id);
+        return null;
+    }
 
     public void AddLocal(SiteReport report, TimeSpan createdAt) => Add(report, createdAt, shouldForward: true, source: null, isLocal: true);
 

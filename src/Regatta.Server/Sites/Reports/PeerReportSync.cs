@@ -53,10 +53,14 @@ internal sealed class PeerReportSync(
     /// Fetches health reports from the other nodes of this site. Most rounds fetch only the reports of this site and its chain of
     /// upstreams, which downstream sites need to tell whether the leader site is alive. Every few rounds, all recent reports are fetched.
     /// </summary>
-    private Task PollAsync(CancellationToken stopping) =>
-        _roundCount++ % RoundsPerFullSync == 0 ? FetchAsync(new() { Scope = Scope.Recent }, stopping)
-        : latest.Recent.Any(static stored => !stored.Report.Leads) ? FetchAsync(new() { Scope = Scope.Path }, stopping)
-        : Task.CompletedTask;
+    private Task PollAsync(CancellationToken stopping)
+    {
+        if (_roundCount++ % RoundsPerFullSync == 0)
+            return FetchAsync(new() { Scope = Scope.Recent }, stopping);
+        if (latest.Recent.Any(static stored => !stored.Report.Leads))
+            return FetchAsync(new() { Scope = Scope.Path }, stopping);
+        return Task.CompletedTask;
+    }
 
     private async Task FetchAsync(ReportQuery query, CancellationToken cancellationToken)
     {

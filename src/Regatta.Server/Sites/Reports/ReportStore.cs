@@ -81,9 +81,12 @@ internal sealed class ReportStore(long maxBytes)
         long limit = incoming.MemoryBytes > MaxSmallReportBytes ? maxBytes / 4 * 3 : maxBytes;
         return Exceeds((_bySite.Count, _usedBytes), existing is not null, MaxSites, limit) ? static _ => true : null;
 
-        bool Exceeds((int Sites, long Bytes) used, bool replaces, int sites, long bytes) => replaces
-            ? incoming.MemoryBytes > existing!.MemoryBytes && used.Bytes - existing.MemoryBytes + incoming.MemoryBytes > bytes
-            : used.Sites >= sites || used.Bytes + incoming.MemoryBytes > bytes;
+        bool Exceeds((int Sites, long Bytes) used, bool replaces, int sites, long bytes)
+        {
+            if (replaces)
+                return incoming.MemoryBytes > existing!.MemoryBytes && used.Bytes - existing.MemoryBytes + incoming.MemoryBytes > bytes;
+            return used.Sites >= sites || used.Bytes + incoming.MemoryBytes > bytes;
+        }
     }
 
     private void Evict(Func<TimestampedReport, bool> canEvict, TimeSpan now)

@@ -10,9 +10,12 @@ internal sealed class TrustedCaComparison(CertificateStore certificates, HealthR
     // A node with more CAs reports none. That keeps reports small, and a part of the list would look like missing CAs.
     private const int MaxReportedCas = 32;
 
-    public TrustedAuthority[] GetLocal() => certificates.Current.CaFingerprints is { Length: <= MaxReportedCas } fingerprints
-        ? [.. fingerprints.Select(static ca => new TrustedAuthority { Fingerprint = ca.Fingerprint, IsForJoins = ca.IsForJoins })]
-        : [];
+    public TrustedAuthority[] GetLocal()
+    {
+        if (certificates.Current.CaFingerprints is not { Length: <= MaxReportedCas } fingerprints)
+            return [];
+        return [.. fingerprints.Select(static ca => new TrustedAuthority { Fingerprint = ca.Fingerprint, IsForJoins = ca.IsForJoins })];
+    }
 
     /// <summary>Whether the leader site reports other CAs than this node has. Reports are not signed, so this is only a hint.</summary>
     public bool DifferFromLeaderSite() =>

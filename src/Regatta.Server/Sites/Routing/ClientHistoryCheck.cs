@@ -44,7 +44,9 @@ internal sealed class ClientHistoryCheck(
                 return hasArrived();
         }
 
-        return hasArrived() ? true : throw deadline.NotArrivedError($"the client has seen {missing}, which has not reached this node yet");
+        if (!hasArrived())
+            throw deadline.NotArrivedError($"the client has seen {missing}, which has not reached this node yet");
+        return true;
 
         bool HasArrived(ChangeWaiter next)
         {

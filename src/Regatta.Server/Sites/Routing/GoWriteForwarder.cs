@@ -50,9 +50,9 @@ internal sealed class GoWriteForwarder(
         string applied = $"the write was applied at the leader site at revision {result.Header.Revision}";
         try
         {
-            return await WaitForReplicationAsync(call.Table, result.Header, deadline.Token)
-                ? result
-                : throw ServerError.NotLeaderSite.ToException();
+            if (!await WaitForReplicationAsync(call.Table, result.Header, deadline.Token))
+                throw ServerError.NotLeaderSite.ToException();
+            return result;
         }
         catch (TableClosedException)
         {

@@ -45,12 +45,17 @@ internal sealed record ForwardedCall(Call ClientCall, ByteString Table, Guid His
     /// </summary>
     /// <param name="txn">The transaction, or null if the call is not a transaction.</param>
     /// <exception cref="ServerException">The leader site would misread the transaction.</exception>
-    public ForwardedCall ThrowIfComparesUnsupported(TxnCommand? txn) =>
-        IsToGoRegatta && txn is { IsEtcd: false } && txn.Compares.Any(static compare => compare.Target > CompareTarget.Value)
-            ? throw new ServerException(
+    public ForwardedCall ThrowIfComparesUnsupported(TxnCommand? txn)
+    {
+        if (IsToGoRegatta && txn is { IsEtcd: false } && txn.Compares.Any(static compare => compare.Target > CompareTarget.Value))
+        {
+            throw new ServerException(
                 ErrorKind.Unimplemented, "the leader site runs Go Regatta, whose transactions cannot compare versions or revisions; "
-                    + "compare the value instead")
-            : this;
+                    + "compare the value instead");
+        }
+
+        return this;
+    }
 }
 
 /// <summary>

@@ -123,9 +123,12 @@ internal sealed class LeaderSiteRouter(
         return next.WaitAsync(delay, time, deadline.Token);
     }
 
-    private static ServerError OldEpochError(ServedTable table) => table.IsInitialSyncDone
-        ? ServerError.NotLeaderSite
-        : ServerError.NotLeaderSite with { Message = $"{table.StillSyncingMessage}; {RaftErrors.NotAppliedMessage}" };
+    private static ServerError OldEpochError(ServedTable table)
+    {
+        if (table.IsInitialSyncDone)
+            return ServerError.NotLeaderSite;
+        return ServerError.NotLeaderSite with { Message = $"{table.StillSyncingMessage}; {RaftErrors.NotAppliedMessage}" };
+    }
 
     /// <summary>
     /// Returns the table's revision and the hash of its history, which let the leader site check whether this site has diverged. Returns

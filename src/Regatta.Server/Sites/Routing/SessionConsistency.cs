@@ -194,10 +194,10 @@ internal sealed class SessionConsistency(
     private SessionToken DropLowestRevisionIfSafe(SessionToken session, ServedTable table)
     {
         byte[] name = Encoding.UTF8.GetBytes(table.Name);
-        return session.FindLowest(_historyId, name) is { } lowest && session.Find(_historyId, name) is { } seen
-            && seen.Number == table.Incarnation.Number && IsHistoryUnbroken(alias.GetReadSource(table).Group.Reader, lowest, seen.Revision)
-                ? session.Instead(name, seen)
-                : session;
+        if (session.FindLowest(_historyId, name) is { } lowest && session.Find(_historyId, name) is { } seen
+            && seen.Number == table.Incarnation.Number && IsHistoryUnbroken(alias.GetReadSource(table).Group.Reader, lowest, seen.Revision))
+            return session.Instead(name, seen);
+        return session;
     }
 
     private static bool IsHistoryUnbroken(ITableReader table, long lowest, long highest) =>

@@ -55,15 +55,36 @@ internal sealed class NodeStallDetector(
     /// <summary>Whether the thread that runs Raft and syncs its log hangs.</summary>
     public bool HasStalledLog => groups.CurrentRaftLoopPassDuration >= StallTimeout;
 
-    private string? DiskStallReason => HasStalledLog ? StalledRaftLogMessage : groups.IsLogSlow ? SlowRaftLogMessage : _applyStallReason;
+    private string? DiskStallReason
+    {
+        get
+        {
+            if (HasStalledLog)
+                return StalledRaftLogMessage;
+            if (groups.IsLogSlow)
+                return SlowRaftLogMessage;
+            return _applyStallReason;
+        }
+    }
 
     private IEnumerable<ServedTable> SuspectTables => _problemFirstSeenAt.IsEmpty ? [] : served.Snapshot.Tables;
 
-    private string? CutOffReason => leadership.IsLeaderSite
-        ? IsPastGracePeriod(StallCause.CutOff, 0) && gate.IsLeaderSiteWriteBlocked
-            ? "writes are held until other sites answer this node"
-            : null
-        : upstream.Outage is { } outage && outage.Duration >= _gracePeriod ? outage.LastError.Message : null;
+    private string? CutOffReason
+    {
+        get
+        {
+            if (leadership.IsLeaderSite)
+            {
+                if (IsPastGracePeriod(StallCause.CutOff, 0) && gate.IsLeaderSiteWriteBlocked)
+                    return "writes are held until other sites answer this node";
+                return null;
+            }
+
+            if (upstream.Outage is { } outage && outage.Duration >= _gracePeriod)
+                return outage.LastError.Message;
+            return null;
+        }
+    }
 
     /// <summary>Starts the grace periods of new problems. Call it about once a second, from one task.</summary>
     public void Observe()
@@ -119,10 +140,14 @@ internal sealed class NodeStallDetector(
     }
 
     /// <summary>Returns why this node applies no more changes of a Raft group, or null if it does.</summary>
-    public ServerError? GetStallError(ITableGroup group) =>
-        DiskStallReason is { } stall && (HasStalledLog || HasHealthierPeer) ? CreateError(ErrorKind.NoLeader, stall)
-        : group.Fault is null && IsLeaderless(group) ? CreateError(ErrorKind.NoLeader, "the table has no leader that this node can reach")
-        : null;
+    public ServerError? GetStallError(ITableGroup group)
+    {
+        if (DiskStallReason is { } stall && (HasStalledLog || HasHealthierPeer))
+            return CreateError(ErrorKind.NoLeader, stall);
+        if (group.Fault is null && IsLeaderless(group))
+            return CreateError(ErrorKind.NoLeader, "the table has no leader that this node can reach");
+        return null;
+    }
 
     /// <summary>
     /// Like <see cref="GetStallError(ITableGroup)"/>, but also refuses a table that is stale here while a peer does better.

@@ -76,8 +76,12 @@ internal sealed class UpstreamWatermarkProbe(
         while (!probeTask.IsCompleted);
         await probeTask;
 
-        async Task<Uri?> TryProbeAsync(CancellationToken token) =>
-            await ProbeAsync(new ProbeRequest(), Timeout.InfiniteTimeSpan, token) is null ? node : null;
+        async Task<Uri?> TryProbeAsync(CancellationToken token)
+        {
+            if (await ProbeAsync(new ProbeRequest(), Timeout.InfiniteTimeSpan, token) is not null)
+                return null;
+            return node;
+        }
     }
 
     /// <summary>Requests a new watermark for one table. The leader site runs a read barrier to produce it.</summary>

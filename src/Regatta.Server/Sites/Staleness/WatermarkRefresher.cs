@@ -38,9 +38,9 @@ internal sealed class WatermarkRefresher(
     public async Task<ProbeResponse> GetWatermarksForPeersAsync()
     {
         long receivedAt = time.GetTimestamp();
-        return leadership.IsLeaderSite
-            ? messages.Encode(await collector.RefreshLedTablesAsync(), receivedAt)
-            : messages.EncodeLatest(receivedAt);
+        if (leadership.IsLeaderSite)
+            return messages.Encode(await collector.RefreshLedTablesAsync(), receivedAt);
+        return messages.EncodeLatest(receivedAt);
     }
 
     private bool IsProbeDue()

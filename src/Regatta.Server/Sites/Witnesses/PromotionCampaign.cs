@@ -55,7 +55,12 @@ internal sealed partial class PromotionCampaign(WitnessLease lease, WitnessPollF
                 () => poll.QuorumTimestamps is not null || poll.NewerWitnessSet is not null || poll.HasEveryNodeRepliedOrFailed,
                 RoundTripTracker.MaxTimeout, cancellationToken);
             if (poll.NewerWitnessSet is not { } newer)
-                return poll.QuorumTimestamps is not null ? (set, poll.PromisedEpoch) : throw NoQuorumError(poll).ToException();
+            {
+                if (poll.QuorumTimestamps is null)
+                    throw NoQuorumError(poll).ToException();
+                return (set, poll.PromisedEpoch);
+            }
+
             set = newer;
         }
     }

@@ -65,9 +65,9 @@ internal sealed record VoterState(SiteEpoch PromisedEpoch, WitnessSet Witnesses)
     private (VoterState, string?) Reserve(Guid site, TimeSpan now)
     {
         VoterState next = this with { CandidateReservation = (site, now + LeaseDuration) };
-        return IsFreeFor(site, now) && now >= FormerLeaseExpiresAt
-            ? (next with { LeaseHolder = (site, now + LeaseDuration) }, null)
-            : (next, LeaseHeldReason);
+        if (IsFreeFor(site, now) && now >= FormerLeaseExpiresAt)
+            return (next with { LeaseHolder = (site, now + LeaseDuration) }, null);
+        return (next, LeaseHeldReason);
     }
 
     private (VoterState, string?) Promise(Guid site, SiteEpoch epoch, WitnessSet set, TimeSpan now)

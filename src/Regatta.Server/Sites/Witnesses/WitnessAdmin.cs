@@ -108,12 +108,12 @@ internal sealed class WitnessAdmin(
                 return !lease.StoredWitnesses.Set.IsChanging || !leadership.IsLeaderSite;
             },
             time, deadline.Token);
-        return lease.StoredWitnesses.Set is { IsChanging: false } final && final.Sites.Names().SequenceEqual(names)
-            ? DescribePlan(names)
-            : throw new ServerException(ErrorKind.Unknown, leadership.IsLeaderSite
-                ? "another change of witnesses may have replaced yours; check `regatta site witnesses`, and repeat the command if needed"
-                : "this site stopped being the leader site, so your change of witnesses may not have taken effect; "
-                    + "repeat the command at the leader site");
+        if (lease.StoredWitnesses.Set is { IsChanging: false } final && final.Sites.Names().SequenceEqual(names))
+            return DescribePlan(names);
+        throw new ServerException(ErrorKind.Unknown, leadership.IsLeaderSite
+            ? "another change of witnesses may have replaced yours; check `regatta site witnesses`, and repeat the command if needed"
+            : "this site stopped being the leader site, so your change of witnesses may not have taken effect; "
+                + "repeat the command at the leader site");
     }
 
     private async Task BeginAsync((WitnessSet Set, long ModRevision) current, Witness[] sites, CallDeadline deadline)

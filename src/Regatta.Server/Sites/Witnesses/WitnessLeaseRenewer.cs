@@ -23,8 +23,16 @@ internal sealed partial class WitnessLeaseRenewer(
     private WitnessVotePoller? _previousPoll;
 
     /// <summary>Null if no poll is running for the current epoch and witness set.</summary>
-    public WitnessVotePoller? CurrentPoll => _poll is { } poll && leadership.Current is { IsLeaderSite: true, AppliedEpoch: var epoch }
-        && CommandProtoMapper.FromProto(poll.Request.Epoch) == epoch && poll.Request.Set.Equals(lease.Witnesses) ? poll : null;
+    public WitnessVotePoller? CurrentPoll
+    {
+        get
+        {
+            if (_poll is { } poll && leadership.Current is { IsLeaderSite: true, AppliedEpoch: var epoch }
+                && CommandProtoMapper.FromProto(poll.Request.Epoch) == epoch && poll.Request.Set.Equals(lease.Witnesses))
+                return poll;
+            return null;
+        }
+    }
 
     /// <summary>
     /// Whether a witness will never renew this site's current permission to write, because it knows of a later epoch or a newer set of

@@ -24,10 +24,12 @@ internal sealed class WitnessNodeVoter(
 
     /// <summary>Returns the vote of the node of this site that the request is for.</summary>
     /// <inheritdoc cref="Vote"/>
-    public async Task<VoteResponse> HandleAsync(VoteRequest request, CancellationToken cancellationToken) =>
-        forwarder.IsForPeer(request.NodeId)
-            ? (await forwarder.ForwardAsync(request.NodeId, new() { Vote = request }, cancellationToken)).Vote
-            : Vote(request);
+    public async Task<VoteResponse> HandleAsync(VoteRequest request, CancellationToken cancellationToken)
+    {
+        if (forwarder.IsForPeer(request.NodeId))
+            return (await forwarder.ForwardAsync(request.NodeId, new() { Vote = request }, cancellationToken)).Vote;
+        return Vote(request);
+    }
 
     /// <summary>Grants or refuses a request for this node's vote as a witness.</summary>
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
@@ -63,9 +65,9 @@ internal sealed class WitnessNodeVoter(
         {
             if (!File.Exists(path))
                 return null;
-            return VoterRecord.Parser.ParseJson(File.ReadAllText(path)) is { Id.IsEmpty: false, Promised: not null, Set: not null } record
-                ? record
-                : throw new InvalidDataException($"{path} is incomplete. {Remedy}");
+            if (VoterRecord.Parser.ParseJson(File.ReadAllText(path)) is not { Id.IsEmpty: false, Promised: not null, Set: not null } record)
+                throw new InvalidDataException($"{path} is incomplete. {Remedy}");
+            return record;
         }
         catch (Exception e) when (e is InvalidJsonException or InvalidProtocolBufferException)
         {

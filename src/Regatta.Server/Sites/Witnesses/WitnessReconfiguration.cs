@@ -21,10 +21,15 @@ internal sealed partial class WitnessReconfiguration(
     TimeProvider time, WriteGate gate, ILogger<WitnessReconfiguration> logger)
 {
     /// <summary>Null if no change of witnesses is in progress.</summary>
-    public string? PendingReason =>
-        leadership.IsLeaderSite && lease.Witnesses is { IsChanging: true }
-            ? GetPendingReason(renewal.CurrentPoll) ?? "its last step"
-            : null;
+    public string? PendingReason
+    {
+        get
+        {
+            if (leadership.IsLeaderSite && lease.Witnesses is { IsChanging: true })
+                return GetPendingReason(renewal.CurrentPoll) ?? "its last step";
+            return null;
+        }
+    }
 
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(AdvanceAsync, [leadership.Changed], time, logger, stopping);
 

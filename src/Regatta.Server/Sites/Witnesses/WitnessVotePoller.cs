@@ -219,16 +219,18 @@ internal sealed class WitnessVotePoller : IAsyncDisposable
         return site.HasMajority(voter => !replaced.Contains(voter));
     }
 
-    private string ProblemOf(string site, long node, ByteString voter) =>
-        Nodes.LastOrDefault(record => record.Name == site && record.NodeId == node) is not { } registered
-            ? "it was forgotten, has no address, or lacks the right 'promote'"
-            : _lastResults.GetValueOrDefault(_targets[registered]) switch
-            {
-                { Response: { } response } when response.Voter.Id != voter =>
-                    "its data directory was replaced, so its vote does not count" + (HasLostMajority ? "" : " yet"),
-                { Problem: { Length: > 0 } problem } => problem,
-                _ => "it does not answer",
-            };
+    private string ProblemOf(string site, long node, ByteString voter)
+    {
+        if (Nodes.LastOrDefault(record => record.Name == site && record.NodeId == node) is not { } registered)
+            return "it was forgotten, has no address, or lacks the right 'promote'";
+        return _lastResults.GetValueOrDefault(_targets[registered]) switch
+        {
+            { Response: { } response } when response.Voter.Id != voter =>
+                "its data directory was replaced, so its vote does not count" + (HasLostMajority ? "" : " yet"),
+            { Problem: { Length: > 0 } problem } => problem,
+            _ => "it does not answer",
+        };
+    }
 
     private async Task PollNodeAsync(PollTarget target, RequestVote requestVote)
     {
