@@ -1,5 +1,5 @@
 ---------------------------- MODULE SiteRecovery ----------------------------
-(* What happens between a disaster and the next write: SiteEpochs, extended by the state machine of Sites/RecoveryState.cs, whose names
+(* What happens between a disaster and the next write: SiteEpochs, extended by the state machine of Leadership/RecoveryState.cs, whose names
    it uses. A site is one node with one table, and every site may be promoted. The witnesses are one voter; Witnesses has the detail.
 
    Assumptions. For each, tla/models has a model "promises-..." that shows what fails without it.

@@ -4,9 +4,10 @@ using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Server;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Composition;
+using Regatta.Server.Health;
 using Regatta.Server.Options;
-using Regatta.Server.Sites.Members;
-using Regatta.Server.Sites.Reports;
+using Regatta.Server.Peers;
 using Regatta.Tables.Hosting;
 
 namespace Regatta.Node;

@@ -58,8 +58,25 @@ let private server =
         forbid "Regatta.Server" (fun dependency ->
             within "Grpc" dependency.To || within "Microsoft.AspNetCore" dependency.To || stubs.Contains dependency.Used))
 
-/// Lowest first. All areas share the root and the first three folders.
-let private areas = [ "Calls"; "Options"; "Events"; "Catalogue"; "Access"; "Sites"; "Kv"; "Releases"; "Operations" ]
+/// Lowest first. All areas share the root and the first four folders.
+let private areas =
+    [ "Composition"
+      "Calls"
+      "Options"
+      "Events"
+      "Catalogue"
+      "Access"
+      "Peers"
+      "Leadership"
+      "Lifecycle"
+      "Replication"
+      "Health"
+      "Promotions"
+      "Membership"
+      "Kv"
+      "Releases"
+      "Operations"
+      "Features" ]
 
 let private areaOf (name: string) = areas |> List.tryFindIndex (fun area -> within $"Regatta.Server.{area}" name)
 

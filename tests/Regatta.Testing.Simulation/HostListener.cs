@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using Microsoft.Extensions.Hosting;
 using Regatta.Node.Composition;
+using Regatta.Server.Composition;
 using Regatta.Testing.Simulation.Scheduling;
 
 namespace Regatta.Testing.Simulation;

@@ -1,5 +1,5 @@
 using Microsoft.Extensions.Logging;
-using Regatta.Server.Sites.Promotions;
+using Regatta.Server.Promotions;
 
 namespace Regatta.Testing.Simulation;
 

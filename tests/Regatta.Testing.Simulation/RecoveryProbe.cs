@@ -3,9 +3,10 @@ using System.Runtime.CompilerServices;
 using Regatta.Core;
 using Regatta.Node.Composition;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Promotions;
-using Regatta.Server.Sites.Witnesses;
+using Regatta.Server.Composition;
+using Regatta.Server.Leadership;
+using Regatta.Server.Leadership.Witnesses;
+using Regatta.Server.Promotions;
 using Regatta.Storage.DataDirectory;
 using Regatta.Testing.Simulation.Groups;
 

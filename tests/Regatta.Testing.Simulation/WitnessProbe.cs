@@ -3,8 +3,9 @@ using Regatta.Core;
 using Regatta.Node.Composition;
 using Regatta.Protocol.Replication;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Witnesses;
+using Regatta.Server.Composition;
+using Regatta.Server.Leadership;
+using Regatta.Server.Leadership.Witnesses;
 using Regatta.Testing.Simulation.Scheduling;
 
 namespace Regatta.Testing.Simulation;

@@ -5,7 +5,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites.LeaderSite;
+using Regatta.Server.Membership;
 
 namespace Regatta.Api.Etcd;
 

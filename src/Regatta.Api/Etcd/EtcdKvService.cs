@@ -8,8 +8,8 @@ using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Kv.Writes;
+using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
 
 namespace Regatta.Api.Etcd;
 

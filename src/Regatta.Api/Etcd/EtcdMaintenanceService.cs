@@ -9,7 +9,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Operations.Admin;
 using Regatta.Server.Operations.Backups;
-using Regatta.Server.Sites.Members;
+using Regatta.Server.Peers;
 
 namespace Regatta.Api.Etcd;
 

@@ -10,11 +10,11 @@ using Regatta.Server.Kv.Leases;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Kv.Watches;
 using Regatta.Server.Kv.Writes;
+using Regatta.Server.Leadership;
 using Regatta.Server.Operations.Admin;
 using Regatta.Server.Operations.Backups;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Members;
+using Regatta.Server.Peers;
 using ReflectionAlpha = Grpc.Reflection.V1Alpha.ServerReflection;
 
 namespace Regatta.Api.Etcd;

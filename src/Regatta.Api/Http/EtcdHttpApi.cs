@@ -7,9 +7,9 @@ using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Server;
 using Regatta.Server.Access;
+using Regatta.Server.Health;
 using Regatta.Server.Kv;
 using Regatta.Server.Options;
-using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Api.Http;
 

@@ -6,8 +6,8 @@ using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Server;
 using Regatta.Server.Access;
+using Regatta.Server.Health;
 using Regatta.Server.Options;
-using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Api.Http;
 

@@ -2,7 +2,7 @@ using System.Globalization;
 using Grpc.Core;
 using Regatta.Server.Calls;
 using Regatta.Server.Options;
-using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Replication.Staleness;
 
 namespace Regatta.Api.Messages;
 

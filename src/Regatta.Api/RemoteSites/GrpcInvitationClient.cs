@@ -4,15 +4,15 @@ using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
 using Regatta.Security;
 using Regatta.Server;
+using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
 
 namespace Regatta.Api.RemoteSites;
 
 /// <summary>The client of replication.v1.Invitations. Each request has a connection of its own, without a client certificate.</summary>
 internal sealed class GrpcInvitationClient(ServerOptions options, TimeProvider time, OpenChannel? openChannel)
 {
-    /// <inheritdoc cref="Server.Sites.Joining.RedeemCall"/>
+    /// <inheritdoc cref="Server.Membership.Joining.RedeemCall"/>
     public async Task<RedeemResponse> RedeemAsync(
         Uri node, RedeemRequest request, CertificateStore trusted, CancellationToken cancellationToken)
     {

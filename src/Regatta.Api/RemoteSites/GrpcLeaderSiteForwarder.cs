@@ -14,7 +14,7 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Options;
-using Regatta.Server.Sites.Routing;
+using Regatta.Server.Replication.Routing;
 using TablesClient = Regatta.Protocol.V1.Tables.TablesClient;
 
 namespace Regatta.Api.RemoteSites;

@@ -6,7 +6,7 @@ using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1;
 using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
-using Regatta.Server.Sites;
+using Regatta.Server.Leadership;
 
 namespace Regatta.Api.RemoteSites;
 

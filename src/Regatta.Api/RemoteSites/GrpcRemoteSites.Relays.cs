@@ -4,7 +4,7 @@ using Regatta.Api.Transport;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
 using Regatta.Replication.Pull;
-using Regatta.Server.Sites;
+using Regatta.Server.Leadership;
 using Metadata = Regatta.Protocol.Replication.Metadata;
 
 namespace Regatta.Api.RemoteSites;

@@ -9,9 +9,9 @@ using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Security;
 using Regatta.Server.Calls;
+using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Feed;
+using Regatta.Server.Replication.Feed;
 using Metadata = Regatta.Protocol.Replication.Metadata;
 
 namespace Regatta.Api.RemoteSites;

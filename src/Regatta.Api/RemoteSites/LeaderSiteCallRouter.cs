@@ -4,7 +4,7 @@ using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Channels;
 using Regatta.Server;
-using Regatta.Server.Sites;
+using Regatta.Server.Leadership;
 
 namespace Regatta.Api.RemoteSites;
 

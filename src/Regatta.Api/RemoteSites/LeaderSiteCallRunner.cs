@@ -5,8 +5,8 @@ using Regatta.Protocol.Channels;
 using Regatta.Protocol.Sessions;
 using Regatta.Server;
 using Regatta.Server.Calls;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Routing;
+using Regatta.Server.Leadership;
+using Regatta.Server.Replication.Routing;
 
 namespace Regatta.Api.RemoteSites;
 

@@ -1,6 +1,6 @@
 using Regatta.Protocol.Replication;
 using Regatta.Server;
-using Regatta.Server.Sites.Feed;
+using Regatta.Server.Replication.Feed;
 
 namespace Regatta.Api.RemoteSites;
 

@@ -7,7 +7,7 @@ using Regatta.Protocol.V1;
 using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.Kv.Reads;
-using Regatta.Server.Sites.Relays;
+using Regatta.Server.Replication.Relays;
 using EtcdCall = Regatta.Protocol.V1Ext.EtcdCall;
 
 namespace Regatta.Api.RemoteSites;

@@ -1,6 +1,6 @@
 using System.Threading.Channels;
 using Regatta.Protocol.Replication;
-using Regatta.Server.Sites.Feed;
+using Regatta.Server.Replication.Feed;
 
 namespace Regatta.Api.RemoteSites;
 

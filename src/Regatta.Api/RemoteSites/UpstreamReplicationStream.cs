@@ -5,7 +5,7 @@ using Grpc.Core;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
 using Regatta.Replication.Pull;
-using Regatta.Server.Sites.Feed;
+using Regatta.Server.Replication.Feed;
 
 namespace Regatta.Api.RemoteSites;
 

@@ -1,7 +1,7 @@
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Replication;
-using Regatta.Server.Sites.Joining;
+using Regatta.Server.Membership.Joining;
 
 namespace Regatta.Api.Replication;
 

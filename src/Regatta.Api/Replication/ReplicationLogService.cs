@@ -3,7 +3,7 @@ using Regatta.Api.Transport;
 using Regatta.Protocol.Replication;
 using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
-using Regatta.Server.Sites.Feed;
+using Regatta.Server.Replication.Feed;
 
 namespace Regatta.Api.Replication;
 

@@ -1,8 +1,8 @@
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Replication;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.LeaderSite;
+using Regatta.Server.Leadership;
+using Regatta.Server.Membership;
 
 namespace Regatta.Api.Replication;
 

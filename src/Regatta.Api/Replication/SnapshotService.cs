@@ -5,7 +5,7 @@ using Regatta.Protocol.Replication;
 using Regatta.Replication;
 using Regatta.Server;
 using Regatta.Server.Calls;
-using Regatta.Server.Sites.Feed;
+using Regatta.Server.Replication.Feed;
 
 namespace Regatta.Api.Replication;
 

@@ -2,9 +2,9 @@ using System.Globalization;
 using Grpc.Core;
 using Grpc.Health.V1;
 using Regatta.Protocol.Channels;
+using Regatta.Server.Health;
 using Regatta.Server.Operations.Health;
-using Regatta.Server.Sites.Reports;
-using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Replication.Staleness;
 
 namespace Regatta.Api.Transport;
 

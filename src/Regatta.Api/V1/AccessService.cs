@@ -3,8 +3,8 @@ using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Membership.Joining;
 using Regatta.Server.Operations.Admin;
-using Regatta.Server.Sites.Joining;
 using AccessRule = Regatta.Server.Access.AccessRule;
 using WireRule = Regatta.Protocol.V1Ext.AccessRule;
 

@@ -6,7 +6,7 @@ using Regatta.Protocol.V1;
 using Regatta.Server.Access;
 using Regatta.Server.Operations.Health;
 using Regatta.Server.Options;
-using Regatta.Server.Sites.Members;
+using Regatta.Server.Peers;
 
 namespace Regatta.Api.V1;
 

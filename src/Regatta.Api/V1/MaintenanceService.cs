@@ -5,7 +5,7 @@ using Regatta.Protocol.Maintenance;
 using Regatta.Protocol.Replication;
 using Regatta.Server;
 using Regatta.Server.Operations.Backups;
-using Regatta.Server.Sites.Feed;
+using Regatta.Server.Replication.Feed;
 
 namespace Regatta.Api.V1;
 

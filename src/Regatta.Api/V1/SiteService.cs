@@ -7,13 +7,13 @@ using Regatta.Server;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Events;
+using Regatta.Server.Health;
+using Regatta.Server.Leadership;
+using Regatta.Server.Leadership.Witnesses;
 using Regatta.Server.Operations.Admin;
 using Regatta.Server.Operations.Health;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Members;
-using Regatta.Server.Sites.Promotions;
-using Regatta.Server.Sites.Reports;
-using Regatta.Server.Sites.Witnesses;
+using Regatta.Server.Peers;
+using Regatta.Server.Promotions;
 
 namespace Regatta.Api.V1;
 

@@ -11,9 +11,10 @@ using Regatta.Node.Startup;
 using Regatta.Protocol.Channels;
 using Regatta.Server.Access;
 using Regatta.Server.Access.Oidc;
+using Regatta.Server.Composition;
 using Regatta.Server.Kv;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Routing;
+using Regatta.Server.Leadership;
+using Regatta.Server.Replication.Routing;
 
 namespace Regatta.Node.Composition;
 
@@ -21,18 +22,34 @@ internal static class ApiServiceRegistration
 {
     public static IServiceCollection AddApi(
         this IServiceCollection services, NodeOptions options, bool followsGoRegatta, OpenChannel? openChannel) => services
-        .Add<CallGuard>().Add<StreamShutdownCanceller>().Add<HealthService>().Add<StalenessTrailers>().Add<KvHttpHandlers>()
+        .Add<CallGuard>()
+        .Add<StreamShutdownCanceller>()
+        .Add<HealthService>()
+        .Add<StalenessTrailers>()
+        .Add<KvHttpHandlers>()
         .Add<ResumeTokens>()
         .Add<SlowRequestLog>()
-        .Add<V1Services>().Add<KvService>().Add<LeaseService>().Add<TablesService>().Add<SiteService>()
-        .Add<AccessService>().Add<BackupService>().Add<HistoryService>().Add<ImportService>().Add<MaintenanceService>()
-        .Add<QuotaService>().Add<DryRunMethods>()
+        .Add<V1Services>()
+        .Add<KvService>()
+        .Add<LeaseService>()
+        .Add<TablesService>()
+        .Add<SiteService>()
+        .Add<AccessService>()
+        .Add<BackupService>()
+        .Add<HistoryService>()
+        .Add<ImportService>()
+        .Add<MaintenanceService>()
+        .Add<QuotaService>()
+        .Add<DryRunMethods>()
         .Add<ReleaseService>()
         .Add<InvitationsService>()
         .AddSingleton(provider => provider.Create<ClusterService>(
             () => OptionCatalog.GetEffectiveValues(options with { LogLevel = provider.Get<ReloadableSettings>().LogLevel })
                 .Select(static option => new EffectiveNodeOption(option.Key, OptionCatalog.Find(option.Key)!.Type, option.Value))))
-        .Add<EtcdServiceFactory>().Add<EtcdForwardedService>().Add<ReplicationLogService>().Add<SnapshotService>()
+        .Add<EtcdServiceFactory>()
+        .Add<EtcdForwardedService>()
+        .Add<ReplicationLogService>()
+        .Add<SnapshotService>()
         .Add<ReplicationMetadataService>()
         .AddSingleton(provider => new SiteChannels(
             GroupHostFactory.OpenLeaderSiteChannels(
@@ -53,6 +70,9 @@ internal static class ApiServiceRegistration
             OidcIssuers = provider.GetService<OidcIssuerRegistry>(),
             AuthenticationCheck = new ClientAuthenticationCheck(provider.Get<Authorizer>()),
         })
-        .Add<ReplicationServices>().Add<GrpcServers>().Add<EtcdPorts>().Add<GrpcPorts>()
+        .Add<ReplicationServices>()
+        .Add<GrpcServers>()
+        .Add<EtcdPorts>()
+        .Add<GrpcPorts>()
         .AddHostedService(static provider => provider.Get<GrpcPorts>());
 }

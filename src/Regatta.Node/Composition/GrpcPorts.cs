@@ -4,9 +4,9 @@ using Regatta.Api.Transport;
 using Regatta.Api.V1;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
+using Regatta.Server.Membership.Joining;
 using Regatta.Server.Options;
-using Regatta.Server.Sites.Joining;
-using Regatta.Server.Sites.Members;
+using Regatta.Server.Peers;
 
 namespace Regatta.Node.Composition;
 

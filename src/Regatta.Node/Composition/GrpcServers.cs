@@ -4,7 +4,7 @@ using Regatta.Api.Transport;
 using Regatta.Core;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Options;
-using Regatta.Server.Sites.Feed;
+using Regatta.Server.Replication.Feed;
 
 namespace Regatta.Node.Composition;
 

@@ -5,6 +5,7 @@ using Regatta.Api.Http;
 using Regatta.Api.Transport;
 using Regatta.Api.V1;
 using Regatta.Node.Metrics;
+using Regatta.Server.Composition;
 
 namespace Regatta.Node.Composition;
 
@@ -15,12 +16,16 @@ internal static class MetricsServiceRegistration
         .AddSingleton(static provider => MetricsEndpoint.CreateRecordingExport(provider.Get<IMeterFactory>()))
         .AddSingleton(static provider => new GrpcCallMetrics(provider.Get<IMeterFactory>().Create(GrpcCallMetrics.MeterName)))
         .AddSingleton(static provider => provider.Create<ResourceMetrics>(provider.Get<GrpcPorts>().ClientPortConnections))
-        .Add<TableMetrics>().Add<NodeMetrics>()
+        .Add<TableMetrics>()
+        .Add<NodeMetrics>()
         // Resolve MetricsEndpoint on each request to break a dependency cycle: the metrics depend on the ports, which depend on
         // EtcdHttpApi and NodeDiagnostics.
         .AddSingleton(static provider =>
             provider.Create<EtcdHttpApi>(new RequestDelegate(http => provider.Get<MetricsEndpoint>().ServeAsync(http))))
         .AddSingleton(static provider =>
             new NodeDiagnostics(() => provider.Get<MetricsEndpoint>().ReadAsync(), provider.Get<RecordingLoggerFactory>().GetMessages))
-        .Add<StalenessGauge>().Add<ReplicationMetrics>().Add<QuotaMetrics>().Add<MetricsEndpoint>();
+        .Add<StalenessGauge>()
+        .Add<ReplicationMetrics>()
+        .Add<QuotaMetrics>()
+        .Add<MetricsEndpoint>();
 }

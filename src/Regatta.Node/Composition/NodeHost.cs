@@ -16,13 +16,14 @@ using Regatta.Security.Connections;
 using Regatta.Server;
 using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Composition;
+using Regatta.Server.Health;
+using Regatta.Server.Leadership;
+using Regatta.Server.Membership.Joining;
 using Regatta.Server.Operations.Repairs;
 using Regatta.Server.Options;
 using Regatta.Server.Releases.Judging;
 using Regatta.Server.Releases.Webhooks;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Joining;
-using Regatta.Server.Sites.Reports;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
@@ -176,15 +177,26 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             .Configure<HostOptions>(static host => host.ShutdownTimeout = Timeout.InfiniteTimeSpan)
             .AddSingleton<IHostLifetime, NoOpLifetime>()
             .AddSingleton<ILoggerFactory>(new QuietLoggerFactory(loggers))
-            .AddSingleton(time).AddSingleton(options).AddSingleton<ServerOptions>(options).AddSingleton(_startupProgress)
+            .AddSingleton(time)
+            .AddSingleton(options)
+            .AddSingleton<ServerOptions>(options)
+            .AddSingleton(_startupProgress)
             .AddSingleton(_portFactory)
-            .AddSingleton(directory).AddSingleton(certificates).AddSingleton(catalogue).AddSingleton(initialSync).AddSingleton(_joinClient)
-            .AddSingleton(groups).AddSingleton(groups.PeerRpc).AddSingleton(groups.Membership)
+            .AddSingleton(directory)
+            .AddSingleton(certificates)
+            .AddSingleton(catalogue)
+            .AddSingleton(initialSync)
+            .AddSingleton(_joinClient)
+            .AddSingleton(groups)
+            .AddSingleton(groups.PeerRpc).AddSingleton(groups.Membership)
             // Checks never use the proxy, because its failure would count against the release.
             .AddWithHttp<ExternalCheckRunner>(() => environment.NewHttpHandler(null, options.ReleaseHostFilter()))
             .AddWithHttp<WebhookClient>(() => environment.NewHttpHandler(HttpsProxy.FromEnvironment, options.ReleaseHostFilter()))
             .AddSingleton(environment.SchemaEvaluator)
-            .Add<BackgroundLoopFailure>().Add<FailingLoops>().AddSingleton(_settings).AddSingleton(loggers)
+            .Add<BackgroundLoopFailure>()
+            .Add<FailingLoops>()
+            .AddSingleton(_settings)
+            .AddSingleton(loggers)
             .AddLoop<NodeCertificates>(static stores => stores.CloseUntrustedLoopAsync)
             .AddNodeMetrics()
             .AddServer(options)

@@ -5,7 +5,7 @@ using Regatta.Api.Transport;
 using Regatta.Api.V1;
 using Regatta.Protocol.Replication;
 using Regatta.Server.Kv.Reads;
-using Regatta.Server.Sites.Relays;
+using Regatta.Server.Replication.Relays;
 
 namespace Regatta.Node.Composition;
 

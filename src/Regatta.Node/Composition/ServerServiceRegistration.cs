@@ -6,6 +6,8 @@ using Regatta.Server.Access;
 using Regatta.Server.Access.Oidc;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Composition;
+using Regatta.Server.Health;
 using Regatta.Server.Kv;
 using Regatta.Server.Kv.Conditional;
 using Regatta.Server.Kv.History;
@@ -15,6 +17,11 @@ using Regatta.Server.Kv.Readers;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Kv.Watches;
 using Regatta.Server.Kv.Writes;
+using Regatta.Server.Leadership;
+using Regatta.Server.Leadership.Witnesses;
+using Regatta.Server.Lifecycle;
+using Regatta.Server.Membership;
+using Regatta.Server.Membership.Joining;
 using Regatta.Server.Operations;
 using Regatta.Server.Operations.Admin;
 using Regatta.Server.Operations.Backups;
@@ -23,21 +30,15 @@ using Regatta.Server.Operations.Imports;
 using Regatta.Server.Operations.Purges;
 using Regatta.Server.Operations.Repairs;
 using Regatta.Server.Options;
+using Regatta.Server.Peers;
+using Regatta.Server.Promotions;
+using Regatta.Server.Promotions.Gossip;
 using Regatta.Server.Releases;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Feed;
-using Regatta.Server.Sites.FollowerSite;
-using Regatta.Server.Sites.Gossip;
-using Regatta.Server.Sites.Joining;
-using Regatta.Server.Sites.LeaderSite;
-using Regatta.Server.Sites.Lifecycle;
-using Regatta.Server.Sites.Members;
-using Regatta.Server.Sites.Promotions;
-using Regatta.Server.Sites.Relays;
-using Regatta.Server.Sites.Reports;
-using Regatta.Server.Sites.Routing;
-using Regatta.Server.Sites.Staleness;
-using Regatta.Server.Sites.Witnesses;
+using Regatta.Server.Replication.Feed;
+using Regatta.Server.Replication.FollowerSite;
+using Regatta.Server.Replication.Relays;
+using Regatta.Server.Replication.Routing;
+using Regatta.Server.Replication.Staleness;
 using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
 
@@ -65,13 +66,18 @@ internal static class ServerServiceRegistration
         .AddReleases();
 
     private static IServiceCollection AddTables(this IServiceCollection services) => services
-        .Add<TablesStartup>().Add<LeaderChangeNotifier>().Add<EpochAnnouncementStore>().Add<WitnessLease>().Add<WriteGate>()
+        .Add<TablesStartup>()
+        .Add<LeaderChangeNotifier>()
+        .Add<EpochAnnouncementStore>()
+        .Add<WitnessLease>()
+        .Add<WriteGate>()
         .AddSingleton(static provider => new ServedTables
         {
             CatalogueInitialSync = provider.Get<InitialSyncStore>().Get(CatalogueKeys.CatalogueGroupId),
             HadCatalogueBeforeResync = provider.Get<InitialSyncStore>().HadCatalogueBeforeResync,
         })
-        .Add<TableReconciler>().Add<StartupLeadershipTransfer>()
+        .Add<TableReconciler>()
+        .Add<StartupLeadershipTransfer>()
         .AddSingleton(static provider =>
         {
             NodeIdentity identity = provider.Get<NodeDirectory>().Identity;
@@ -85,20 +91,40 @@ internal static class ServerServiceRegistration
         .AddStartStep<TablesStartup>(static (tables, token) => tables.OpenTablesAsync(token));
 
     private static IServiceCollection AddMembers(this IServiceCollection services, NodeOptions options) => services
-        .Add<PeerRpcClient>().Add<NodeAdminClient>().Add<NodeAddresses>().Add<TableHashing>().Add<ReplicaHashComparison>()
+        .Add<PeerRpcClient>()
+        .Add<NodeAdminClient>()
+        .Add<NodeAddresses>()
+        .Add<TableHashing>()
+        .Add<ReplicaHashComparison>()
         .Add<DryRunProposals>()
-        .Add<TableCapacityCheck>().AddSingleton<INodeAdminClient>(static provider => provider.Get<NodeAdminClient>())
+        .Add<TableCapacityCheck>()
+        .AddSingleton<INodeAdminClient>(static provider => provider.Get<NodeAdminClient>())
         .AddSingleton(provider => provider.Create<MembershipAdmin>(
             (IEnumerable<KeyValuePair<long, string>> nodes) =>
                 SecurityOptionsValidator.ValidateWithNodes(options, nodes).FirstOrDefault()));
 
     private static IServiceCollection AddSites(this IServiceCollection services) => services
-        .Add<EpochGossip>().Add<TableMarkerProposer>().Add<SiteFollower>().Add<ReplicationAdmin>().Add<UpstreamSnapshotFetcher>()
-        .Add<ReplicationSource>().Add<SiteRequestHandler>().Add<HistoryBreakProposer>().Add<InitialSyncTracker>()
+        .Add<EpochGossip>()
+        .Add<TableMarkerProposer>()
+        .Add<SiteFollower>()
+        .Add<ReplicationAdmin>()
+        .Add<UpstreamSnapshotFetcher>()
+        .Add<ReplicationSource>()
+        .Add<SiteRequestHandler>()
+        .Add<HistoryBreakProposer>()
+        .Add<InitialSyncTracker>()
         .Add<RevocationSafeSnapshotSource>()
-        .Add<PeerWatermarkProbe>().Add<UpstreamWatermarkProbe>().Add<WatermarkCollector>().Add<WatermarkRefresher>()
-        .Add<FollowerStreamServer>().Add<SharedFeedRegistry>().Add<SnapshotCompression>().Add<WatermarkRoundCache>()
-        .Add<GoLeaderSiteClient>().Add<GoTableListSync>().Add<RoundTripTracker>()
+        .Add<PeerWatermarkProbe>()
+        .Add<UpstreamWatermarkProbe>()
+        .Add<WatermarkCollector>()
+        .Add<WatermarkRefresher>()
+        .Add<FollowerStreamServer>()
+        .Add<SharedFeedRegistry>()
+        .Add<SnapshotCompression>()
+        .Add<WatermarkRoundCache>()
+        .Add<GoLeaderSiteClient>()
+        .Add<GoTableListSync>()
+        .Add<RoundTripTracker>()
         .AddSingleton(static provider => provider.Create<WatermarkMessages>(provider.Get<TableCatalogue>().HistoryId))
         .AddSingleton(static provider =>
         {
@@ -111,7 +137,10 @@ internal static class ServerServiceRegistration
         })
         .AddLoop<SiteFollower>(static follower => follower.RunAsync)
         .AddLoop<InitialSyncTracker>(static initialSync => initialSync.RunAsync)
-        .Add<GossipScheduler>().Add<SiteReachabilityProbe>().Add<StandbyReachabilityMonitor>().Add<SuccessorReachabilityCheck>()
+        .Add<GossipScheduler>()
+        .Add<SiteReachabilityProbe>()
+        .Add<StandbyReachabilityMonitor>()
+        .Add<SuccessorReachabilityCheck>()
         .AddLoop<StandbyReachabilityMonitor>(static monitor => monitor.RunAsync)
         .AddLoop<GossipScheduler>(static gossip => gossip.RunAsync)
         .AddLoop<TableMarkerProposer>(static markers => markers.RunAsync)
@@ -131,7 +160,11 @@ internal static class ServerServiceRegistration
             new PromotionRights(
                 provider.Get<NodeCertificates>().InterSiteCertificates, provider.Get<AccessPolicyCache>().CheckPromoteRight))
         .AddSingleton(static provider => provider.Create<AccessWriter>(() => provider.Get<NodeCertificates>().LocalKeyHashes))
-        .Add<LeaseAuthorizer>().Add<AccessAdmin>().Add<SitePlacements>().Add<SiteAdmin>().Add<ExcludedTableEraser>()
+        .Add<LeaseAuthorizer>()
+        .Add<AccessAdmin>()
+        .Add<SitePlacements>()
+        .Add<SiteAdmin>()
+        .Add<ExcludedTableEraser>()
         .AddLoop<ExcludedTableEraser>(static eraser => eraser.RunAsync)
         .AddLoop<AccessPolicyCache>(static policies => policies.RunStoredTokenExpiryChecksAsync)
         .AddLoop<AccessPolicyCache>(static policies =>
@@ -154,7 +187,8 @@ internal static class ServerServiceRegistration
     }
 
     private static IServiceCollection AddJoining(this IServiceCollection services, NodeOptions options) => services
-        .Add<SiteInviter>().Add<JoinTokenRedemption>()
+        .Add<SiteInviter>()
+        .Add<JoinTokenRedemption>()
         .AddSingleton(provider => provider.Create<ReplicationPortAdmission>(options.Tls.ReplicationClientAuth))
         .AddSingleton(provider =>
         {
@@ -168,8 +202,12 @@ internal static class ServerServiceRegistration
             provider.Get<TrustedCaComparison>().DifferFromLeaderSite, token));
 
     private static IServiceCollection AddRelays(this IServiceCollection services) => services
-        .Add<UpstreamRoutes>().Add<UpstreamSelector>().Add<UpstreamOfferExchange>().Add<ReplicationCycleDetector>()
-        .Add<ReplicationServeGate>().Add<CallRelayPolicy>()
+        .Add<UpstreamRoutes>()
+        .Add<UpstreamSelector>()
+        .Add<UpstreamOfferExchange>()
+        .Add<ReplicationCycleDetector>()
+        .Add<ReplicationServeGate>()
+        .Add<CallRelayPolicy>()
         .AddSingleton(static provider => provider.Create<RelayConsentSigner>(provider.Get<NodeCertificates>().InterSiteCertificates))
         .AddLoop<UpstreamSelector>(static selector => selector.RunAsync)
         .AddLoop<UpstreamSelector>(static selector => selector.RunNodeSelectionAsync)
@@ -177,28 +215,76 @@ internal static class ServerServiceRegistration
 
     private static IServiceCollection AddWitnesses(this IServiceCollection services) => services
         .Add<SharedAddressForwarder>()
-        .Add<WitnessNodeVoter>().Add<WitnessPollFactory>().Add<WitnessLeaseRenewer>().Add<PromotionCampaign>().Add<WitnessReconfiguration>()
-        .Add<WitnessAdmin>().AddLoop<WitnessLeaseRenewer>(static renewal => renewal.RunAsync)
+        .Add<WitnessNodeVoter>()
+        .Add<WitnessPollFactory>()
+        .Add<WitnessLeaseRenewer>()
+        .Add<PromotionCampaign>()
+        .Add<WitnessReconfiguration>()
+        .Add<WitnessAdmin>()
+        .AddLoop<WitnessLeaseRenewer>(static renewal => renewal.RunAsync)
         .AddLoop<WitnessReconfiguration>(static changes => changes.RunAsync);
 
     private static IServiceCollection AddPromotions(this IServiceCollection services) => services
-        .Add<SitePromoter>().Add<PromotionChecks>().Add<HandoverRequester>().Add<HandoverHandler>().Add<CatalogueEpochWriter>()
-        .Add<EpochConflictTracker>().Add<RecoveryDriver>().Add<StartupCheck>().Add<StartupSiteSurvey>()
-        .Add<TableRevisionInventory>().Add<PromotionCatchUp>().Add<GoRegattaTakeover>().Add<GoTableComparison>()
+        .Add<SitePromoter>()
+        .Add<PromotionChecks>()
+        .Add<HandoverRequester>()
+        .Add<HandoverHandler>()
+        .Add<CatalogueEpochWriter>()
+        .Add<EpochConflictTracker>()
+        .Add<RecoveryDriver>()
+        .Add<StartupCheck>()
+        .Add<StartupSiteSurvey>()
+        .Add<TableRevisionInventory>()
+        .Add<PromotionCatchUp>()
+        .Add<GoRegattaTakeover>()
+        .Add<GoTableComparison>()
         .Add<GoTableLimitsCheck>();
 
     private static IServiceCollection AddKeyValue(this IServiceCollection services) => services
-        .Add<LeaderSiteRouter>().Add<SessionConsistency>().Add<ReplicationWaiter>().Add<FollowerHistoryCheck>().Add<HotKeyTracker>()
-        .Add<ClientHistoryCheck>().Add<WatchStartCheck>().Add<TrafficCounters>()
-        .Add<WritePipeline>().Add<LeaderSiteWrites>().Add<ForwardedWrites>().Add<GoWriteForwarder>().Add<WriteOriginStamper>()
-        .Add<ReadOnlyCheck>().Add<TableImports>().Add<ImportSnapshotLoader>().Add<TableReplacements>().Add<ReplacedTableReads>()
-        .Add<QuotaCheck>().Add<QuotaCache>().Add<QuotaAdmin>().Add<TableSizeMonitor>().Add<WriteRateLimiter>()
-        .Add<ReadPipeline>().Add<LocalReads>().Add<SortedReads>().Add<TxnWorkLimiter>().Add<ReplyMemoryReserver>().Add<WatchHub>()
-        .Add<PagedKeyListings>().Add<LongPollReads>().Add<ConditionalWrites>().Add<RingAlias>().Add<RingReadRouter>()
+        .Add<LeaderSiteRouter>()
+        .Add<SessionConsistency>()
+        .Add<ReplicationWaiter>()
+        .Add<FollowerHistoryCheck>()
+        .Add<HotKeyTracker>()
+        .Add<ClientHistoryCheck>()
+        .Add<WatchStartCheck>()
+        .Add<TrafficCounters>()
+        .Add<WritePipeline>()
+        .Add<LeaderSiteWrites>()
+        .Add<ForwardedWrites>()
+        .Add<GoWriteForwarder>()
+        .Add<WriteOriginStamper>()
+        .Add<ReadOnlyCheck>()
+        .Add<TableImports>()
+        .Add<ImportSnapshotLoader>()
+        .Add<TableReplacements>()
+        .Add<ReplacedTableReads>()
+        .Add<QuotaCheck>()
+        .Add<QuotaCache>()
+        .Add<QuotaAdmin>()
+        .Add<TableSizeMonitor>()
+        .Add<WriteRateLimiter>()
+        .Add<ReadPipeline>()
+        .Add<LocalReads>()
+        .Add<SortedReads>()
+        .Add<TxnWorkLimiter>()
+        .Add<ReplyMemoryReserver>()
+        .Add<WatchHub>()
+        .Add<PagedKeyListings>()
+        .Add<LongPollReads>()
+        .Add<ConditionalWrites>()
+        .Add<RingAlias>()
+        .Add<RingReadRouter>()
         .Add<LessorClient>()
         .Add<RenewalBatcher>()
-        .Add<LeaseOperations>().Add<Lessor>().Add<LockAndElectionQueue>().Add<TableHistory>().Add<TableDiffer>()
-        .Add<KeyReverts>().Add<RevisionLogPager>().Add<GoRegattaReadBarrier>()
+        .Add<LeaseOperations>()
+        .Add<Lessor>()
+        .Add<LockAndElectionQueue>()
+        .Add<TableHistory>()
+        .Add<TableDiffer>()
+        .Add<KeyReverts>()
+        .Add<RevisionLogPager>()
+        .Add<GoRegattaReadBarrier>()
         .AddSingleton(static provider => ReadScheduler.ForThisMachine(provider.GetRequiredService<ServerOptions>().HeapBytes / 12))
         .AddSingleton(static provider => new CatchUpOptions(provider.GetRequiredService<ReadScheduler>().WaitForTurnAsync))
         .Add<OpenWatchStreams>()
@@ -212,10 +298,21 @@ internal static class ServerServiceRegistration
         .AddLoop<Lessor>(static lessor => lessor.RunAsync);
 
     private static IServiceCollection AddReleases(this IServiceCollection services) => services
-        .Add<ReleaseAuthorizer>().Add<ReleaseAdmission>().Add<ReleaseRouter>().Add<ReleaseHealthSummarizer>()
-        .Add<StagedTables>().Add<ReleaseStateCommitter>().Add<RingTableUpdater>().Add<RingTableReconciler>().Add<ReleaseController>()
-        .Add<ReleaseOperations>().Add<ReleaseQueries>().Add<ReleaseStarter>().Add<DraftComparison>()
-        .Add<ReleaseFeedbackCollector>().Add<ReleaseAckHandler>()
+        .Add<ReleaseAuthorizer>()
+        .Add<ReleaseAdmission>()
+        .Add<ReleaseRouter>()
+        .Add<ReleaseHealthSummarizer>()
+        .Add<StagedTables>()
+        .Add<ReleaseStateCommitter>()
+        .Add<RingTableUpdater>()
+        .Add<RingTableReconciler>()
+        .Add<ReleaseController>()
+        .Add<ReleaseOperations>()
+        .Add<ReleaseQueries>()
+        .Add<ReleaseStarter>()
+        .Add<DraftComparison>()
+        .Add<ReleaseFeedbackCollector>()
+        .Add<ReleaseAckHandler>()
         .AddLoop<RingTableReconciler>(static tables => tables.RunAsync)
         .AddLoop<ReleaseController>(static controller => controller.RunAsync);
 
@@ -223,14 +320,35 @@ internal static class ServerServiceRegistration
     {
         services
             .Add<ForwardedTableChanges>()
-            .Add<TableAdmin>().Add<TableMaintenance>().Add<PeerRequestHandler>()
-            .Add<NodeReadiness>().Add<NodeStatusHandler>().Add<SiteHealthQueries>().Add<LiveBackupSource>().Add<BackupStreamer>()
-            .Add<TableRestores>().Add<StagedTableRestoreGuard>().Add<PrefilledTableCreator>().Add<TableDeletionFence>()
-            .Add<TablePositionTracker>().Add<RevisionPropagationCheck>().Add<RecentMetrics>().Add<ElectionLog>().Add<ClusterEventTimeline>()
-            .Add<HealthRequestHandler>().Add<ClockSkewMonitor>().Add<HealthReportCache>()
-            .Add<SiteHealthReporter>().Add<PeerReportSync>().Add<UpstreamReportFetcher>().Add<DownstreamReportHandler>()
-            .Add<HistoryPurgeAdmin>().Add<TablePurger>().Add<PurgeRemnantFinder>()
-            .Add<SiteWideHealthCheck>().Add<SiteLeadershipHealthCheck>()
+            .Add<TableAdmin>()
+            .Add<TableMaintenance>()
+            .Add<PeerRequestHandler>()
+            .Add<NodeReadiness>()
+            .Add<NodeStatusHandler>()
+            .Add<SiteHealthQueries>()
+            .Add<LiveBackupSource>()
+            .Add<BackupStreamer>()
+            .Add<TableRestores>()
+            .Add<StagedTableRestoreGuard>()
+            .Add<PrefilledTableCreator>()
+            .Add<TableDeletionFence>()
+            .Add<TablePositionTracker>()
+            .Add<RevisionPropagationCheck>()
+            .Add<RecentMetrics>()
+            .Add<ElectionLog>()
+            .Add<ClusterEventTimeline>()
+            .Add<HealthRequestHandler>()
+            .Add<ClockSkewMonitor>()
+            .Add<HealthReportCache>()
+            .Add<SiteHealthReporter>()
+            .Add<PeerReportSync>()
+            .Add<UpstreamReportFetcher>()
+            .Add<DownstreamReportHandler>()
+            .Add<HistoryPurgeAdmin>()
+            .Add<TablePurger>()
+            .Add<PurgeRemnantFinder>()
+            .Add<SiteWideHealthCheck>()
+            .Add<SiteLeadershipHealthCheck>()
             .AddSingleton(static provider => provider.Create<LimitFindings>(() => provider.Get<PortFactory>().DescribeReachedLimits()))
             .AddSingleton(static provider => provider.Create<LoadReporter>(
                 (int count) => provider.Get<PortFactory>().GetLargestClients(count)))
@@ -243,8 +361,11 @@ internal static class ServerServiceRegistration
                 provider.Get<ISitePeerRpc>().SetHandler(provider.Get<PeerRequestHandler>().HandleAsync);
                 return Task.CompletedTask;
             })
-            .Add<RepairSources>().Add<TableRepairs>().AddLoop<TableRepairs>(static repairs => repairs.RunAsync)
-            .Add<StoredLeaderAddresses>().AddLoop<StoredLeaderAddresses>(static addresses => addresses.RunAsync)
+            .Add<RepairSources>()
+            .Add<TableRepairs>()
+            .AddLoop<TableRepairs>(static repairs => repairs.RunAsync)
+            .Add<StoredLeaderAddresses>()
+            .AddLoop<StoredLeaderAddresses>(static addresses => addresses.RunAsync)
             .AddLoop<TablePurger>(static purger => purger.RunAsync)
             .AddLoop<PurgeRemnantFinder>(static remnants => remnants.RunBackupListingLoopAsync)
             .AddLoop<NodeStallMonitor>(static monitor => monitor.RunAsync)

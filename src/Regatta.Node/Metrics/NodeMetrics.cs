@@ -2,12 +2,12 @@ using System.Diagnostics.Metrics;
 using System.Text.Json;
 using Regatta.Node.Startup;
 using Regatta.Server.Access;
+using Regatta.Server.Health;
+using Regatta.Server.Leadership;
 using Regatta.Server.Operations.Backups;
 using Regatta.Server.Operations.Health;
 using Regatta.Server.Releases;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Reports;
-using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Replication.Staleness;
 
 namespace Regatta.Node.Metrics;
 

@@ -2,7 +2,7 @@ using System.Diagnostics.Metrics;
 using System.Text.Json;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Replication.FollowerSite;
 
 namespace Regatta.Node.Metrics;
 

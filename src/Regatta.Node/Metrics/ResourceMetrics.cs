@@ -1,9 +1,9 @@
 using System.Diagnostics.Metrics;
 using Regatta.Api.Transport;
 using Regatta.Node.Options;
+using Regatta.Server.Health;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Kv.Watches;
-using Regatta.Server.Sites.Reports;
 using Regatta.Storage.Files;
 using Regatta.Tables.Disks;
 

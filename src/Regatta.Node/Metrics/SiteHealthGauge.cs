@@ -1,7 +1,7 @@
 using System.Diagnostics.Metrics;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Reports;
+using Regatta.Server.Health;
+using Regatta.Server.Leadership;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
 namespace Regatta.Node.Metrics;

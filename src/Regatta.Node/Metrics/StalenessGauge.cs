@@ -1,7 +1,7 @@
 using System.Diagnostics.Metrics;
 using System.Globalization;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Replication.Staleness;
 
 namespace Regatta.Node.Metrics;
 

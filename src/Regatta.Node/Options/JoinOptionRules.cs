@@ -1,5 +1,5 @@
 using Regatta.Security;
-using Regatta.Server.Sites.Joining;
+using Regatta.Server.Membership.Joining;
 using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Node.Options;

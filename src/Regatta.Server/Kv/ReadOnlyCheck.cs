@@ -1,7 +1,7 @@
 using Regatta.Core;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites.Lifecycle;
+using Regatta.Server.Lifecycle;
 
 namespace Regatta.Server.Kv;
 

@@ -1,9 +1,9 @@
 using Google.Protobuf;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Replication.Staleness;
 
 namespace Regatta.Server.Kv;
 

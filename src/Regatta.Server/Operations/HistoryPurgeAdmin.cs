@@ -5,11 +5,11 @@ using Regatta.Replication;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Health;
+using Regatta.Server.Leadership;
+using Regatta.Server.Lifecycle;
 using Regatta.Server.Operations.Health;
 using Regatta.Server.Operations.Purges;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Lifecycle;
-using Regatta.Server.Sites.Reports;
 using Regatta.Tables;
 using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
 

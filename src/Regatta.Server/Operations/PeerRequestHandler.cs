@@ -2,18 +2,18 @@ using Google.Protobuf;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Health;
 using Regatta.Server.Kv.Leases;
+using Regatta.Server.Leadership.Witnesses;
+using Regatta.Server.Lifecycle;
 using Regatta.Server.Operations.Health;
 using Regatta.Server.Options;
-using Regatta.Server.Sites.FollowerSite;
-using Regatta.Server.Sites.Lifecycle;
-using Regatta.Server.Sites.Members;
-using Regatta.Server.Sites.Promotions;
-using Regatta.Server.Sites.Relays;
-using Regatta.Server.Sites.Reports;
-using Regatta.Server.Sites.Routing;
-using Regatta.Server.Sites.Staleness;
-using Regatta.Server.Sites.Witnesses;
+using Regatta.Server.Peers;
+using Regatta.Server.Promotions;
+using Regatta.Server.Replication.FollowerSite;
+using Regatta.Server.Replication.Relays;
+using Regatta.Server.Replication.Routing;
+using Regatta.Server.Replication.Staleness;
 
 namespace Regatta.Server.Operations;
 

@@ -2,11 +2,11 @@ using Google.Protobuf;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Health;
 using Regatta.Server.Kv.Readers;
 using Regatta.Server.Releases.Guards;
 using Regatta.Server.Releases.Judging;
 using Regatta.Server.Releases.Steps;
-using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Server.Releases;
 

@@ -2,12 +2,12 @@ using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Health;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Options;
+using Regatta.Server.Peers;
 using Regatta.Server.Releases.Guards;
 using Regatta.Server.Releases.Webhooks;
-using Regatta.Server.Sites.Members;
-using Regatta.Server.Sites.Reports;
 using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Releases;

@@ -4,12 +4,12 @@ using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Health;
+using Regatta.Server.Leadership;
 using Regatta.Server.Options;
 using Regatta.Server.Releases.Judging;
 using Regatta.Server.Releases.Steps;
 using Regatta.Server.Releases.Webhooks;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Server.Releases;
 

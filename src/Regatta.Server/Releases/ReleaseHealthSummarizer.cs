@@ -2,8 +2,8 @@ using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Leadership;
 using Regatta.Server.Releases.Steps;
-using Regatta.Server.Sites;
 
 namespace Regatta.Server.Releases;
 

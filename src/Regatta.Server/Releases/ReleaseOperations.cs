@@ -7,10 +7,10 @@ using Regatta.RaftLog;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Leadership;
 using Regatta.Server.Releases.Guards;
 using Regatta.Server.Releases.Judging;
 using Regatta.Server.Releases.Steps;
-using Regatta.Server.Sites;
 using Regatta.Tables;
 
 namespace Regatta.Server.Releases;

@@ -3,7 +3,7 @@ using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites.Routing;
+using Regatta.Server.Replication.Routing;
 
 namespace Regatta.Server.Releases;
 

@@ -4,10 +4,10 @@ using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Leadership;
 using Regatta.Server.Releases.Guards;
 using Regatta.Server.Releases.Judging;
 using Regatta.Server.Releases.Steps;
-using Regatta.Server.Sites;
 
 namespace Regatta.Server.Releases;
 

@@ -4,9 +4,9 @@ using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Leadership;
+using Regatta.Server.Lifecycle;
 using Regatta.Server.Releases.Steps;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Lifecycle;
 using Regatta.Tables;
 
 namespace Regatta.Server.Releases;

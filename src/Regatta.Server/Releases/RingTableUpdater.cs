@@ -4,8 +4,8 @@ using Regatta.Protocol.Channels;
 using Regatta.Protocol.Peer;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Leadership;
 using Regatta.Server.Releases.Steps;
-using Regatta.Server.Sites;
 
 namespace Regatta.Server.Releases;
 

@@ -3,8 +3,8 @@ using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Lifecycle;
 using Regatta.Server.Releases.Guards;
-using Regatta.Server.Sites.Lifecycle;
 
 namespace Regatta.Server.Releases;
 

@@ -7,7 +7,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
 using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
-using Regatta.Server.Sites.Reports;
+using Regatta.Server.Health;
 using MetadataClient = Regatta.Protocol.Replication.Metadata.MetadataClient;
 
 namespace Regatta.Benchmarks.Fleet;

@@ -9,7 +9,6 @@ open Grpc.Core
 open Regatta.Api.Messages
 open Regatta.Protocol
 open Regatta.Server
-open Regatta.Server.Sites
 open Regatta.Testing
 
 let private t = Bytes.text "t"
@@ -141,8 +140,11 @@ let private addedNode =
                     Task.FromResult ReadOnlyMemory.Empty }
 
         let time = TimeProvider.System
-        let messages = Staleness.WatermarkMessages(Catalogue.ServedTables(), Guid.Empty, time)
-        let probe = Staleness.PeerWatermarkProbe(Members.PeerRpcClient(link, Options.ServerOptions(), time), messages, time)
+        let messages = Replication.Staleness.WatermarkMessages(Catalogue.ServedTables(), Guid.Empty, time)
+
+        let probe =
+            Replication.Staleness.PeerWatermarkProbe(Peers.PeerRpcClient(link, Options.ServerOptions(), time), messages, time)
+
         nodes.Add 2L
         do! probe.ProbeAllAsync((fun _ -> true), Nodes.testTimeout, Threading.CancellationToken.None) |> Async.AwaitTask
         Expect.sequenceEqual requests [ 2L ] "the nodes that were asked"

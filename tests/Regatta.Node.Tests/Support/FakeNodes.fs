@@ -14,7 +14,7 @@ open Regatta.Api.Transport
 open Regatta.Api.V1
 open Regatta.Server
 open Regatta.Server.Operations.Admin
-open Regatta.Server.Sites.Members
+open Regatta.Server.Peers
 open Regatta.Core
 
 /// A call that came without a connection.

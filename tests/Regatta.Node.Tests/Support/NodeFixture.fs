@@ -118,7 +118,7 @@ type RunningNode(node: RegattaNode, host: FaultyHost, loggers: RecordingLoggers)
     member internal _.Iterations = node.Services.GetRequiredService<Regatta.Server.Kv.Reads.LocalReads>().RangeStreamLimiter
 
     member internal _.Snapshots =
-        node.Services.GetRequiredService<Regatta.Server.Sites.Feed.ReplicationSource>().SnapshotViewLimiter
+        node.Services.GetRequiredService<Regatta.Server.Replication.Feed.ReplicationSource>().SnapshotViewLimiter
 
     /// A part of the server that is the node's own but for these arguments.
     member internal _.CreateService<'part>([<ParamArray>] arguments: obj array) =

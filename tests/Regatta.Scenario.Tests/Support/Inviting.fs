@@ -11,7 +11,7 @@ open Grpc.Core
 open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Protocol
 open Regatta.Security
-open Regatta.Server.Sites.Joining
+open Regatta.Server.Membership.Joining
 open Regatta.Testing
 open Regatta.Testing.Sites
 

@@ -5,9 +5,9 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Writes;
+using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Routing;
+using Regatta.Server.Replication.Routing;
 
 namespace Regatta.Server.Kv.Leases;
 

@@ -3,9 +3,9 @@ using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Platform;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Members;
+using Regatta.Server.Peers;
 using Regatta.Tables;
 
 namespace Regatta.Server.Kv.Leases;

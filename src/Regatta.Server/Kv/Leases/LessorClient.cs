@@ -2,9 +2,9 @@ using Google.Protobuf;
 using Regatta.Protocol.Peer;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Members;
+using Regatta.Server.Peers;
 
 namespace Regatta.Server.Kv.Leases;
 

@@ -3,7 +3,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites;
+using Regatta.Server.Leadership;
 using Regatta.Tables;
 using AccessRule = Regatta.Server.Access.AccessRule;
 

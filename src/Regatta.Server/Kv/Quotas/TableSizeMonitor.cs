@@ -5,7 +5,7 @@ using Regatta.Core.Queries;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Reads;
-using Regatta.Server.Sites;
+using Regatta.Server.Leadership;
 
 namespace Regatta.Server.Kv.Quotas;
 

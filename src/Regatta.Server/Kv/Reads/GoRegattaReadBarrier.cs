@@ -4,7 +4,7 @@ using Regatta.Core;
 using Regatta.Replication.Pull;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Replication.FollowerSite;
 
 namespace Regatta.Server.Kv.Reads;
 

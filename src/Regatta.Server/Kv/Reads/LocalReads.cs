@@ -5,10 +5,10 @@ using Regatta.Core.Admission;
 using Regatta.Core.Queries;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.FollowerSite;
-using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Replication.FollowerSite;
+using Regatta.Server.Replication.Staleness;
 
 namespace Regatta.Server.Kv.Reads;
 

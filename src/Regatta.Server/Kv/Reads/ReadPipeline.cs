@@ -4,9 +4,9 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Readers;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Routing;
-using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Leadership;
+using Regatta.Server.Replication.Routing;
+using Regatta.Server.Replication.Staleness;
 
 namespace Regatta.Server.Kv.Reads;
 

@@ -2,7 +2,7 @@ using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Replication.Staleness;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
 

@@ -2,9 +2,9 @@ using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Lifecycle;
-using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Leadership;
+using Regatta.Server.Lifecycle;
+using Regatta.Server.Replication.Staleness;
 
 namespace Regatta.Server.Kv.Reads;
 

@@ -9,9 +9,9 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Events;
 using Regatta.Server.Kv.Readers;
+using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Replication.Staleness;
 using Regatta.Storage;
 using Regatta.Tables;
 

@@ -1,7 +1,7 @@
 using Regatta.Core;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites.Routing;
+using Regatta.Server.Replication.Routing;
 
 namespace Regatta.Server.Kv.Watches;
 

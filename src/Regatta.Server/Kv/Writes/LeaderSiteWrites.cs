@@ -6,10 +6,10 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Quotas;
 using Regatta.Server.Kv.Reads;
+using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Members;
-using Regatta.Server.Sites.Routing;
+using Regatta.Server.Peers;
+using Regatta.Server.Replication.Routing;
 using Regatta.Tables;
 
 namespace Regatta.Server.Kv.Writes;

@@ -2,7 +2,7 @@ using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
-using Regatta.Server.Sites.Routing;
+using Regatta.Server.Replication.Routing;
 
 namespace Regatta.Server.Kv.Writes;
 

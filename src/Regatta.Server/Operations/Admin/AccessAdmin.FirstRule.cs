@@ -3,7 +3,7 @@ using Regatta.Core;
 using Regatta.Security;
 using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites;
+using Regatta.Server.Leadership;
 
 namespace Regatta.Server.Operations.Admin;
 

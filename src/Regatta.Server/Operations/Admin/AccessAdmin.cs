@@ -2,8 +2,8 @@ using Regatta.Core;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.LeaderSite;
+using Regatta.Server.Leadership;
+using Regatta.Server.Membership;
 using AccessChanged = Regatta.Protocol.V1Ext.AccessChanged;
 
 namespace Regatta.Server.Operations.Admin;

@@ -2,7 +2,7 @@ using Google.Protobuf;
 using Regatta.Protocol.Channels;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites.Routing;
+using Regatta.Server.Replication.Routing;
 
 namespace Regatta.Server.Operations.Admin;
 

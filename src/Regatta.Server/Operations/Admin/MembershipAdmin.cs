@@ -3,8 +3,8 @@ using Regatta.Raft.Core;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
 using Regatta.Tables.Site;
 
 namespace Regatta.Server.Operations.Admin;

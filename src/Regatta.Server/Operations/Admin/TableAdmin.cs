@@ -5,10 +5,10 @@ using Regatta.Protocol.Channels;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Lifecycle;
-using Regatta.Server.Sites.Members;
-using Regatta.Server.Sites.Routing;
+using Regatta.Server.Leadership;
+using Regatta.Server.Lifecycle;
+using Regatta.Server.Peers;
+using Regatta.Server.Replication.Routing;
 using Regatta.Tables;
 
 namespace Regatta.Server.Operations.Admin;

@@ -2,7 +2,7 @@ using Microsoft.Extensions.Logging;
 using Regatta.Backups;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
-using Regatta.Server.Sites.Members;
+using Regatta.Server.Peers;
 
 namespace Regatta.Server.Operations.Backups;
 

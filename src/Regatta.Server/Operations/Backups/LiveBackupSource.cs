@@ -6,7 +6,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Quotas;
 using Regatta.Server.Options;
-using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Replication.Staleness;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
 using Regatta.Tables.Snapshots;

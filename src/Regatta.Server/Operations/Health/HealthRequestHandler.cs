@@ -4,11 +4,11 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Health;
+using Regatta.Server.Leadership;
 using Regatta.Server.Releases;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Reports;
-using Regatta.Server.Sites.Routing;
-using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Replication.Routing;
+using Regatta.Server.Replication.Staleness;
 using Regatta.Tables;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 

@@ -1,7 +1,7 @@
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Health;
 using Regatta.Server.Kv.Watches;
 using Regatta.Server.Options;
-using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Server.Operations.Health;
 

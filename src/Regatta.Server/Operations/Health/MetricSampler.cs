@@ -1,6 +1,6 @@
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Health;
 using Regatta.Server.Kv;
-using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Server.Operations.Health;
 

@@ -4,10 +4,10 @@ using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Security.Connections;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Members;
-using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Peers;
+using Regatta.Server.Replication.Staleness;
 using Regatta.Tables;
 
 namespace Regatta.Server.Operations.Health;

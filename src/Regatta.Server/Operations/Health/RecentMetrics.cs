@@ -1,7 +1,7 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Health;
 using Regatta.Server.Kv;
-using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Server.Operations.Health;
 

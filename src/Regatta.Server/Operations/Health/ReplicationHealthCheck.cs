@@ -1,6 +1,6 @@
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication.Pull;
-using Regatta.Server.Sites.Reports;
+using Regatta.Server.Health;
 using static Regatta.Protocol.V1.Following.Types;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 

@@ -5,10 +5,10 @@ using Regatta.Replication;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Health;
+using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Reports;
-using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Replication.Staleness;
 using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
 
 namespace Regatta.Server.Operations.Health;

@@ -3,11 +3,11 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Health;
+using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Gossip;
-using Regatta.Server.Sites.Members;
-using Regatta.Server.Sites.Reports;
+using Regatta.Server.Peers;
+using Regatta.Server.Promotions.Gossip;
 
 namespace Regatta.Server.Operations.Health;
 

@@ -1,9 +1,9 @@
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Promotions;
-using Regatta.Server.Sites.Reports;
-using Regatta.Server.Sites.Witnesses;
+using Regatta.Server.Health;
+using Regatta.Server.Leadership;
+using Regatta.Server.Leadership.Witnesses;
+using Regatta.Server.Promotions;
 using Regatta.Storage.DataDirectory;
 using Regatta.Tables.Hosting;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;

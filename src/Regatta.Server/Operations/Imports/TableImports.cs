@@ -6,9 +6,9 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Leases;
+using Regatta.Server.Leadership;
+using Regatta.Server.Lifecycle;
 using Regatta.Server.Options;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Lifecycle;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
 

@@ -7,11 +7,11 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Quotas;
 using Regatta.Server.Kv.Reads;
+using Regatta.Server.Leadership;
+using Regatta.Server.Lifecycle;
 using Regatta.Server.Operations.Backups;
 using Regatta.Server.Options;
 using Regatta.Server.Releases;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Lifecycle;
 using Regatta.Tables.Hosting;
 using Regatta.Tables.Snapshots;
 

@@ -1,6 +1,6 @@
 using Google.Protobuf;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Sites.Reports;
+using Regatta.Server.Health;
 
 namespace Regatta.Server.Operations.Purges;
 

@@ -1,8 +1,8 @@
 using System.Runtime.CompilerServices;
 using Microsoft.Extensions.Logging;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Lifecycle;
+using Regatta.Server.Leadership;
+using Regatta.Server.Lifecycle;
 using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Operations.Purges;

@@ -2,8 +2,8 @@ using System.Collections.Immutable;
 using System.Text;
 using Microsoft.Extensions.Logging;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Leadership;
+using Regatta.Server.Replication.FollowerSite;
 using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Files;
 

@@ -1,7 +1,7 @@
 using Regatta.Protocol.Peer;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites;
-using Regatta.Server.Sites.Reports;
+using Regatta.Server.Health;
+using Regatta.Server.Leadership;
 
 namespace Regatta.Server.Releases.Judging;
 

@@ -1,8 +1,8 @@
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Health;
 using Regatta.Server.Kv.Readers;
-using Regatta.Server.Sites.Reports;
 using static Regatta.Protocol.V1Ext.ReleaseVerdict;
 using Kind = Regatta.Protocol.V1Ext.Evidence.Types.Kind;
 

@@ -1,7 +1,7 @@
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Sites.Reports;
+using Regatta.Server.Health;
 
 namespace Regatta.Server.Releases.Judging;
 

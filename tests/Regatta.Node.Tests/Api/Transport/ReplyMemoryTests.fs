@@ -72,7 +72,7 @@ let private dropped =
 
 let private shares =
     testCase "one site gets half of the memory for subscriptions" (fun () ->
-        let limit = Sites.Feed.SubscriptionMemoryLimit 2048L
+        let limit = Replication.Feed.SubscriptionMemoryLimit 2048L
         let isRefused (site: string) = Expect.throwsT<ServerException> (fun () -> limit.Acquire site) site
         limit.Acquire "a"
         isRefused "a"

@@ -12,8 +12,8 @@ open Grpc.Core
 open Regatta.Server
 open Regatta.Server.Operations
 open Regatta.Server.Options
+open Regatta.Server.Peers
 open Regatta.Node.Options
-open Regatta.Server.Sites.Members
 open Regatta.Node.Tests.FakeNodes
 open Regatta.Protocol.V1Ext
 open Regatta.Tables

@@ -12,7 +12,7 @@ open Grpc.Core
 open Regatta.Protocol
 open Regatta.Protocol.Replication
 open Regatta.Security
-open Regatta.Server.Sites
+open Regatta.Server.Leadership
 open Regatta.Testing
 open Regatta.Testing.Sites
 

@@ -5,9 +5,9 @@ open System
 open Expecto
 open Microsoft.Extensions.Time.Testing
 open Regatta.Protocol.V1Ext
-open Regatta.Server.Operations.Health
-open Regatta.Server.Sites.Reports
+open Regatta.Server.Health
 open Regatta.Server.Kv
+open Regatta.Server.Operations.Health
 
 let private started () =
     let time = FakeTimeProvider()

@@ -1,0 +1,164 @@
+using Regatta.Core;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication.Pull;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Peers;
+using Regatta.Server.Replication.FollowerSite;
+using Regatta.Server.Replication.Routing;
+
+namespace Regatta.Server.Promotions;
+
+/// <summary>
+/// Runs the checks for promoting a site that follows Go Regatta, which has no handover protocol. It compares the tables, pauses this site's
+/// writes, and verifies that nobody else is writing to Go Regatta. These steps change no data, and are safe to interrupt. Thread-safe.
+/// </summary>
+/// <remarks>See docs/design/decisions/0041. <see cref="GoWriteForwarder"/> guarantees that no write through this site is lost.</remarks>
+internal sealed class GoRegattaTakeover(
+    GoLeaderSiteClient leader, GoTableComparison comparison, GoTableLimitsCheck limits, GoWriteForwarder writes, ServedTables served,
+    PeerRpcClient rpc, TimeProvider time)
+{
+    private const string NotPromotedMessage = "this site was not promoted";
+
+    // How many times to check that writes have stopped. The first check can still see writes that this site forwarded before it paused
+    // them.
+    private const int MaxDrainRounds = 3;
+
+    /// <summary>How long the leader site must stay free of writes before this site takes over.</summary>
+    private static readonly TimeSpan WriteFreePeriod = TimeSpan.FromSeconds(1);
+
+    private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(3);
+
+    /// <summary>
+    /// Compares all tables with those of the leader site, which runs Go Regatta, and warns of what this site would refuse later. A
+    /// table whose name this site cannot hold is marked <see cref="PlannedTable.Missing"/>.
+    /// </summary>
+    /// <param name="compared">The tables to skip, because an earlier plan has already compared them.</param>
+    /// <exception cref="ServerException">A table differs, or cannot be compared now.</exception>
+    public Task<PromotionPlan> PlanAsync(IEnumerable<PlannedTable> compared, CancellationToken deadline) => MapErrorsAsync(async () =>
+    {
+        (ServedTable[] tables, PlannedTable[] missing) = await MatchTablesAsync(deadline);
+        PromotionPlan plan = new();
+        foreach (ServedTable table in tables.ExceptBy(compared.Select(static row => row.Name), static table => table.Name))
+        {
+            PlannedTable row = await comparison.CompareAsync(table, deadline);
+            row.Warnings.AddRange(await limits.FindWarningsAsync(table, deadline));
+            plan.Tables.Add(row);
+        }
+
+        plan.Tables.AddRange(missing);
+        return plan;
+    });
+
+    /// <summary>Pauses this site's writes, and waits until it has caught up with Go Regatta.</summary>
+    /// <returns>Each table's final revision.</returns>
+    /// <exception cref="ServerException">A table differs between the two sites, or someone else is still writing to Go Regatta.</exception>
+    public async Task<Dictionary<ServedTable, long>> DrainAsync(PromoteRequest request, CancellationToken deadline)
+    {
+        await PlanAsync(request.Planned, deadline);
+        return await MapErrorsAsync(() => WaitUntilQuietAsync(request.GiveUpTables, deadline));
+    }
+
+    /// <summary>Call this only after a failure. A node that has not applied a promotion yet would forward writes to Go Regatta.</summary>
+    public Task ResumeForwardingWritesAsync() => SetForwardingPausedAsync(isPaused: false, CancellationToken.None);
+
+    private static async Task<T> MapErrorsAsync<T>(Func<Task<T>> action)
+    {
+        try
+        {
+            return await action();
+        }
+        catch (Exception e) when (e is LeaderSiteException or IOException or InvalidDataException or TableClosedException)
+        {
+            throw ServerError.FailedPrecondition(
+                $"{e.Message.TrimEnd('.')}; {NotPromotedMessage}. Try again when `regatta status` shows no replication problem. "
+                    + "If the leader site is lost, use --force, which discards its unreplicated writes").ToException();
+        }
+    }
+
+    private async Task<Dictionary<ServedTable, long>> WaitUntilQuietAsync(IList<string> abandonedTables, CancellationToken deadline)
+    {
+        for (int round = 1; ; round++)
+        {
+            await SetForwardingPausedAsync(isPaused: true, deadline);
+            Dictionary<ServedTable, long> before = await GetRevisionsAsync(abandonedTables, deadline);
+            await Task.WhenAll(before.Select(pair => pair.Key.Group.WaitForRevisionAsync(pair.Value, deadline).AsTask())
+                .Append(Task.Delay(WriteFreePeriod, time, deadline)));
+            Dictionary<ServedTable, long> after = await GetRevisionsAsync(abandonedTables, deadline);
+            if (after.Except(before).FirstOrDefault().Key is not { } changedTable)
+                return after;
+            if (round == MaxDrainRounds)
+            {
+                throw ServerError.FailedPrecondition(
+                    $"{NotPromotedMessage}: clients still write to table '{changedTable.Name}' at the leader site, "
+                        + "and writes there after the promotion would be lost. "
+                        + "Point all clients and the other follower sites at this site, and try again")
+                    .ToException();
+            }
+        }
+    }
+
+    private async Task<Dictionary<ServedTable, long>> GetRevisionsAsync(IList<string> abandonedTables, CancellationToken deadline)
+    {
+        (ServedTable[] tables, PlannedTable[] missing) = await MatchTablesAsync(deadline);
+        if (missing.FirstOrDefault(table => !abandonedTables.Contains(table.Name)) is { } first)
+        {
+            throw ServerError.FailedPrecondition(
+                $"{NotPromotedMessage}, because the leader site's table '{GoTableListSync.SanitizeName(first.Name)}' has a name that is "
+                + $"not valid here ({first.Missing}). To promote this site without the table, name the table in --give-up-tables")
+                .ToException();
+        }
+
+        long[] revisions =
+            await Task.WhenAll(tables.Select(table => leader.GetRevisionAsync(table, table.Group.Reader.Revision, deadline)));
+        return tables.Zip(revisions).ToDictionary();
+    }
+
+    /// <summary>Checks that this site has the same tables as the leader site.</summary>
+    /// <returns>This site's tables, and the leader site's tables that cannot be replicated because their names are invalid here.</returns>
+    private async Task<(ServedTable[] Tables, PlannedTable[] Missing)> MatchTablesAsync(CancellationToken deadline)
+    {
+        LeaderSiteTables remote = await leader.ListTablesAsync(deadline);
+        if (remote.HistoryId is not null)
+            throw new LeaderSiteException(LeaderSiteFailure.Refused, "the site at replication.leader-address does not run Go Regatta");
+        ILookup<bool, string> isAllowed = remote.Names.ToLookup(static name => TableName.ValidateCopy(name) is null);
+        ServedTableSet local = served.Snapshot;
+        string? error = local.Faults.Values.FirstOrDefault()?.Message
+            ?? isAllowed[true].Where(name => local.Find(name) is null)
+                .Select(static name => $"table '{name}' has not been replicated to this site yet").FirstOrDefault()
+            ?? local.Tables.Select(table => !isAllowed[true].Contains(table.Name)
+                ? $"table '{table.Name}' was deleted at the leader site, but still exists here"
+                : table.IsInitialSyncDone ? null : table.StillSyncingMessage).FirstOrDefault(static reason => reason is not null);
+        if (error is not null)
+            throw new LeaderSiteException(LeaderSiteFailure.Refused, error);
+        return (
+            [.. local.Tables.OrderBy(static table => table.Name, StringComparer.Ordinal)],
+            [.. isAllowed[false].Select(static name => new PlannedTable { Name = name, Missing = TableName.ValidateCopy(name) })]);
+    }
+
+    private async Task SetForwardingPausedAsync(bool isPaused, CancellationToken deadline)
+    {
+        writes.SetPaused(isPaused);
+        await rpc.CallPeersAsync(new NodeRequest { HoldWrites = new HoldWritesRequest { Holds = isPaused } }, WriteFreePeriod, deadline);
+    }
+
+    /// <summary>
+    /// Builds a table's row in the promotion's result. Reads the former leader site's revision once more, so that the operator can see
+    /// whether a write arrived there after the handover.
+    /// </summary>
+    public async Task<PromotedTable> CreateRowAsync(ServedTable table, long finalRevision, CancellationToken deadline)
+    {
+        PromotedTable row = new() { Name = table.Name, Revision = (ulong)finalRevision };
+        using TimeLimit limit = new(RequestTimeout, time, deadline);
+        try
+        {
+            row.FormerLeaderRevision = (ulong)await leader.GetRevisionAsync(table, finalRevision, limit.Token);
+        }
+        catch (Exception e) when (e is LeaderSiteException or InvalidDataException or TableClosedException or OperationCanceledException)
+        {
+            // Ignore the failure: this site already leads, and the former leader site might have been stopped.
+        }
+
+        return row;
+    }
+}

@@ -1,0 +1,37 @@
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Health;
+using Regatta.Server.Leadership;
+using static Regatta.Protocol.V1Ext.HealthFinding.Types;
+
+namespace Regatta.Server.Promotions;
+
+/// <summary>
+/// What a starting node has read in the health of the site's other nodes. A fact stays true if the peer then falls silent, so that the
+/// first node to time out cannot end another's hold.
+/// </summary>
+internal sealed record PeerStartupFacts(bool AnyNodeAcceptsWrites = false, bool IsDirectoryCopy = false, bool KnowsNewerData = false)
+{
+    private const string CopyMessage = "its data directory is a copy, and may lack writes";
+
+    /// <summary>Returns the findings of a starting node that <see cref="Merge"/> reads at its peers.</summary>
+    public static IEnumerable<HealthFinding> FindingsOf(bool isCopy, IReadOnlyList<string> sitesAhead)
+    {
+        if (sitesAhead.Count > 0)
+            yield return HealthFindings.Of(Kind.Diverged, new WriteBlockReason.NewerDataElsewhere(sitesAhead).Describe());
+        if (isCopy)
+            yield return HealthFindings.Of(Kind.Other, CopyMessage);
+    }
+
+    public static PeerStartupFacts Merge(
+        PeerStartupFacts facts, NodeHealth peer)
+    {
+        if (peer.AcceptsWrites)
+            return facts with { AnyNodeAcceptsWrites = true };
+        return facts with
+        {
+            IsDirectoryCopy = facts.IsDirectoryCopy || peer.Findings.Any(static finding => finding.Message == CopyMessage),
+            KnowsNewerData = facts.KnowsNewerData || peer.Findings.Any(static finding => finding.Kind == Kind.Diverged),
+        };
+    }
+}

@@ -1,0 +1,351 @@
+using Google.Protobuf;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1Ext;
+using Regatta.RaftLog;
+using Regatta.Replication.Pull;
+using Regatta.Security;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Leadership;
+using Regatta.Server.Lifecycle;
+using Regatta.Server.Options;
+using Regatta.Server.Replication.FollowerSite;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+
+namespace Regatta.Server.Promotions;
+
+/// <param name="Plan">The plan that was carried out.</param>
+/// <param name="ClaimedLeaderSiteAddresses">The addresses of other nodes that claim to be in the leader site.</param>
+/// <param name="FetchedOrAbandonedIncarnations">The numbers of the tables that were fetched or given up.</param>
+/// <param name="Fallbacks">By table name: the incarnation number of the old table to lead with, because no site has the new one.</param>
+internal sealed record CatchUpResult(
+    PromotionPlan Plan, Uri[] ClaimedLeaderSiteAddresses, HashSet<long> FetchedOrAbandonedIncarnations, Dictionary<string, long> Fallbacks)
+{
+    /// <summary>An old table must jump past the revisions of the new one, even if those are ahead of the clock.</summary>
+    public BreakFloors? Floors
+    {
+        get
+        {
+            if (Fallbacks.Count == 0)
+                return null;
+            return new BreakFloors(Default: 0, Plan.Tables.Where(static table => table.FallsBack)
+                .ToDictionary(table => Fallbacks[table.Name], static table => (long)table.FormerLeaderRevision + 1));
+        }
+    }
+}
+
+/// <summary>
+/// Catches this site up before a forced promotion. It asks all other sites for their revisions, and pulls any changes that are missing
+/// here. It uses ordinary replication, so it is safe to interrupt and repeat. Thread-safe.
+/// </summary>
+internal sealed partial class PromotionCatchUp(
+    TableRevisionInventory inventory, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, InitialSyncStore arrivals,
+    IRemoteSiteClient sites, IGroupHost groups, LeaderChangeNotifier leaders, ServerOptions options, TimeProvider time,
+    SiteLeadership leadership, ILogger<PromotionCatchUp> logger)
+{
+    private const int MaxParallelPulls = 4;
+
+    private const int MaxSnapshotAttempts = 3;
+
+    private const string NotPromotedMessage = "this site was not promoted";
+
+    // The promotion fails if the site that we are copying from stays unreachable for this long.
+    private static readonly TimeSpan UnreachableTimeout = TimeSpan.FromSeconds(10);
+
+    private static readonly TimeSpan ConflictCheckTimeout = TimeSpan.FromSeconds(3);
+
+    /// <summary>The rest of this node's site may be healthy.</summary>
+    public static ServerError NoQuorumError { get; } = ServerError.FailedPrecondition(
+        $"{NotPromotedMessage}, because this node could not reach a majority of the site's nodes in time, or its disk has stalled. "
+        + "Use another node, and see `regatta status`. If no node reaches a majority, start the missing nodes or promote another site");
+
+    /// <summary>A site that is promoted without a quorum could believe that it leads, yet be unable to commit writes.</summary>
+    public static async Task ThrowIfNoQuorumAsync(ITableGroup group, CallDeadline deadline)
+    {
+        if (await group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)
+        {
+            if (failed.Failure is GroupFailure.Stopped or GroupFailure.Overloaded)
+                throw ServerError.FailedPrecondition($"{NotPromotedMessage}: {failed.Reason}").ToException();
+            throw NoQuorumError.ToException();
+        }
+    }
+
+    /// <exception cref="ServerException">This site is limited to a subset of the tables, so it cannot become the leader site.</exception>
+    public void ThrowIfRestrictedByPlacement()
+    {
+        if ((reconciler.ReadPlacement() ?? served.Snapshot.Placement) is { } limit)
+            throw ServerError.FailedPrecondition(limit.IsSiteForgotten
+                ? $"{NotPromotedMessage}, because it was removed with `regatta site forget`. Promote another site"
+                : $"{NotPromotedMessage}: a leader site needs all tables, but this site has a site-tables limit ({limit}). "
+                    + "Promote another site")
+                .ToException();
+    }
+
+    /// <summary>Waits until this node has applied everything that its site has committed, in the catalogue and in all tables.</summary>
+    /// <exception cref="ServerException">The site has no majority.</exception>
+    public async Task ReadBarrierOnAllTablesAsync(CallDeadline deadline)
+    {
+        await ThrowIfNoQuorumAsync(catalogue.Group, deadline);
+        await reconciler.Reconciled.WaitUntilAsync(() => reconciler.IsReconciled, time, deadline.Token);
+        ThrowIfRestrictedByPlacement();
+        await Task.WhenAll(served.Snapshot.Tables.Select(table => ThrowIfNoQuorumAsync(table.Group, deadline)));
+        // Wait until this node can serve every table. Otherwise the promotion would treat a temporarily unavailable table as missing.
+        await leaders.Changed.WaitUntilAsync(
+            () => served.Snapshot.Tables.All(static table => table.Group.UnavailableReason is null), time, deadline.Token);
+    }
+
+    /// <summary>Returns the plan that <see cref="RunAsync"/> would carry out, without changing anything.</summary>
+    /// <exception cref="ServerException">The newest copy of a table conflicts with this site's.</exception>
+    public async Task<PromotionPlan> PlanAsync(PlanPromotionRequest request, CancellationToken deadline)
+    {
+        InventoryResult[] remotes = await inventory.QuerySitesAsync(alreadyQueried: [], request.SkipSites, deadline);
+        inventory.ThrowIfSkipsUnknownSite(request.SkipSites, remotes);
+        InventoryResponse local = await inventory.GetWithLeaderSiteRevisionsAsync(deadline);
+        TableCopyRanking copies = inventory.Compare(local, remotes, request.TrustSites);
+        PromotionPlan plan = copies.CreatePlan(served.Snapshot.FaultsAndDamage());
+        HashSet<string> fetched =
+            [.. plan.Tables.Where(static row => row is { BestSite: not "", Missing: "" }).Select(static row => row.Name)];
+        using TimeLimit limit = new(ConflictCheckTimeout, time, deadline);
+        await CheckForConflictAsync(catalogue.Group, catalogue.Incarnation, copies.Newest(local.Catalogue), remotes, limit.Token);
+        await Task.WhenAll(
+            from current in local.Tables
+            let row = copies.FindFallback(current) ?? current
+            let raft = FindGroup(row)
+            where raft is not null && fetched.Contains(row.Name)
+            select CheckForConflictAsync(raft, IncarnationOf(row), copies.Newest(row), remotes, limit.Token));
+        DiscardedDataForecast forecast = new(copies, local, ReadLocalHash);
+        ILookup<string, InventoryResponse> answers =
+            remotes.Where(static node => node.Response is not null).ToLookup(static node => node.Site, static node => node.Response!);
+        foreach (AskedSite site in plan.Sites.DistinctBy(static site => site.Name))
+            site.Warnings.AddRange(forecast.Describe(answers[site.Name]));
+        return plan;
+    }
+
+    /// <summary>Fetches the newest copy of the catalogue, and then of each table, from the trusted sites that answer.</summary>
+    /// <exception cref="ServerException">A newer copy could not be fetched, or more data would be lost than the request allows.</exception>
+    public async Task<CatchUpResult> RunAsync(PromoteRequest request, CallDeadline deadline)
+    {
+        List<InventoryResult> remotes = [];
+        TableCopyInfo newest;
+        // Repeat after pulling a newer catalogue, because it might list more sites or change which ones are trusted.
+        do
+        {
+            remotes.AddRange(await inventory.QuerySitesAsync(remotes, request.SkipSites, deadline.Token));
+            InventoryResponse before = inventory.GetLocal();
+            newest = inventory.Compare(before, remotes, request.TrustSites).Newest(before.Catalogue);
+            await PullAsync(catalogue.Group, catalogue.Incarnation, newest, remotes, deadline);
+        }
+        while (newest.Node is not null);
+
+        await ReadBarrierOnAllTablesAsync(deadline);
+        IReadOnlyDictionary<string, ServerError> faults = served.Snapshot.FaultsAndDamage();
+        InventoryResponse local = await inventory.GetWithLeaderSiteRevisionsAsync(deadline.Token);
+        TableCopyRanking copies = inventory.Compare(local, remotes, request.TrustSites);
+        PromotionPlan plan = copies.CreatePlan(faults);
+        ThrowIfLossNotAccepted(plan, request);
+        foreach (AskedSite site in plan.Sites.Where(static site => site.Problem.Length > 0))
+            LogLeftOut(site.Name, site.Problem);
+        InventoryTable[] usable = [.. local.Tables.Where(table => !faults.ContainsKey(table.Name))];
+        await Parallel.ForEachAsync(usable, new ParallelOptions { MaxDegreeOfParallelism = MaxParallelPulls }, async (current, _) =>
+        {
+            InventoryTable entry = copies.FindFallback(current) ?? current;
+            if (copies.MinCompleteRevision(entry) is not { } completeRevision)
+                return;
+            ITableGroup group = FindGroup(entry) ?? throw TableChangedError(entry.Name);
+            await PullAsync(group, IncarnationOf(entry), copies.Newest(entry), remotes, deadline);
+            arrivals.RecordTargets([(group.GroupId, Math.Min(completeRevision, group.Reader.Revision))]);
+        });
+        IEnumerable<InventoryTable> fallbacks = usable.Select(copies.FindFallback).OfType<InventoryTable>();
+        return new CatchUpResult(
+            plan, [.. remotes.Where(static node => node.Response is { Leads: true }).Select(static node => node.Address)],
+            [.. local.Tables.Select(static table => (long)table.Incarnation)],
+            fallbacks.ToDictionary(static old => old.Name, static old => (long)old.Incarnation));
+    }
+
+    /// <summary>A leader site fetches nothing, so it would wait forever for a table that it has gained since its catch-up.</summary>
+    /// <param name="incarnations">The numbers of the tables that were fetched or given up.</param>
+    public void ThrowIfTableWasAdded(IEnumerable<long> incarnations)
+    {
+        if (catalogue.Read().Tables.ExceptBy(incarnations, static table => table.IncarnationNumber).FirstOrDefault() is { } added)
+            throw TableChangedError(added.Name);
+    }
+
+    /// <summary>For each table of which no complete copy was found, returns the command that records its fallback, or removes it.</summary>
+    /// <exception cref="ServerException">A table was created, or has become incomplete, since the catch-up.</exception>
+    public IEnumerable<TableCommand> ChangesForMissingTables(CatchUpResult result)
+    {
+        ThrowIfTableWasAdded(result.FetchedOrAbandonedIncarnations);
+        if (result.Plan.Tables.FirstOrDefault(table => table is { Missing: "", FallsBack: false }
+            && served.Snapshot.Find(table.Name) is { IsInitialSyncDone: false }) is { } incomplete)
+            throw TableChangedError(incomplete.Name);
+        return
+            from planned in result.Plan.Tables
+            join table in catalogue.Read().Tables on planned.Name equals table.Name
+            where planned.Missing.Length > 0 || planned.FallsBack
+            select planned.FallsBack
+                ? TableCatalogue.CreateUpdateCommand(table with { FallbackGroupId = CatalogueKeys.ToGroupId(result.Fallbacks[table.Name]) })
+                : catalogue.CreateRemoveKeepingDataCommand(table, (long)planned.FormerLeaderRevision);
+    }
+
+    private static ServerException TableChangedError(string name) =>
+        new(ErrorKind.Aborted,
+            $"table '{name}' was created, replaced or deleted during the promotion; {NotPromotedMessage}. Repeat the command");
+
+    private static void ThrowIfLossNotAccepted(PromotionPlan plan, PromoteRequest request)
+    {
+        PlannedTable[] lostTables = [.. plan.Tables.Where(static table => table.Missing.Length > 0 && !table.IsRebuilt)];
+        if (lostTables.FirstOrDefault(table => !request.GiveUpTables.Contains(table.Name)) is { } first)
+        {
+            throw ServerError.FailedPrecondition(
+                $"{NotPromotedMessage}, because it would lose table '{first.Name}': {first.Missing}. Promote another site, "
+                + "or accept the loss of every affected table with --give-up-tables "
+                + $"{string.Join(',', lostTables.Select(static table => table.Name))}").ToException();
+        }
+
+        Dictionary<string, PlannedTable> current = plan.Tables.ToDictionary(static table => table.Name);
+        foreach (PlannedTable planned in request.Planned.Where(static table => table.Missing.Length == 0))
+        {
+            // Every revision that was available when the promotion was planned must still be available. A table that the catalogue no
+            // longer lists counts as deleted, and is skipped. An outdated catalogue cannot hide a table this way, because this loop checks
+            // the catalogue's own revision too.
+            if (current.TryGetValue(planned.Name, out PlannedTable? table)
+                && (table.BestRevision < planned.BestRevision || table.Missing.Length > 0))
+            {
+                throw ServerError.FailedPrecondition(
+                    $"the plan for this promotion expected revision {planned.BestRevision} of table '{planned.Name}', "
+                    + $"but no reachable site has it now; {NotPromotedMessage}. Repeat the command to see what is still available")
+                    .ToException();
+            }
+        }
+    }
+
+    // Never replace this site's catalogue with a snapshot from a later epoch. Access that was revoked here could come back, and no leader
+    // site is available to revoke it again.
+    private static bool KeepsLocalCatalogue(ITableGroup group, TableCopyInfo best) =>
+        group.GroupId == CatalogueKeys.CatalogueGroupId && group.Reader.Revision > 0 && group.Reader.Epoch < best.Position.Epoch;
+
+    /// <summary>Throws if a pull in this state can never end, because the histories conflict.</summary>
+    private static void ThrowIfConflict(PullState state, bool keepsLocalCatalogue, TableCopyInfo best, IEnumerable<InventoryResult> remotes)
+    {
+        (InventoryResult node, string table) = (best.Node!, best.State.Name);
+        if (keepsLocalCatalogue && state == PullState.Snapshot)
+        {
+            throw ServerError.FailedPrecondition(
+                $"{NotPromotedMessage}: site {node.Site} is in a later epoch, "
+                + "and catching up from it would overwrite this site's table list and access rules. To promote this site anyway, "
+                + $"add --skip-sites {node.Site}; writes that only {node.Site} has will be lost. Or promote {node.Site} instead; "
+                + "this site's changes to the table list and access rules may then be lost").ToException();
+        }
+
+        if (state != PullState.Fenced)
+            return;
+        string remedy = node.Response is { Leads: true } && table != LeaderSiteTables.CatalogueTableName
+            ? $"run `regatta table adopt {UntrustedText.ShellArgument(table)}` here, or promote {node.Site} if that is refused"
+            : $"promote {node.Site}";
+        // The suggested --skip-sites also lists the other sites, because they usually have the same conflicting writes.
+        throw ServerError.FailedPrecondition(
+            $"{NotPromotedMessage}: it and site {node.Site} have conflicting writes in table '{table}', probably because one of them "
+            + $"was restored from an older backup or disk copy. Only one version can be kept. To keep that of {node.Site}, "
+            + $"{remedy}. To keep this site's writes instead, add --skip-sites "
+            + $"{string.Join(',', remotes.Select(static remote => UntrustedText.ShellArgument(remote.Site)).Distinct())}").ToException();
+    }
+
+    private Incarnation IncarnationOf(InventoryTable table) => new(catalogue.HistoryId, (long)table.Incarnation);
+
+    /// <summary>Returns the Raft group of a served table, or of the old table that it replaces. Null if this node has neither.</summary>
+    private ITableGroup? FindGroup(InventoryTable row)
+    {
+        ServedTable? table = served.Snapshot.Find(row.Name);
+        if (table?.Incarnation == IncarnationOf(row))
+            return table.Group;
+        // The old table's DeletionAwareGroup could refuse the puller.
+        bool isPredecessor = table?.Predecessor?.Incarnation == IncarnationOf(row);
+        return isPredecessor && groups.TryGet(CatalogueKeys.ToGroupId((long)row.Incarnation), out ITableGroup? group) ? group : null;
+    }
+
+    private ByteString ReadLocalHash(InventoryTable row, long revision)
+    {
+        ITableGroup? group = row.Name == LeaderSiteTables.CatalogueTableName ? catalogue.Group : FindGroup(row);
+        return group is null ? ByteString.Empty : TableRevisionInventory.ReadChainHash(group, revision);
+    }
+
+    private async Task CheckForConflictAsync(
+        ITableGroup group, Incarnation incarnation, TableCopyInfo best, InventoryResult[] remotes, CancellationToken cancellationToken)
+    {
+        if (best.Node is null)
+            return;
+        try
+        {
+            PullState state = await CreatePuller(group, incarnation, best).PredictStateAsync(cancellationToken);
+            ThrowIfConflict(state, KeepsLocalCatalogue(group, best), best, remotes);
+        }
+        catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException or TableClosedException)
+        {
+            // The promotion itself still refuses a conflict.
+        }
+    }
+
+    private TablePuller CreatePuller(
+        ITableGroup group, Incarnation incarnation, TableCopyInfo best, ISnapshotSource? snapshots = null, Action? streamEnded = null) =>
+        new(group, best.State.Name, incarnation, comparesHistory: true, sites.GetClientFor(best.Node!.Address), new PullOptions(),
+            Random.Shared, time, logger, snapshots)
+        { Epoch = best.Position.Epoch, StreamEnded = streamEnded };
+
+    private async Task PullAsync(
+        ITableGroup group, Incarnation incarnation, TableCopyInfo best, List<InventoryResult> remotes, CallDeadline deadline)
+    {
+        if (best.Node is not { } node)
+            return;
+        string name = best.State.Name;
+        LogCatchingUp(name, group.Reader.Revision, best.Position.Revision, node.Site);
+        using UpstreamSnapshotFetcher snapshots = new(groups, sites.GetClientFor(node.Address), leadership, options);
+        bool keepsLocalCatalogue = KeepsLocalCatalogue(group, best);
+        WakeAllSignal interrupted = new();
+        TablePuller puller = CreatePuller(group, incarnation, best, keepsLocalCatalogue ? null : snapshots, interrupted.Raise);
+        using CancellationTokenSource cancellation = new();
+        Task pullTask = puller.RunAsync(cancellation.Token);
+        try
+        {
+            long lastContactAt = time.GetTimestamp();
+            while (true)
+            {
+                ChangeWaiter next = new();
+                next.Register(interrupted);
+                next.Register(group);
+                if ((group.Reader.Epoch, group.Reader.Revision).CompareTo(best.Position) >= 0)
+                    return;
+                PullStatus status = puller.Status;
+                if (status.State != PullState.LeaderUnreachable)
+                    lastContactAt = time.GetTimestamp();
+                ThrowIfConflict(status.State, keepsLocalCatalogue, best, remotes);
+                if (status.State is PullState.LeaderBehind or PullState.Refused || pullTask.IsCompleted
+                    || puller.SnapshotAttempts > MaxSnapshotAttempts || time.GetElapsedTime(lastContactAt) > UnreachableTimeout
+                    || deadline.Token.IsCancellationRequested)
+                {
+                    throw ServerError.FailedPrecondition(
+                        $"{NotPromotedMessage}: site {node.Site} has revision {best.Position.Revision} of table '{name}', "
+                        + $"but this site could catch up only to revision {group.Reader.Revision} "
+                        + $"({(status.Reason.Length > 0 ? status.Reason : "replication stopped or timed out")}). "
+                        + $"Repeat the command to continue catching up, or add --skip-sites {node.Site} "
+                        + "to discard the remaining writes").ToException();
+                }
+
+                await next.WaitAsync(ChangeWaiter.FallbackPollInterval, time, deadline.Token);
+            }
+        }
+        finally
+        {
+            await cancellation.CancelAsync();
+            await pullTask;
+        }
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Forced promotion copies no data from site {Site}: {Reason}")]
+    private partial void LogLeftOut(string site, string reason);
+
+    [LoggerMessage(LogLevel.Information, "Table {Table} catches up from revision {Revision} to {Best} of site {Site}, for a promotion")]
+    private partial void LogCatchingUp(string table, long revision, long best, string site);
+}

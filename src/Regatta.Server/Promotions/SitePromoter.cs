@@ -1,0 +1,107 @@
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Leadership;
+using Regatta.Server.Leadership.Witnesses;
+using Regatta.Server.Promotions.Gossip;
+using Regatta.Server.Replication.Staleness;
+
+namespace Regatta.Server.Promotions;
+
+/// <summary>
+/// Answers <c>regatta site promote</c> with a <see cref="HandoverRequester"/>, or with a recovery (<see cref="RecoveryState"/>).
+/// Thread-safe.
+/// </summary>
+internal sealed class SitePromoter(
+    PromotionChecks checks, HandoverRequester handover, RecoveryDriver recovery, PromotionCatchUp catchUp, GoRegattaTakeover goHandover,
+    PromotionCampaign candidacy, GossipScheduler rounds, Authorizer access, ServedTables served, NodeStallDetector progress,
+    HistoryBreakProposer breaks, CallDeadlinePool deadlines)
+{
+    private SemaphoreSlim Mutex { get; } = new(1);
+
+    /// <summary>Performs a dry run of a forced promotion or of a takeover from Go Regatta.</summary>
+    /// <exception cref="ServerException">This site cannot be promoted.</exception>
+    public async Task<PromotionPlan> PlanAsync(Call call, PlanPromotionRequest request)
+    {
+        Admit(call, request.BumpRevision);
+        using CallDeadline deadline = deadlines.Start(call);
+        try
+        {
+            RecoveryCause? cause = await checks.FindCauseAsync(request.FromGoRegatta, request.BumpRevision, deadline);
+            if (cause is not null)
+                breaks.ValidateBump(request.BumpRevision);
+            switch (cause)
+            {
+                case RecoveryCause.GoTakeover:
+                    return await goHandover.PlanAsync([], deadline.Token);
+                case RecoveryCause.ForcedPromotion:
+                    Task<PromotionPlan> plan = catchUp.PlanAsync(request, deadline.Token);
+                    await Task.WhenAll(plan, request.WithoutWitnesses ? Task.CompletedTask : candidacy.CheckQuorumAsync(deadline.Token));
+                    return new PromotionPlan(await plan) { Witnesses = { candidacy.WitnessNames } };
+                default:
+                    if (cause == RecoveryCause.Repromotion && !request.WithoutWitnesses)
+                        await candidacy.CheckQuorumAsync(deadline.Token);
+                    return new PromotionPlan
+                    {
+                        Leads = true,
+                        Renews = cause == RecoveryCause.Repromotion,
+                        UnconfirmedAddresses = { await rounds.ReannounceAsync(deadline.Token) },
+                        Witnesses = { candidacy.WitnessNames },
+                    };
+            }
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.ExpiredError("the other sites did not all answer in time; nothing was changed");
+        }
+    }
+
+    /// <summary>Makes this site the leader site. Completes when it accepts writes to all tables.</summary>
+    /// <exception cref="ServerException">The call can be repeated. This site might still become the leader site.</exception>
+    public async Task<PromoteResponse> PromoteAsync(Call call, PromoteRequest request)
+    {
+        Admit(call, request.BumpRevision);
+        if (request is { Force: true, FromGoRegatta: true })
+            throw ServerError.Invalid("cannot set both force and from_go_regatta: set from_go_regatta to take over from a running "
+                + "Go Regatta leader site, or force if the leader site is lost").ToException();
+        using CallDeadline deadline = deadlines.Start(call);
+        try
+        {
+            using SemaphoreScope held = await Mutex.EnterAsync(deadline.Token);
+            PromoteResponse statusBefore = request.Force || request.FromGoRegatta
+                ? await RecoverAsync(request, deadline)
+                : new PromoteResponse { Tables = { await handover.RequestAsync(request.SkipSites, deadline) } };
+            return new PromoteResponse
+            {
+                Tables = { await checks.WaitForCompletionAsync(request.Force, statusBefore.Tables, deadline.Token) },
+                UnconfirmedAddresses = { statusBefore.UnconfirmedAddresses },
+            };
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.ExpiredError(checks.DescribeProgress());
+        }
+    }
+
+    private async Task<PromoteResponse> RecoverAsync(PromoteRequest request, CallDeadline deadline)
+    {
+        RecoveryCause? cause = await checks.FindCauseAsync(request.FromGoRegatta, request.BumpRevision, deadline);
+        PromoteResponse response =
+            cause is null ? new() : await recovery.RunAsync(() => new RecoveryEvent.Requested(cause.Value), request, deadline);
+        if (request.Force && cause != RecoveryCause.ForcedPromotion)
+            response.UnconfirmedAddresses.AddRange(await rounds.ReannounceAsync(deadline.Token));
+        return response;
+    }
+
+    private void Admit(Call call, ulong bump)
+    {
+        access.AuthorizeAccessChange(call, subject: null);
+        access.CheckTablesToken(call);
+        served.ThrowIfClosed();
+        HistoryBreakProposer.ThrowIfBumpIsTooLarge(bump);
+        if (progress.GetStallError(table: null) is not null)
+            throw PromotionCatchUp.NoQuorumError.ToException();
+    }
+}

@@ -1,0 +1,285 @@
+using System.Collections.Concurrent;
+using System.Text;
+using Regatta.Core;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.Replication;
+using Regatta.RaftLog;
+using Regatta.Replication;
+using Regatta.Replication.Pull;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Leadership;
+using Regatta.Server.Lifecycle;
+using Regatta.Server.Options;
+using Regatta.Server.Peers;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
+using Regatta.Tables;
+
+namespace Regatta.Server.Promotions;
+
+/// <summary>
+/// Asks the promotable sites whether one was promoted while this node was down, or has writes that this site has lost. An objection is
+/// stored, so it still counts if that site falls silent and this node restarts. Only its properties are thread-safe.
+/// </summary>
+internal sealed class StartupSiteSurvey(
+    SiteLeadership leadership, EpochGossip gossip, PromotionRights rights, TableCatalogue catalogue, ServedTables served,
+    TableReconciler reconciler, IRemoteSiteClient sites, PeerRpcClient rpc, NodeDirectory directory, ServerOptions options,
+    TimeProvider time)
+{
+    public static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
+
+    // Without access rules, every site is promotable. A sample is enough, because sites tell each other about promotions.
+    private const int MaxSites = 16;
+
+    private readonly ConcurrentDictionary<SiteNodeRecord, Response> _responses = new();
+
+    // Nodes that have answered with a higher revision of a table that has no Raft leader here yet. They are not silent, and never time out.
+    private readonly ConcurrentDictionary<SiteNodeRecord, bool> _awaitingComparison = new();
+    private HashSet<string> _storedObjections =
+        [.. File.Exists(directory.LeadershipObjectionsPath) ? File.ReadAllLines(directory.LeadershipObjectionsPath) : []];
+    private volatile PeerStartupFacts _peers = new();
+    private Polling? _polling;
+    private long _epochNumber;
+
+    public WakeAllSignal Changed { get; } = new();
+
+    public IEnumerable<SiteNodeRecord> PromotableNodes =>
+        gossip.AddressableNodes().Where(node => node.Site != leadership.SiteId && rights.MayLead(node));
+
+    /// <inheritdoc cref="EpochGossip.FollowsOwnAddress"/>
+    public bool FollowsOwnAddress => gossip.FollowsOwnAddress;
+
+    /// <summary>Whether the responses are about an earlier epoch.</summary>
+    public bool IsOutdated => _epochNumber != catalogue.Epoch.Number;
+
+    /// <summary>Adds the responses so far to the facts. The first call starts the survey.</summary>
+    public StartupFacts AddResponses(StartupFacts facts, CancellationToken stopping)
+    {
+        Polling polling = _polling ??= Start(stopping);
+        bool hasTimedOut = polling.Timeout.IsCompletedSuccessfully && _awaitingComparison.IsEmpty;
+        Dictionary<SiteNodeRecord, Response> responses = new(_responses);
+        SiteNodeRecord[] responders = [.. polling.NodesBySite.SelectMany(static site => site).Where(responses.ContainsKey)];
+        return facts with
+        {
+            Refusal = responders.FirstOrDefault(node => responses[node].Refusal is not null) is { } refuser
+                ? new(refuser.Name, responses[refuser].Refusal!)
+                : null,
+            SitesAhead = [.. responders.Where(node => responses[node].IsAhead).Select(static node => node.Name).Distinct()],
+            // A promotion takes a majority of a site's nodes, so any majority has a node that took part.
+            SilentSites =
+                [.. polling.NodesBySite.Where(site => 2 * site.Count(responses.ContainsKey) <= site.Length)
+                    .Select(static site => site[0].Name).Distinct()],
+            HasTimedOut = hasTimedOut,
+            IsCopy = facts.IsCopy || _peers.IsDirectoryCopy,
+            PeerAcceptsWrites = _peers.AnyNodeAcceptsWrites,
+            PeerKnowsNewerData = _peers.KnowsNewerData,
+        };
+    }
+
+    /// <summary>Stops asking, and forgets the responses.</summary>
+    public async Task StopAsync()
+    {
+        if (_polling is not { } polling)
+            return;
+        _polling = null;
+        await polling.Stopping.CancelAsync();
+        await polling.Loops.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        polling.Stopping.Dispose();
+        _responses.Clear();
+        _peers = new PeerStartupFacts();
+    }
+
+    /// <exception cref="IOException">The caller must try again.</exception>
+    public void StoreObjections()
+    {
+        HashSet<string> lines = [.. _responses.Where(static pair => pair.Value is { IsAhead: true } or { Refusal: not null })
+            .Select(pair => pair.Value.IsAhead ? FormatNodeAheadLine(pair.Key) : pair.Key.Address)];
+        if (!lines.SetEquals(_storedObjections))
+            MirroredFile.Write(directory.LeadershipObjectionsPath, Encoding.UTF8.GetBytes(string.Join('\n', lines)));
+        _storedObjections = lines;
+    }
+
+    // The epoch makes the line void once an operator has decided, even if this node was down then.
+    private string FormatNodeAheadLine(SiteNodeRecord node) => $"{node.Address} is ahead in epoch {_epochNumber}";
+
+    private Polling Start(CancellationToken stopping)
+    {
+        _epochNumber = catalogue.Epoch.Number;
+        foreach (SiteNodeRecord node in PromotableNodes)
+        {
+            if (_storedObjections.Contains(FormatNodeAheadLine(node)))
+                _responses[node] = new Response(Refusal: null, IsAhead: true);
+            else if (_storedObjections.Contains(node.Address))
+                _responses[node] = Response.Refused("it objected before this node restarted, and has not answered since");
+        }
+
+        SiteNodeRecord[][] sample =
+        [
+            .. PromotableNodes.GroupBy(static node => node.Site).Shuffle().OrderByDescending(site => site.Any(_responses.ContainsKey))
+                .Take(MaxSites).Select(Enumerable.ToArray).OrderBy(static site => site[0].Name, StringComparer.Ordinal),
+        ];
+        CancellationTokenSource source = CancellationTokenSource.CreateLinkedTokenSource(stopping);
+        IEnumerable<Task> loops = sample.SelectMany(static site => site).Select(node => PollNodeAsync(node, source.Token));
+        Task peers = sample.Length > 0 ? PollLocalSiteNodesAsync(source.Token) : Task.CompletedTask;
+        Task timeout = new SilenceTimer(time).WaitAsync(options.PromotionCheckTimeout, source.Token);
+        return new Polling(sample, timeout, source, Task.WhenAll([.. loops, peers, timeout]));
+    }
+
+    private async Task PollLocalSiteNodesAsync(CancellationToken stopping)
+    {
+        for (; ; await Task.Delay(PollInterval, time, stopping))
+        {
+            var responses = await rpc.CallPeersAsync(new NodeRequest { Health = new() }, PollInterval, stopping);
+            PeerStartupFacts before = _peers;
+            _peers = responses.Select(static peer => peer.Response.Health).OfType<NodeHealth>().Aggregate(before, PeerStartupFacts.Merge);
+            if (_peers != before)
+                Changed.Raise();
+        }
+    }
+
+    /// <summary>Polls a node of another site until it accepts this site as the leader site.</summary>
+    private async Task PollNodeAsync(SiteNodeRecord node, CancellationToken stopping)
+    {
+        for (; _responses.GetValueOrDefault(node) is not { Refusal: null }; await Task.Delay(PollInterval, time, stopping))
+        {
+            using TimeLimit limit = new(RoundTripTracker.MaxTimeout, time, stopping);
+            try
+            {
+                _responses[node] = await AskAsync(node, limit.Token, stopping);
+                Changed.Raise();
+            }
+            catch (Exception e)
+                when (e is LeaderSiteException or InvalidDataException or OperationCanceledException or TableClosedException)
+            {
+                // No response: ask again.
+            }
+
+            _awaitingComparison.TryRemove(node, out _);
+        }
+    }
+
+    /// <exception cref="LeaderSiteException">The node itself has not answered.</exception>
+    private async Task<Response> AskAsync(SiteNodeRecord node, CancellationToken callLimit, CancellationToken stopping)
+    {
+        ulong target = SharedAddressForwarder.TargetNodeIdOf(node, gossip.AddressableNodes());
+        Task<Meeting?> exchange = gossip.ExchangeWithAsync(new Uri(node.Address), callLimit);
+        Task<bool> comparison = HasNewerDataAsync(node, target, callLimit, stopping);
+        await ((Task)Task.WhenAll(exchange, comparison)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+
+        Meeting? meeting;
+        try
+        {
+            meeting = await exchange;
+        }
+        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
+        {
+            return Response.Refused($"it refuses this site ({e.Message})");
+        }
+
+        SiteEpoch epoch = CommandProtoMapper.FromProto(meeting?.Epoch);
+        if (epoch > leadership.LatestEpoch)
+            return Response.Refused($"it follows epoch {epoch.Number}, a newer promotion that this site cannot verify");
+
+        try
+        {
+            return new Response(Refusal: null, IsAhead: await comparison);
+        }
+        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
+        {
+            if (MustListRevisions(meeting))
+                return Response.Refused($"it refuses to list its revisions ({e.Message})");
+            // At a shared address, another node might have answered the gossip.
+            if (target != 0)
+                throw;
+            return new Response(Refusal: null, IsAhead: false);
+        }
+    }
+
+    /// <summary>Whether it is an objection if the node that sent this answer refuses to list its revisions.</summary>
+    private bool MustListRevisions(Meeting? answer)
+    {
+        // A rebuilt site expects to lack writes, and asks again when it catches up.
+        if (!leadership.IsLeaderSite)
+            return false;
+        // A node of an earlier epoch has no writes of this one.
+        if (answer is null || CommandProtoMapper.FromProto(answer.Epoch) < leadership.LatestEpoch)
+            return false;
+        // Version 1.0.0-rc.2 refuses each site that lacks the right 'follow', so an objection would stop writes during the upgrade.
+        bool hasFollowRight = answer.Node is not null;
+        return hasFollowRight || answer.ListsRevisionsForLeaderSite;
+    }
+
+    /// <param name="target">The node's id if it shares its address with others, else 0.</param>
+    /// <exception cref="LeaderSiteException">The node has refused, or has not answered itself.</exception>
+    private async Task<bool> HasNewerDataAsync(SiteNodeRecord node, ulong target, CancellationToken callLimit, CancellationToken stopping)
+    {
+        InventoryRequest request = new()
+        {
+            HistoryId = CommandProtoMapper.Id(catalogue.HistoryId),
+            NodeId = target,
+            LeaderSite = CommandProtoMapper.Id(leadership.SiteId),
+        };
+        InventoryResponse remote = await sites.GetInventoryAsync(new Uri(node.Address), request, callLimit);
+        // At a shared address, any node answers the gossip. Only this response shows that the node itself knows of no promotion.
+        if (target != 0
+            && (remote.Node?.NodeId != target || CommandProtoMapper.FromProto(remote.Catalogue?.Epoch) > leadership.LatestEpoch))
+            throw new LeaderSiteException(LeaderSiteFailure.Unreachable, $"node {target} has not confirmed this site's epoch");
+        // A site whose tables lack the latest recovery's breaks was fenced by it. Its catalogue can be longer, but is not newer.
+        bool isFenced = catalogue.Recovery.Floors is { Default: > 0 } floors
+            && !remote.Tables.Any(row => row.Revision >= (ulong)floors.Default);
+        if (!isFenced && remote.Catalogue is { } remoteCatalogue && await IsBehindAsync(catalogue.Group, remoteCatalogue))
+            return true;
+        bool isUndecided = false;
+        foreach (InventoryTable row in remote.Tables)
+        {
+            await WaitUntilOpenAsync(row);
+            isUndecided |= served.Snapshot.Faults.ContainsKey(row.Name) && rpc.PeerIds.Any();
+            if (served.Snapshot.Find((long)row.Incarnation) is not { } table || !await IsBehindAsync(table.Group, row))
+                continue;
+            if (!AwaitsHandover(table) && row.Revision > (ulong)table.Group.Reader.Revision)
+                return true;
+            isUndecided = true;
+        }
+
+        // Only a peer can compare a table that is not open here. In one that awaits its handover, the node might have only the former
+        // leader site's last writes, or also later ones that this site has lost.
+        if (isUndecided)
+            throw new OperationCanceledException("A table cannot be compared yet.");
+        return false;
+
+        // A site that has just pulled its own handover is still opening the tables that the catalogue has brought.
+        async Task WaitUntilOpenAsync(InventoryTable row)
+        {
+            while (served.Snapshot.Find((long)row.Incarnation) is null && !reconciler.IsReconciled)
+            {
+                _awaitingComparison[node] = true;
+                await Task.Delay(PollInterval, time, stopping);
+            }
+        }
+
+        bool AwaitsHandover(ServedTable table) =>
+            !leadership.HasEnteredEpoch(table) && !leadership.IsNewInEpoch(table) && !catalogue.Epoch.IsForced;
+
+        async Task<bool> IsBehindAsync(ITableGroup group, InventoryTable row)
+        {
+            if (CommandProtoMapper.FromProto(row.Epoch) != catalogue.Epoch || row.Revision <= (ulong)group.Reader.Revision)
+                return false;
+            _awaitingComparison[node] = true;
+            while (await group.ReadBarrierAsync(stopping) is { Succeeded: false } failed)
+            {
+                if (failed.Failure == GroupFailure.Stopped)
+                    throw new TableClosedException("The table has stopped.");
+                await Task.Delay(PollInterval, time, stopping);
+            }
+
+            return row.Revision > (ulong)group.Reader.Revision;
+        }
+    }
+
+    private sealed record Response(string? Refusal, bool IsAhead)
+    {
+        public static Response Refused(string reason) => new(reason, IsAhead: false);
+    }
+
+    private sealed record Polling(SiteNodeRecord[][] NodesBySite, Task Timeout, CancellationTokenSource Stopping, Task Loops);
+}

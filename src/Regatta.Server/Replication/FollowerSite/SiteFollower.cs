@@ -1,0 +1,213 @@
+using System.Collections.Immutable;
+using System.Runtime.CompilerServices;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Replication.Feed;
+using Regatta.Replication.Pull;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Leadership;
+using Regatta.Server.Options;
+using Regatta.Server.Peers;
+using Regatta.Server.Replication.Staleness;
+using Regatta.Tables.Hosting;
+
+namespace Regatta.Server.Replication.FollowerSite;
+
+/// <summary>
+/// Runs the tasks that pull each table's changes from this node's upstream, which is the leader site or a relay. Idle while this site is
+/// the leader site. Thread-safe.
+/// </summary>
+internal sealed class SiteFollower
+{
+    // A node that needs longer than this to reach the leader site counts as cut off.
+    private static readonly TimeSpan ReachabilityTimeout = TimeSpan.FromSeconds(2);
+
+    // How often to look for changed addresses of the leader site's nodes, if nothing signals a change.
+    private static readonly TimeSpan AddressRefreshInterval = TimeSpan.FromSeconds(1);
+
+    private readonly WakeAllSignal _pullTargetsChanged = new();
+    private readonly TableCatalogue _catalogue;
+    private readonly ServedTables _servedTables;
+    private readonly SiteLeadership _leadership;
+    private readonly UpstreamRoutes _routes;
+    private readonly IRemoteSiteClient _remoteSites;
+    private readonly IGroupHost _groupHost;
+    private readonly ISnapshotSource _smallerOnlySnapshots;
+    private readonly SitePuller _puller;
+    private readonly SitePuller _goPuller;
+    private readonly PullLeadershipTransfer _leadershipTransfer;
+    private readonly GoTableListSync _goTableListSync;
+    private readonly GoLeaderSiteClient _goLeaderSite;
+    private readonly TimeProvider _time;
+    private readonly ILogger _logger;
+
+    /// <summary>The epoch whose leader site this node follows, or null if the node has no upstream to pull changes from.</summary>
+    private volatile StrongBox<SiteEpoch?> _followedEpoch = new();
+
+    private ImmutableArray<Uri> _upstreamAddresses;
+
+    public SiteFollower(
+        TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, UpstreamRoutes routes,
+        IRemoteSiteClient sites, RevocationSafeSnapshotSource snapshots, PeerRpcClient rpc, ServerOptions options, TimeProvider time,
+        IGroupHost groups, GoLeaderSiteClient go, GoTableListSync goCatalogue, UpstreamSnapshotFetcher files, UpstreamWatermarkProbe probe,
+        ILoggerFactory loggers)
+    {
+        groups.LeaderChanged += _ => _pullTargetsChanged.Raise();
+        (_catalogue, _servedTables, _leadership, _routes) = (catalogue, served, leadership, routes);
+        (_remoteSites, _time, _goLeaderSite, _goTableListSync) = (sites, time, go, goCatalogue);
+        (_groupHost, _smallerOnlySnapshots) = (groups, files.SmallerOnlySource);
+        _logger = loggers.CreateLogger<SiteFollower>();
+        PullOptions pullOptions =
+            new() { PollInterval = options.ReplicationPollInterval, MaxBufferedBytes = options.MaxReplicationBytesInFlight / 64 };
+        ILogger<SitePuller> logger = loggers.CreateLogger<SitePuller>();
+        _puller = new SitePuller(
+            () => catalogue.FollowsGoRegatta ? [] : GetTargets(), options.RaftNodeId, comparesHistory: true, sites, pullOptions,
+            Random.Shared, time, logger, snapshots);
+        // Leave out the catalogue, because Go Regatta has none. GoTableListSync polls the list of tables instead.
+        _goPuller = new SitePuller(
+            () => catalogue.FollowsGoRegatta ? GetTargets().Where(static target => target.Name != LeaderSiteTables.CatalogueTableName) : [],
+            options.RaftNodeId, comparesHistory: false, go, pullOptions, Random.Shared, time, logger, go);
+        _leadershipTransfer = new PullLeadershipTransfer(
+            rpc, GetTargets, GetStatus, new GrowingBacklogDetector(served, time), probe, time,
+            loggers.CreateLogger<PullLeadershipTransfer>());
+        PauseGate = new ReplicationPauseGate(
+            () => GetStatus(CatalogueKeys.CatalogueGroupId), catalogue, leadership, rpc, options, time,
+            loggers.CreateLogger<ReplicationPauseGate>());
+    }
+
+    public ReplicationPauseGate PauseGate { get; }
+
+    public bool HasUpstream => _followedEpoch.Value is not null;
+
+    /// <summary>Start this after the catalogue has applied its Raft log, and before the node serves requests.</summary>
+    public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAllAsync(
+        [
+            token => WorkLoop.RunAsync(
+                RefreshAsync, [_leadership.Changed, _leadership.UpstreamChanged, _servedTables.TablesPublished], _time, _logger, token),
+            token => _puller.RunAsync(() => _pullTargetsChanged.Next, token),
+            token => _goPuller.RunAsync(() => _pullTargetsChanged.Next, token),
+            _leadershipTransfer.RunAsync,
+            PauseGate.RunAsync,
+            _goTableListSync.RunAsync,
+        ],
+        cancellationToken);
+
+    /// <summary>Null if another node pulls the table.</summary>
+    public PullStatus? GetStatus(long groupId)
+    {
+        if (!_catalogue.FollowsGoRegatta)
+            return _puller.GetStatus(groupId);
+        if (groupId == CatalogueKeys.CatalogueGroupId)
+            return _goTableListSync.Status;
+        return _goPuller.GetStatus(groupId);
+    }
+
+    /// <inheritdoc cref="TablePuller.IsStreaming"/>
+    public bool IsStreaming(long groupId) => _puller.Find(groupId)?.IsStreaming == true;
+
+    /// <summary>Lets the leader site's copy replace a diverged table. See <see cref="TablePuller.AllowAdoptingLeaderSiteCopy"/>.</summary>
+    public ServerError? AllowAdoptingLeaderSiteCopy(long groupId, bool isDryRun)
+    {
+        if (_catalogue.FollowsGoRegatta)
+            return new ServerError(ErrorKind.FailedPrecondition, "`regatta table adopt` is not supported, because the leader site runs Go "
+                + "Regatta");
+        if (_leadership.Role == SiteRole.Recovered)
+            return ServerError.FailedPrecondition(
+                "`regatta table adopt` works only at a follower site, but this site is becoming the leader site after a recovery; "
+                    + "see `regatta status`");
+        if (PauseGate.PauseError is { } refusal)
+            return refusal;
+        if (_followedEpoch.Value is null)
+            return ServerError.Unavailable(
+                "cannot adopt the table, because this site has not found its leader site yet; see `regatta status`");
+        if (_puller.Find(groupId) is not { } puller)
+            return new ServerError(ErrorKind.Unavailable,
+                "cannot adopt the table, because its replication is not running (its Raft leader may be changing); "
+                    + "try again, and see `regatta status` if this persists");
+        return puller.AllowAdoptingLeaderSiteCopy(isDryRun) is { } error ? new ServerError(ErrorKind.FailedPrecondition, error) : null;
+    }
+
+    /// <summary>
+    /// Tests whether this node could take over a table's replication, by requesting the table's next changes from the upstream.
+    /// </summary>
+    public async Task<bool> CanReachUpstreamAsync(string table, CancellationToken cancellationToken)
+    {
+        if (GetTargets().FirstOrDefault(target => target.Name == table) is not { } target)
+            return false;
+        using TimeLimit limit = new(ReachabilityTimeout, _time, cancellationToken);
+        for (int attempt = 0; attempt < _remoteSites.UpstreamAddresses.Length; attempt++)
+        {
+            try
+            {
+                return await ProbeUpstreamAsync(target, limit.Token);
+            }
+            catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Unreachable)
+            {
+                // Try the upstream's next node.
+            }
+            catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
+            {
+                return false;
+            }
+        }
+
+        return false;
+    }
+
+    /// <summary>
+    /// Returns the tables to pull. Normally these are all tables. While this site is becoming the leader site, they are only those that
+    /// still lack writes of the former leader site.
+    /// </summary>
+    private IEnumerable<PullTarget> GetTargets()
+    {
+        SiteEpoch epoch = _leadership.LatestEpoch;
+        if (epoch != _followedEpoch.Value)
+            return [];
+        IEnumerable<PullTarget> tables = _servedTables.Snapshot.Tables
+            .Where(table => !_leadership.IsLeaderSite || !(_leadership.HasEnteredEpoch(table) || _leadership.IsNewInEpoch(table)))
+            .Select(table => new PullTarget(table.Name, table.Incarnation, table.Group)
+            {
+                Epoch = epoch,
+                GetPause = PauseGate.GetPause,
+                DiskPolicy = new(batch => _groupHost.GetDiskRefusal(table.Group.GroupId, batch), _catalogue.FollowsGoRegatta
+                    ? null
+                    : _smallerOnlySnapshots),
+            });
+        if (_leadership.IsLeaderSite)
+            return tables;
+        return tables.Prepend(
+            new PullTarget(LeaderSiteTables.CatalogueTableName, _catalogue.Incarnation, _catalogue.Group) { Epoch = epoch });
+    }
+
+    private Task<TimeSpan> RefreshAsync(ChangeWaiter next, CancellationToken cancellationToken)
+    {
+        // While this site is becoming the leader site, it keeps pulling each table until that table has entered the new epoch.
+        bool isPulling = !_leadership.IsLeaderSite;
+        foreach (ServedTable table in isPulling ? [] : _servedTables.Snapshot.Tables)
+            isPulling |= !_leadership.HasEnteredEpoch(table, next);
+        _followedEpoch = new StrongBox<SiteEpoch?>(_routes.RedirectConnections());
+        if (_upstreamAddresses != _remoteSites.UpstreamAddresses)
+        {
+            _upstreamAddresses = _remoteSites.UpstreamAddresses;
+            _puller.RetryNow();
+        }
+
+        _pullTargetsChanged.Raise();
+        return Task.FromResult(isPulling ? AddressRefreshInterval : Timeout.InfiniteTimeSpan);
+    }
+
+    private async Task<bool> ProbeUpstreamAsync(PullTarget target, CancellationToken cancellationToken)
+    {
+        if (_catalogue.FollowsGoRegatta && target.Name == LeaderSiteTables.CatalogueTableName)
+        {
+            await _remoteSites.ListTablesAsync(cancellationToken);
+            return true;
+        }
+
+        FeedPosition next = new(target.Group.Reader.Revision + 1, target.Incarnation, null) { FollowedEpoch = target.Epoch };
+        await foreach (PulledItem item in (_catalogue.FollowsGoRegatta ? _goLeaderSite : (ILeaderSiteClient)_remoteSites).PullAsync(
+            target.Name, next, cancellationToken))
+            return item.Item is not FeedItem.Diverged;
+        return true;
+    }
+}

@@ -1,0 +1,95 @@
+/// CAs that expire, and CAs that have not reached every site.
+module Regatta.Scenario.Tests.AuthorityTests
+
+open System
+open System.IO
+open System.Security.Cryptography
+open System.Security.Cryptography.X509Certificates
+open System.Threading.Tasks
+open Expecto
+open Regatta.Scenario.Tests.Inviting
+open Regatta.Protocol.V1Ext
+open Regatta.Security
+open Regatta.Server.Health
+open Regatta.Testing
+open Regatta.Testing.Sites
+
+let private expiry =
+    onRealNodes "status and the metric show a root or an intermediate CA that expires before the node's certificate" (fun fleet ->
+        task {
+            let today = DateTimeOffset.UtcNow
+            let keys = Map [ for name in [ "root"; "middle"; "node" ] -> name, ECDsa.Create ECCurve.NamedCurves.nistP256 ]
+
+            let issue (name: string) (issuer: string) (days: float) =
+                let request = CertificateRequest($"CN={name}", keys[name], HashAlgorithmName.SHA256)
+                let hosts = SubjectAlternativeNameBuilder()
+                hosts.AddIpAddress Net.IPAddress.Loopback
+                request.CertificateExtensions.Add(hosts.Build())
+                request.CertificateExtensions.Add(X509BasicConstraintsExtension(name <> "node", false, 0, true))
+                let signer = X509SignatureGenerator.CreateForECDsa keys[issuer]
+                let serial = [| byte days |]
+                use issued = request.Create(X500DistinguishedName $"CN={issuer}", signer, today.AddDays -1., today.AddDays days, serial)
+                issued.ExportCertificatePem() + "\n"
+
+            let nodePem, ca = fleet.Path "node.pem", fleet.Path "ca.crt"
+            File.WriteAllText(ca, issue "root" "root" 2.)
+            File.WriteAllText(nodePem, issue "node" "middle" 100. + issue "middle" "root" 3. + keys["node"].ExportPkcs8PrivateKeyPem())
+            let! node = fleet.Leader [ "--tls.cert"; nodePem; "--tls.key"; nodePem; "--tls.ca"; ca; "--tls.client-auth"; "false" ]
+            let! metrics = node.Metrics()
+
+            for file, days in [ "ca.crt", 2.; "node.pem", 3. ] do
+                let time = today.AddDays days
+                Expect.isMatch metrics $"regatta_certificate_not_after_seconds.*{file}.* {time.ToUnixTimeSeconds()}" file
+                do! waitForOutput $"a certificate expires at {time:u}" (fun () -> node.Run $"status --cacert {ca}")
+        })
+
+let private comparison =
+    testCase "a site lacks a CA if one of its nodes does, but not if its CAs are unknown or it has no join CA at all" (fun () ->
+        let site (nodes: int list list) =
+            let authority (id: int) = TrustedAuthority(Fingerprint = uint64 id, IsForJoins = (id >= 10))
+            let report = SiteReport()
+            report.Authorities.AddRange(TrustedCaComparison.Merge [ for ids in nodes -> List.map authority ids ])
+            report
+
+        let leaderSite = site [ [ 1; 2; 10 ]; [ 1; 10 ] ]
+        let missing report = TrustedCaComparison.DescribeMissing(report, leaderSite) |> Seq.length
+        Expect.equal (missing leaderSite) 1 "at the leader site itself"
+
+        for nodes, expected in [ [ [ 1; 2; 3 ]; [] ], 0; [ [] ], 0; [ [ 1; 2 ]; [ 1 ] ], 1; [ [ 1; 11 ] ], 2 ] do
+            Expect.equal (missing (site nodes)) expected $"%A{nodes}")
+
+let private rotation =
+    onRealNodes "a joined node fetches a new CA at its start and while it runs, and status names it while it cannot" (fun fleet ->
+        task {
+            let tls = SecuredFleet fleet
+            let! home = tls.Leader [ "--api.ca-filename"; tls.File "both.crt" ]
+            let! shop = tls.Join(home, "shop")
+            let files = nonNull (Regatta.Server.Membership.Joining.JoinCredentialFiles.Find shop.Data)
+
+            let add (file: string) =
+                use added = CertificateAuthority.Create(file, DateTimeOffset.UtcNow, TimeSpan.FromDays 30.)
+                File.AppendAllText(tls.File file, added.Certificate)
+                added.Certificate.Trim()
+
+            let arrives (pem: string) (file: string) =
+                until $"{file} has it" (fun () -> Task.FromResult(File.ReadAllText(file).Contains pem))
+
+            // Reports do not list the CAs of clients, so only the start makes the node ask. Its first attempt fails.
+            do! shop.Stop()
+            do! home.Stop()
+            let forClients = add "both.crt"
+            shop.Launch()
+            do! fleet.WaitForLog $"no node of the leader site answers at {Uri(home.ReplicationAddress).Authority}"
+            do! home.Start()
+            do! arrives forClients files.ClientCaFile
+
+            File.Move(tls.File "join-ca.key", tls.File "away")
+            let forSites = add "ca.crt"
+            do! waitForOutput "shop: a node lacks a CA of the leader site" (fun () -> tls.Run(home, "status"))
+            File.Move(tls.File "away", tls.File "join-ca.key")
+            do! arrives forSites files.SiteCertificates.Authorities
+            let isCurrent outcome = outcome.Output.Contains "shop" && not (outcome.Output.Contains "lacks a CA")
+            do! eventually "the finding ends" isCurrent (fun () -> tls.Run(home, "status"))
+        })
+
+let tests = testList "certificate authorities" (comparison :: List.map Tier.medium [ expiry; rotation ])
