@@ -67,6 +67,7 @@ internal sealed class NodeProcess
         BuildGrpcServer = (_, address, tls, port, services, connections, _, _) =>
             new Listener(_sockets, address, tls, connections).With(port, services),
         ServesHttp = false,
+        HasFeatures = _node.Site.World.HasFeatures,
         SchemaEvaluator = new InlineSchemas(),
         NewHttpHandler = (_, _) => new InternetHandler(_node.Site.World, _sockets.Died),
     };

@@ -41,6 +41,9 @@ public sealed class World
 
     public Network Network { get; }
 
+    /// <summary>If false, nodes start without releases, backups, purges, quotas and the link to Go Regatta.</summary>
+    public bool HasFeatures { get; init; } = true;
+
     /// <summary>The true time.</summary>
     public TimeProvider Clock { get; }
 

@@ -32,5 +32,15 @@ let simulated (name: string) body = TestList([ onlySimulated name body; Tier.lon
 /// A test that real and simulated nodes must both pass, in every tier.
 let contract (name: string) body = TestList([ onlySimulated name body; onRealNodes $"{name}, on real nodes" body ], Normal)
 
+/// The simulated tests of a list again, on nodes that have only the server's core. `isIncluded` gets each name.
+let rec withoutFeatures (isIncluded: string -> bool) (test: Test) =
+    match test with
+    | TestLabel(name, TestCase _, _) when Worker.tests.ContainsKey name && isIncluded name ->
+        testCase name (fun () -> Worker.run (Worker.withoutFeatures + name))
+    | TestLabel(name, inner, state) -> TestLabel(name, withoutFeatures isIncluded inner, state)
+    | TestList(tests, state) -> TestList(List.map (withoutFeatures isIncluded) tests, state)
+    | Test.Sequenced(how, inner) -> Test.Sequenced(how, withoutFeatures isIncluded inner)
+    | TestCase _ -> TestList([], Normal)
+
 /// The `main` of a project with simulated tests.
 let runWithWorker (root: Test) (argv: string array) = if argv = [| Worker.argument |] then Worker.serve () else TestEntry.run root argv

@@ -17,8 +17,13 @@ let private passed, failed = "-- passed", "-- failed"
 /// By name. Both processes build the same list.
 let tests = Dictionary<string, string -> Task<unit>>()
 
-let private simulate (body: string -> Task<unit>) =
-    let world = World Seed.current
+/// Before a test's name, it runs that test on nodes without the server's features.
+let withoutFeatures = "without features: "
+
+let private simulate (request: string) =
+    let hasFeatures = not (request.StartsWith(withoutFeatures, StringComparison.Ordinal))
+    let body = tests[if hasFeatures then request else request.Substring withoutFeatures.Length]
+    let world = World(Seed.current, HasFeatures = hasFeatures)
     backend <- SimulatedBackend.create world
 
     world.Logged.Add(fun line ->
@@ -32,7 +37,7 @@ let rec serve () =
     | null -> 0
     | name ->
         try
-            simulate tests[name]
+            simulate name
             Console.WriteLine passed
         with e ->
             Console.WriteLine $"{failed}{Uri.EscapeDataString(string e)}"

@@ -13,7 +13,7 @@ using Regatta.Server.Peers;
 
 namespace Regatta.Api.Etcd;
 
-internal sealed class EtcdMaintenanceService(EtcdTableIdentity table, TableMaintenance maintenance, BackupStreamer copies)
+internal sealed class EtcdMaintenanceService(EtcdTableIdentity table, TableMaintenance maintenance, BackupStreamer? copies)
     : Maintenance.MaintenanceBase
 {
     public override async Task<StatusResponse> Status(StatusRequest request, ServerCallContext context)
@@ -75,9 +75,11 @@ internal sealed class EtcdMaintenanceService(EtcdTableIdentity table, TableMaint
         };
     }
 
-    public override Task Snapshot(
-        SnapshotRequest request, IServerStreamWriter<SnapshotResponse> responseStream, ServerCallContext context) =>
-        copies.ArchiveAsync(IncomingGrpcCall.Of(context), table.Name, (header, part, remaining, token) => responseStream.WriteAsync(
+    public override Task Snapshot(SnapshotRequest request, IServerStreamWriter<SnapshotResponse> responseStream, ServerCallContext context)
+    {
+        if (copies is null)
+            return base.Snapshot(request, responseStream, context);
+        return copies.ArchiveAsync(IncomingGrpcCall.Of(context), table.Name, (header, part, remaining, token) => responseStream.WriteAsync(
             new SnapshotResponse
             {
                 Header = table.CreateResponseHeader(header),
@@ -85,6 +87,7 @@ internal sealed class EtcdMaintenanceService(EtcdTableIdentity table, TableMaint
                 Blob = ByteString.CopyFrom(part.Span),
             },
             token));
+    }
 
     public override async Task<MoveLeaderResponse> MoveLeader(MoveLeaderRequest request, ServerCallContext context) =>
         new()

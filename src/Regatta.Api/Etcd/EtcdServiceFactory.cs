@@ -21,9 +21,9 @@ namespace Regatta.Api.Etcd;
 
 internal sealed class EtcdServiceFactory(
     WritePipeline writes, ReadPipeline reads, LeaseOperations leases, LockAndElectionQueue queue, WatchHub watches,
-    TableMaintenance maintenance, BackupStreamer copies, NodeAdminClient nodes, LocalRaftTerms terms, HealthService health,
+    TableMaintenance maintenance, NodeAdminClient nodes, LocalRaftTerms terms, HealthService health,
     StreamShutdownCanceller streams, RequireLeaderCheck leaders, Authorizer access, WriteGate gate, ServerOptions options,
-    TimeProvider time)
+    TimeProvider time, BackupStreamer? copies = null)
 {
     public EtcdKvService CreateKvService(ByteString table) => new(CreateTableIdentity(table), writes, reads, options.Etcd, gate, time);
 

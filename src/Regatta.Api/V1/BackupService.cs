@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using Google.Protobuf.Reflection;
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
@@ -12,7 +13,7 @@ namespace Regatta.Api.V1;
 internal sealed class BackupService(
     BackupStreamer copies, TableRestores restores, TableReplacements replacements, AccessAdmin access, StreamShutdownCanceller streams,
     TimeProvider time)
-    : Backup.BackupBase
+    : Backup.BackupBase, IFeatureService
 {
     private static readonly ServerError MissingTableMessageError =
         ServerError.Invalid("the first message of the stream must set the field 'table'");
@@ -22,6 +23,10 @@ internal sealed class BackupService(
         ServerError.Invalid("every message after the first must set the field 'data'");
     private static readonly ServerError StreamEndedEarlyError =
         ServerError.Invalid("the client ended the stream while the node expected a message");
+
+    public ServiceDescriptor Descriptor => Backup.Descriptor;
+
+    public void Bind(ServiceBinderBase binder) => Backup.BindService(binder, this);
 
     public override Task Copy(IAsyncStreamReader<CopyRequest> requestStream, IServerStreamWriter<CopyResponse> responseStream,
         ServerCallContext context) => streams.RunTransferAsync(context, async token =>

@@ -15,7 +15,7 @@ namespace Regatta.Api.V1;
 /// path of its handler reaches <see cref="Call.EndIfDryRun"/> before it changes anything.
 /// </summary>
 internal sealed class DryRunMethods(
-    KvService kv, TablesService tables, ReleaseService releases, HistoryService history, QuotaService quotas, SiteService site,
+    KvService kv, TablesService tables, HistoryService history, SiteService site, IEnumerable<IFeatureService> features,
     ServerOptions options)
 {
     /// <summary>Binds the methods that follower sites forward.</summary>
@@ -27,21 +27,21 @@ internal sealed class DryRunMethods(
         Bind(binder, "regatta.v1.KV", nameof(kv.DeleteRange), DeleteRangeRequest.Parser, kv.DeleteRange);
         if (withTables)
             Bind(binder, "regatta.v1.Tables", nameof(tables.Delete), DeleteTableRequest.Parser, tables.Delete);
-        Bind(binder, "regatta.v1ext.Releases", nameof(releases.Rollback), RollbackRequest.Parser, releases.Rollback);
-        Bind(binder, "regatta.v1ext.Releases", nameof(releases.Remove), RemoveReleasesRequest.Parser, releases.Remove);
+        foreach (IFeatureService feature in features.Where(static feature => feature.IsForwarded))
+            feature.BindDryRuns(binder);
     }
 
     public void BindAll(ServiceBinderBase binder)
     {
         BindForwarded(binder, options.TablesEnabled);
         Bind(binder, "regatta.v1ext.History", nameof(history.Revert), PastState.Parser, history.Revert);
-        Bind(binder, "regatta.v1ext.Quotas", nameof(quotas.SetSize), SizeQuota.Parser, quotas.SetSize);
-        Bind(binder, "regatta.v1ext.Quotas", nameof(quotas.SetRate), WriteRate.Parser, quotas.SetRate);
         Bind(binder, "regatta.v1ext.Site", nameof(site.Adopt), AdoptRequest.Parser, site.Adopt);
         Bind(binder, "regatta.v1ext.Site", nameof(site.ChangeNode), ChangeNodeRequest.Parser, site.ChangeNode);
+        foreach (IFeatureService feature in features.Where(static feature => !feature.IsForwarded))
+            feature.BindDryRuns(binder);
     }
 
-    private static void Bind<TRequest>(
+    public static void Bind<TRequest>(
         ServiceBinderBase binder, string service, string name, MessageParser<TRequest> parser,
         Func<TRequest, ServerCallContext, Task> handler)
         where TRequest : IMessage<TRequest> => binder.AddMethod(

@@ -8,7 +8,7 @@ using Regatta.Server.Operations;
 
 namespace Regatta.Api.V1;
 
-internal sealed class HistoryService(TableHistory history, KeyReverts keys, HistoryPurgeAdmin purges) : History.HistoryBase
+internal sealed class HistoryService(TableHistory history, KeyReverts keys, HistoryPurgeAdmin? purges = null) : History.HistoryBase
 {
     public override async Task Compare(PastState request, IServerStreamWriter<CompareResponse> responseStream, ServerCallContext context)
     {
@@ -69,7 +69,7 @@ internal sealed class HistoryService(TableHistory history, KeyReverts keys, Hist
         history.ReadLogAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<PurgeResponse> Purge(PurgeRequest request, ServerCallContext context) =>
-        purges.PurgeAsync(IncomingGrpcCall.Of(context), request);
+        purges?.PurgeAsync(IncomingGrpcCall.Of(context), request) ?? base.Purge(request, context);
 
     private static Difference ToMessage(KeyDifference key) =>
         new() { Now = V1ResponseMapper.ToKeyValue(key.Current), Then = V1ResponseMapper.ToKeyValue(key.Earlier) };

@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using Google.Protobuf.Reflection;
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Maintenance;
@@ -12,10 +13,14 @@ namespace Regatta.Api.V1;
 /// <summary>Implements the gRPC service maintenance.v1.Maintenance, which Go Regatta's backup and restore commands call.</summary>
 internal sealed class MaintenanceService(
     ReplicationSource feeds, TableRestores restores, StreamShutdownCanceller streams, TimeProvider time)
-    : Maintenance.MaintenanceBase
+    : Maintenance.MaintenanceBase, IFeatureService
 {
     private static readonly ServerError InvalidMessageOrder = ServerError.Invalid(
         "the first message of a restore must set the field 'info', and each later message must set the field 'chunk'");
+
+    public ServiceDescriptor Descriptor => Maintenance.Descriptor;
+
+    public void Bind(ServiceBinderBase binder) => Maintenance.BindService(binder, this);
 
     public override Task Backup(BackupRequest request, IServerStreamWriter<SnapshotChunk> responseStream, ServerCallContext context)
     {

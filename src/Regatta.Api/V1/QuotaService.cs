@@ -1,3 +1,4 @@
+using Google.Protobuf.Reflection;
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
@@ -5,8 +6,18 @@ using Regatta.Server.Kv.Quotas;
 
 namespace Regatta.Api.V1;
 
-internal sealed class QuotaService(QuotaAdmin admin) : Quotas.QuotasBase
+internal sealed class QuotaService(QuotaAdmin admin) : Quotas.QuotasBase, IFeatureService
 {
+    public ServiceDescriptor Descriptor => Quotas.Descriptor;
+
+    public void Bind(ServiceBinderBase binder) => Quotas.BindService(binder, this);
+
+    public void BindDryRuns(ServiceBinderBase binder)
+    {
+        DryRunMethods.Bind(binder, Descriptor.FullName, nameof(SetSize), SizeQuota.Parser, SetSize);
+        DryRunMethods.Bind(binder, Descriptor.FullName, nameof(SetRate), WriteRate.Parser, SetRate);
+    }
+
     public override Task<QuotaChanged> SetSize(SizeQuota request, ServerCallContext context) =>
         admin.SetAsync(IncomingGrpcCall.Of(context), request);
 

@@ -1,3 +1,4 @@
+using Google.Protobuf.Reflection;
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
@@ -7,8 +8,20 @@ using Regatta.Server.Releases;
 namespace Regatta.Api.V1;
 
 internal sealed class ReleaseService(ReleaseOperations operations, ReleaseQueries queries, ReleaseAckHandler acknowledgements)
-    : Releases.ReleasesBase
+    : Releases.ReleasesBase, IFeatureService
 {
+    public ServiceDescriptor Descriptor => Releases.Descriptor;
+
+    public bool IsForwarded => true;
+
+    public void Bind(ServiceBinderBase binder) => Releases.BindService(binder, this);
+
+    public void BindDryRuns(ServiceBinderBase binder)
+    {
+        DryRunMethods.Bind(binder, Descriptor.FullName, nameof(Rollback), RollbackRequest.Parser, Rollback);
+        DryRunMethods.Bind(binder, Descriptor.FullName, nameof(Remove), RemoveReleasesRequest.Parser, Remove);
+    }
+
     public override Task<ReleaseStatus> Init(InitReleasesRequest request, ServerCallContext context) =>
         operations.EnableStagingAsync(IncomingGrpcCall.Of(context), request);
 

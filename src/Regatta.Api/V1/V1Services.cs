@@ -1,7 +1,6 @@
 using Google.Protobuf.Reflection;
 using Grpc.Health.V1;
 using Regatta.Api.Transport;
-using Regatta.Protocol.Maintenance;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Options;
@@ -11,9 +10,8 @@ using ReflectionAlpha = Grpc.Reflection.V1Alpha.ServerReflection;
 namespace Regatta.Api.V1;
 
 internal sealed class V1Services(
-    KvService kv, ClusterService cluster, SiteService site, AccessService access, BackupService backup, LeaseService leases,
-    HistoryService history, ImportService import, MaintenanceService maintenance, TablesService tables, HealthService health,
-    ReleaseService releases, QuotaService quotas, ServerOptions options)
+    KvService kv, ClusterService cluster, SiteService site, AccessService access, LeaseService leases, HistoryService history,
+    ImportService import, TablesService tables, HealthService health, IEnumerable<IFeatureService> features, ServerOptions options)
 {
     /// <summary>Keep this list in sync with <c>GetServiceDescriptors</c>, which gRPC reflection reports.</summary>
     public void AddTo(IGrpcServiceRegistry port)
@@ -22,14 +20,12 @@ internal sealed class V1Services(
         port.Add(binder => Cluster.BindService(binder, cluster));
         port.Add(binder => Site.BindService(binder, site));
         port.Add(binder => Access.BindService(binder, access));
-        port.Add(binder => Quotas.BindService(binder, quotas));
-        port.Add(binder => Backup.BindService(binder, backup));
         port.Add(binder => Leases.BindService(binder, leases));
         port.Add(binder => History.BindService(binder, history));
-        port.Add(binder => Maintenance.BindService(binder, maintenance));
         port.Add(binder => Import.BindService(binder, import));
-        port.Add(binder => Releases.BindService(binder, releases));
         port.Add(binder => Health.BindService(binder, health));
+        foreach (IFeatureService feature in features)
+            port.Add(feature.Bind);
         if (options.TablesEnabled)
             port.Add(binder => Protocol.V1.Tables.BindService(binder, tables));
 
@@ -40,8 +36,8 @@ internal sealed class V1Services(
 
     private ServiceDescriptor[] GetServiceDescriptors() =>
     [
-        KV.Descriptor, Cluster.Descriptor, Site.Descriptor, Access.Descriptor, Backup.Descriptor, Leases.Descriptor, History.Descriptor,
-        Import.Descriptor, Releases.Descriptor, Quotas.Descriptor, Maintenance.Descriptor, Health.Descriptor,
+        KV.Descriptor, Cluster.Descriptor, Site.Descriptor, Access.Descriptor, Leases.Descriptor, History.Descriptor, Import.Descriptor,
+        .. features.Select(static feature => feature.Descriptor), Health.Descriptor,
         .. options.TablesEnabled ? new[] { Protocol.V1.Tables.Descriptor } : [], Reflection.Descriptor, ReflectionAlpha.Descriptor,
     ];
 }

@@ -35,13 +35,9 @@ internal static class ApiServiceRegistration
         .Add<TablesService>()
         .Add<SiteService>()
         .Add<AccessService>()
-        .Add<BackupService>()
         .Add<HistoryService>()
         .Add<ImportService>()
-        .Add<MaintenanceService>()
-        .Add<QuotaService>()
         .Add<DryRunMethods>()
-        .Add<ReleaseService>()
         .Add<InvitationsService>()
         .AddSingleton(provider => provider.Create<ClusterService>(
             () => OptionCatalog.GetEffectiveValues(options with { LogLevel = provider.Get<ReloadableSettings>().LogLevel })

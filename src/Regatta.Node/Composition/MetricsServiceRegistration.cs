@@ -26,6 +26,5 @@ internal static class MetricsServiceRegistration
             new NodeDiagnostics(() => provider.Get<MetricsEndpoint>().ReadAsync(), provider.Get<RecordingLoggerFactory>().GetMessages))
         .Add<StalenessGauge>()
         .Add<ReplicationMetrics>()
-        .Add<QuotaMetrics>()
         .Add<MetricsEndpoint>();
 }

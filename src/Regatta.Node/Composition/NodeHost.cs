@@ -22,8 +22,6 @@ using Regatta.Server.Leadership;
 using Regatta.Server.Membership.Joining;
 using Regatta.Server.Operations.Repairs;
 using Regatta.Server.Options;
-using Regatta.Server.Releases.Judging;
-using Regatta.Server.Releases.Webhooks;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
@@ -189,17 +187,16 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             .AddSingleton(_joinClient)
             .AddSingleton(groups)
             .AddSingleton(groups.PeerRpc).AddSingleton(groups.Membership)
-            // Checks never use the proxy, because its failure would count against the release.
-            .AddWithHttp<ExternalCheckRunner>(() => environment.NewHttpHandler(null, options.ReleaseHostFilter()))
-            .AddWithHttp<WebhookClient>(() => environment.NewHttpHandler(HttpsProxy.FromEnvironment, options.ReleaseHostFilter()))
-            .AddSingleton(environment.SchemaEvaluator)
             .Add<BackgroundLoopFailure>()
             .Add<FailingLoops>()
             .AddSingleton(_settings)
             .AddSingleton(loggers)
             .AddLoop<NodeCertificates>(static stores => stores.CloseUntrustedLoopAsync)
             .AddNodeMetrics()
-            .AddServer(options)
+            .AddServer(options);
+        if (environment.HasFeatures)
+            builder.Services.AddFeatures(options, environment);
+        builder.Services
             .AddLoop<AccessPolicyCache>(policies => token => certificates.RevokedKeys.RunAsync(policies, token))
             .AddApi(options, catalogue.FollowsGoRegatta, environment.OpenChannel);
         return builder.Build();

@@ -12,8 +12,8 @@ namespace Regatta.Node.Composition;
 /// <summary>A relay passes the calls for the leader site on to its upstream.</summary>
 internal sealed class ReplicationServices(
     ReplicationLogService log, SnapshotService snapshots, ReplicationMetadataService metadata, InvitationsService invitations, KvService kv,
-    TablesService tables, EtcdForwardedService forwarded, ReleaseService releases, CallRelayPolicy relayed, LeaderSiteCallRunner leaderSite,
-    ReplyMemoryReserver replies, DryRunMethods dryRuns)
+    TablesService tables, EtcdForwardedService forwarded, CallRelayPolicy relayed, LeaderSiteCallRunner leaderSite,
+    IEnumerable<IFeatureService> features, ReplyMemoryReserver replies, DryRunMethods dryRuns)
 {
     public void AddTo(IGrpcServiceRegistry plain)
     {
@@ -25,7 +25,8 @@ internal sealed class ReplicationServices(
         port.Add(binder => Protocol.V1.KV.BindService(binder, kv));
         port.Add(binder => Protocol.V1.Tables.BindService(binder, tables));
         port.Add(binder => Protocol.V1Ext.Etcd.BindService(binder, forwarded));
-        port.Add(binder => Protocol.V1Ext.Releases.BindService(binder, releases));
+        foreach (IFeatureService feature in features.Where(static feature => feature.IsForwarded))
+            port.Add(feature.Bind);
         port.Add(dryRuns.BindForwarded);
     }
 }

@@ -21,8 +21,8 @@ internal sealed class NodeMetrics
     /// <param name="backups">Null if this node has no scheduled backups.</param>
     public NodeMetrics(IMeterFactory meters, TableMetrics tables, ResourceMetrics resources, SiteLeadership leadership, WriteGate gate,
         NodeReadiness readiness, StalenessGauge staleness, NodeCertificates certificates, AccessPolicyCache access,
-        ReleaseHealthSummarizer releases, SiteHealthQueries sites, NodeStallDetector progress, ClockSkewMonitor clocks,
-        BackupScheduler? backups = null)
+        SiteHealthQueries sites, NodeStallDetector progress, ClockSkewMonitor clocks,
+        ReleaseHealthSummarizer? releases = null, BackupScheduler? backups = null)
     {
         _tables = tables;
         Meter meter = meters.Create(MeterName);
@@ -52,7 +52,8 @@ internal sealed class NodeMetrics
                     new Measurement<long>(entry.NotAfter.ToUnixTimeSeconds(), new KeyValuePair<string, object?>("file", entry.File))),
             null,
             "Earliest expiry time in a certificate or CA file that is in use, in seconds since the Unix epoch.");
-        ReleaseGauges.AddTo(meter, releases);
+        if (releases is not null)
+            ReleaseGauges.AddTo(meter, releases);
         if (backups is not null)
             meter.CreateObservableGauge("regatta_backup_age_seconds", () => (long)backups.NewestBackupAge.TotalSeconds, null,
                 "Age of the data in the newest scheduled backup in backup.storage, or the node's uptime if there is no backup.");

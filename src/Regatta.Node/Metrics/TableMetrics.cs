@@ -8,7 +8,7 @@ using Regatta.Tables;
 namespace Regatta.Node.Metrics;
 
 internal sealed class TableMetrics(
-    ServedTables served, QuotaMetrics quotas, TableRepairs repairs, NodeDirectory directory, TimeProvider time)
+    ServedTables served, TableRepairs repairs, NodeDirectory directory, TimeProvider time, QuotaMetrics? quotas = null)
 {
     private readonly ScrapeCache<(ServedTable Table, GroupStatus Status)[]> _statuses =
         new(() => [.. served.Snapshot.Tables.Select(static table => (table, table.Group.Status))], time);
@@ -26,7 +26,7 @@ internal sealed class TableMetrics(
         Gauge("regatta_table_storage_disk_usage_bytes",
             "Size of the table's files and write buffers in bytes.", status => status.StoreBytes);
         Gauge("regatta_table_log_bytes", "Size of the table's Raft log in bytes.", status => status.LogBytes);
-        quotas.AddTo(meter);
+        quotas?.AddTo(meter);
         meter.CreateObservableGauge(
             "regatta_table_withheld",
             () => _statuses.Latest.Select(static entry => Measure(entry.Table, entry.Table.Group.UnavailableReason is null ? 0 : 1)),

@@ -34,6 +34,9 @@ internal sealed record NodeEnvironment
     /// </summary>
     public bool ServesHttp { get; init; } = true;
 
+    /// <summary>Whether to add everything in <c>Regatta.Server.Features</c>. The simulator shows that the core works without it.</summary>
+    public bool HasFeatures { get; init; } = true;
+
     /// <summary>Creates the HTTP handlers for the health checks and webhooks of staged releases.</summary>
     public Func<HttpsProxy?, OutboundHostFilter, HttpMessageHandler> NewHttpHandler { get; init; } = HttpHandlers.Create;
 

@@ -43,7 +43,13 @@ let private dryRuns =
     let blank () : 'service = unbox (RuntimeHelpers.GetUninitializedObject typeof<'service>)
     let options: Regatta.Server.Options.ServerOptions = blank ()
     (nonNull (options.GetType().GetProperty(nameof options.TablesEnabled))).SetValue(options, true)
-    Regatta.Api.V1.DryRunMethods(blank (), blank (), blank (), blank (), blank (), blank (), options).BindAll(DryRunCollector found)
+
+    let features =
+        [ for service in typeof<Regatta.Api.V1.IFeatureService>.Assembly.GetTypes() do
+              if service.IsClass && service.IsAssignableTo typeof<Regatta.Api.V1.IFeatureService> then
+                  RuntimeHelpers.GetUninitializedObject service :?> Regatta.Api.V1.IFeatureService ]
+
+    Regatta.Api.V1.DryRunMethods(blank (), blank (), blank (), blank (), features, options).BindAll(DryRunCollector found)
     List.ofSeq found
 
 /// The methods of all .proto files, and their dry runs.

@@ -17,8 +17,8 @@ namespace Regatta.Api.Http.Kv;
 
 internal sealed class KvHttpHandlers(
     ReadPipeline reads, LongPollReads blocking, PagedKeyListings listings, WritePipeline writes, ConditionalWrites conditional,
-    LeaseOperations leases, WatchHub watches, ReleaseAckHandler acknowledgements, StalenessTrailers staleness,
-    StreamShutdownCanceller streams, ResumeTokens tokens, ServerOptions options)
+    LeaseOperations leases, WatchHub watches, StalenessTrailers staleness,
+    StreamShutdownCanceller streams, ResumeTokens tokens, ServerOptions options, ReleaseAckHandler? acknowledgements = null)
 {
     private static readonly TimeSpan MaxLongPollWait = TimeSpan.FromMinutes(10);
     private static readonly TimeSpan MaxKeyTtl = TimeSpan.FromDays(3650);
@@ -130,6 +130,8 @@ internal sealed class KvHttpHandlers(
 
     public async Task<KvHttpReply> AcknowledgeReleaseAsync(KvHttpRequest request)
     {
+        if (acknowledgements is null)
+            throw new ServerException(ErrorKind.Unimplemented, "this node has no staged releases");
         Protocol.V1Ext.AcknowledgeRequest acknowledgement = new()
         {
             Table = request.Table.ToStringUtf8(),

@@ -1,0 +1,32 @@
+using Microsoft.Extensions.DependencyInjection;
+using Regatta.Api.V1;
+using Regatta.Node.Metrics;
+using Regatta.Node.Options;
+using Regatta.Node.Startup;
+using Regatta.Security.Connections;
+using Regatta.Server.Composition;
+using Regatta.Server.Releases.Judging;
+using Regatta.Server.Releases.Webhooks;
+
+namespace Regatta.Node.Composition;
+
+/// <summary>Plugs each feature into the server, with its gRPC services, metrics and what it needs from the environment.</summary>
+internal static class FeatureRegistration
+{
+    public static IServiceCollection AddFeatures(this IServiceCollection services, NodeOptions options, NodeEnvironment environment)
+    {
+        services
+            .AddSingleton<IFeatureService, BackupService>()
+            .AddSingleton<IFeatureService, MaintenanceService>();
+        services
+            .AddSingleton<IFeatureService, QuotaService>()
+            .Add<QuotaMetrics>();
+        services
+            .AddSingleton<IFeatureService, ReleaseService>()
+            // Checks never use the proxy, because its failure would count against the release.
+            .AddWithHttp<ExternalCheckRunner>(() => environment.NewHttpHandler(null, options.ReleaseHostFilter()))
+            .AddWithHttp<WebhookClient>(() => environment.NewHttpHandler(HttpsProxy.FromEnvironment, options.ReleaseHostFilter()))
+            .AddSingleton(environment.SchemaEvaluator);
+        return services;
+    }
+}
