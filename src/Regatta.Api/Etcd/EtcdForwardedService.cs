@@ -5,7 +5,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Membership;
+using Regatta.Server.Replication.Routing;
 
 namespace Regatta.Api.Etcd;
 
@@ -13,14 +13,14 @@ namespace Regatta.Api.Etcd;
 /// Serves the etcd key-value and lease calls that follower sites forward to the leader site. Unlike an etcd port, which serves a single
 /// table, this service takes the table name from each request.
 /// </summary>
-internal sealed class EtcdForwardedService(EtcdServiceFactory services, SiteRequestHandler requests, ServedTables tables)
+internal sealed class EtcdForwardedService(EtcdServiceFactory services, ForwardedCallAdmission admission, ServedTables tables)
     : Protocol.V1Ext.Etcd.EtcdBase
 {
     public override async Task<EtcdReply> Call(EtcdCall request, ServerCallContext context)
     {
         IncomingGrpcCall call = IncomingGrpcCall.Of(context);
         call.HasEtcdSemantics = true;
-        await requests.AdmitForwardedCallAsync(call, request.Table);
+        await admission.AdmitAsync(call, request.Table);
         EtcdReply reply;
         try
         {

@@ -1,50 +1,64 @@
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Replication;
+using Regatta.Server.Health;
 using Regatta.Server.Leadership;
 using Regatta.Server.Membership;
+using Regatta.Server.Membership.Joining;
+using Regatta.Server.Promotions;
+using Regatta.Server.Promotions.Gossip;
+using Regatta.Server.Replication.Feed;
+using Regatta.Server.Replication.Relays;
 
 namespace Regatta.Api.Replication;
 
-internal sealed class ReplicationMetadataService(SiteRequestHandler requests, LeaseHandover leases)
+/// <summary>Passes each control request from another site to the handler of its subsystem.</summary>
+/// <remarks>
+/// Before a method runs, <see cref="ReplicationPortAdmission"/> has checked that the calling site has the <c>follow</c> right. The
+/// handlers of <see cref="Meet"/> and <see cref="Inventory"/> check it themselves.
+/// </remarks>
+internal sealed class ReplicationMetadataService(
+    TableRequestHandler tables, RelayRequestHandler relays, GossipRequestHandler gossip, DownstreamReportHandler reports,
+    InventoryRequestHandler inventory, RevocationRequestHandler revocations, PromotionRequestHandler promotions,
+    HistoryBreakRequestHandler breaks, LeaseHandover leases)
     : Protocol.Replication.Metadata.MetadataBase
 {
     public override Task<MetadataResponse> Get(MetadataRequest request, ServerCallContext context) =>
-        requests.ListTablesAsync(IncomingGrpcCall.Of(context));
+        tables.ListTablesAsync(IncomingGrpcCall.Of(context));
 
     public override Task<ProbeResponse> Probe(ProbeRequest request, ServerCallContext context) =>
-        requests.ProbeWatermarksAsync(IncomingGrpcCall.Of(context), request);
+        tables.ProbeWatermarksAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<OfferResponse> Offer(OfferRequest request, ServerCallContext context) =>
-        requests.GetOfferAsync(IncomingGrpcCall.Of(context), request);
+        relays.GetOfferAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<TraceResponse> Trace(TraceRequest request, ServerCallContext context) =>
-        requests.TraceUpstreamsAsync(IncomingGrpcCall.Of(context), request);
+        relays.TraceUpstreamsAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<Meeting> Meet(Meeting request, ServerCallContext context) =>
-        requests.GossipAsync(IncomingGrpcCall.Of(context), request);
+        gossip.HandleAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<ReportReceipt> SendReports(ReportBatch request, ServerCallContext context) =>
-        requests.ReceiveReportsAsync(IncomingGrpcCall.Of(context), request);
+        SiteRequests.MapInvalidDataAsync(() => Task.FromResult(reports.Receive(IncomingGrpcCall.Of(context), request)));
 
     public override Task<ReportList> ListReports(ReportQuery request, ServerCallContext context) =>
-        requests.ListReportsAsync(IncomingGrpcCall.Of(context), request);
+        reports.ListAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<InventoryResponse> Inventory(InventoryRequest request, ServerCallContext context) =>
-        requests.GetInventoryAsync(IncomingGrpcCall.Of(context), request);
+        inventory.HandleAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<RevokeResponse> Revoke(RevokeRequest request, ServerCallContext context) =>
-        requests.ReplayRevocationsAsync(IncomingGrpcCall.Of(context), request);
+        revocations.HandleAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<VoteResponse> Vote(VoteRequest request, ServerCallContext context) =>
-        requests.VoteAsync(IncomingGrpcCall.Of(context), request);
+        promotions.VoteAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<AppointResponse> Appoint(AppointRequest request, ServerCallContext context) =>
-        requests.HandOverAsync(IncomingGrpcCall.Of(context), request);
+        promotions.HandOverAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<LeaseTimesResponse> LeaseTimes(LeaseTimesRequest request, ServerCallContext context) =>
         Task.FromResult(leases.Answer(IncomingGrpcCall.Of(context), request));
 
     public override Task<BreakResponse> Break(BreakRequest request, ServerCallContext context) =>
-        requests.BreakHistoryAsync(IncomingGrpcCall.Of(context), request);
+        breaks.HandleAsync(IncomingGrpcCall.Of(context), request);
 }

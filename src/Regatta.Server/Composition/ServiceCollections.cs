@@ -1,5 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.DependencyInjection.Extensions;
 using Microsoft.Extensions.Hosting;
 
 namespace Regatta.Server.Composition;
@@ -19,6 +20,25 @@ internal static class ServiceCollections
 
     public static IServiceCollection Add<[DynamicallyAccessedMembers(PreservedConstructors)] T>(this IServiceCollection services)
         where T : class => services.AddSingleton<T>();
+
+    /// <summary>Registers a component, and plugs it into a seam. Call this once for each seam that the component implements.</summary>
+    public static IServiceCollection AddAs<TSeam, [DynamicallyAccessedMembers(PreservedConstructors)] T>(this IServiceCollection services)
+        where TSeam : class
+        where T : class, TSeam
+    {
+        services.TryAddSingleton<T>();
+        return services.AddSingleton<TSeam>(static provider => provider.Get<T>());
+    }
+
+    /// <summary>Registers what a seam does unless a feature, earlier or later, plugs into it.</summary>
+    public static IServiceCollection AddDefault<TSeam, [DynamicallyAccessedMembers(PreservedConstructors)] T>(
+        this IServiceCollection services)
+        where TSeam : class
+        where T : class, TSeam
+    {
+        services.TryAddSingleton<TSeam, T>();
+        return services;
+    }
 
     /// <summary>Registers a component with an HTTP client of its own. The component sets the time limits of its requests.</summary>
     public static IServiceCollection AddWithHttp<[DynamicallyAccessedMembers(PreservedConstructors)] T>(

@@ -7,6 +7,7 @@ using Regatta.Server.Options;
 using Regatta.Server.Peers;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
+using Kind = Regatta.Protocol.Peer.NodeRequest.RequestOneofCase;
 
 namespace Regatta.Server.Lifecycle;
 
@@ -17,11 +18,14 @@ namespace Regatta.Server.Lifecycle;
 /// </summary>
 internal sealed class TableDeletionFence(
     IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, PeerRpcClient rpc, ServerOptions options, TimeProvider time)
+    : IPeerRequestHandler
 {
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(30);
 
     // How long to wait for a table to open. If most nodes have lost a table's data, it never opens, but deleting it must still work.
     private static readonly TimeSpan OpenTimeout = TimeSpan.FromSeconds(2);
+
+    public IEnumerable<PeerRoute> Routes => [new(Kind.Retire, HandleAsync), new(Kind.RetireDryRun, HandleAsync)];
 
     /// <summary>
     /// Warns the site's nodes that the table is about to be deleted or replaced, by committing a <see cref="MarkRetiringCommand"/> to its
@@ -82,7 +86,8 @@ internal sealed class TableDeletionFence(
     /// <exception cref="IOException">The request is of another kind.</exception>
     public async Task<ReadOnlyMemory<byte>> HandleWhileStartingAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
-        if (NodeRequest.Parser.ParseFrom(request.Span) is ({ Retire: not null } or { RetireDryRun: not null }) and var parsed)
+        NodeRequest parsed = NodeRequest.Parser.ParseFrom(request.Span);
+        if (parsed.RequestCase is Kind.Retire or Kind.RetireDryRun)
             return (await HandleAsync(parsed, cancellationToken)).ToByteArray();
         throw new IOException("the node is starting");
     }
@@ -92,7 +97,7 @@ internal sealed class TableDeletionFence(
     /// the outcome is unknown.
     /// </summary>
     /// <param name="message">Has either <c>Retire</c> or <c>RetireDryRun</c>.</param>
-    public async Task<NodeResponse> HandleAsync(NodeRequest message, CancellationToken cancellationToken)
+    private async Task<NodeResponse> HandleAsync(NodeRequest message, CancellationToken cancellationToken)
     {
         RetireRequest request = message.Retire ?? message.RetireDryRun;
         if (request.IsMarked)

@@ -7,7 +7,7 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Peers;
 
-/// <summary>Sends requests to the other nodes of this site. <c>PeerRequestHandler</c> answers them. Thread-safe.</summary>
+/// <summary>Sends requests to the other nodes of this site. <c>PeerRequestDispatcher</c> answers them. Thread-safe.</summary>
 internal sealed class PeerRpcClient(ISitePeerRpc link, ServerOptions options, TimeProvider time)
 {
     /// <summary>Ids of all nodes of the site, ascending.</summary>

@@ -1,5 +1,7 @@
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
+using Regatta.Server.Promotions;
+using Regatta.Server.Promotions.Gossip;
 
 namespace Regatta.Server.Membership.Joining;
 
@@ -17,7 +19,7 @@ internal sealed class ReplicationPortAdmission(Authorizer access, bool needsCert
         if (call.MethodName == JoinTokenRedemption.RpcMethod)
             return;
         RequireCertificate(call);
-        if (call.MethodName is not (SiteRequestHandler.GossipMethod or SiteRequestHandler.InventoryMethod))
+        if (call.MethodName is not (GossipRequestHandler.MethodName or InventoryRequestHandler.MethodName))
             access.AdmitSite(call);
     }
 

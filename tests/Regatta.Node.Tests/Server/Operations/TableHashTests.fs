@@ -155,7 +155,7 @@ type private Link(answer: ReadOnlyMemory<byte> -> CancellationToken -> Task<Read
 
 /// What nodes 1 and 2 ask each other of a table that both find on the running node.
 let private between (node: RunningNode) =
-    let first = node.CreateService<PeerRequestHandler>()
+    let first = node.CreateService<PeerRequestDispatcher>()
     let link = Link(fun request token -> first.HandleAsync(request, token))
     let options = ServerOptions(RaftNodeId = 2L)
 

@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using Google.Protobuf;
 
-namespace Regatta.Server.Operations;
+namespace Regatta.Server.Peers;
 
 /// <summary>Tracks the requests from other nodes that are in progress on this node, so that they can be cancelled. Thread-safe.</summary>
 internal sealed class InFlightPeerRequests
