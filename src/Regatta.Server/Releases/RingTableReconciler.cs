@@ -145,7 +145,7 @@ internal sealed partial class RingTableReconciler(
         {
             // Keep the draft if a client has written to it since revision expectedRevision. A write that commits after this check is
             // deleted with the draft, but is never acknowledged. AnnounceDeletionAsync has marked the draft for deletion, so
-            // ReadOnlyCheck.ThrowIfDraftRemovedAsync fails that write.
+            // StagedWriteGuard fails that write.
             await table.Group.BarrierBeforeWriteAsync(deadline);
             if (MayHaveWritesAfter(table.Group.Reader, expectedRevision.Value))
                 return;

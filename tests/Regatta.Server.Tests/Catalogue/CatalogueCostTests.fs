@@ -34,7 +34,7 @@ let private checkAfterWrite (records: (byte array * byte array) list) =
     let catalogue = TableCatalogue(groupOf CatalogueKeys.CatalogueGroupId store, Guid.Empty, TimeProvider.System)
     catalogue.Retirements.Load groupId
     let table = ServedTable("t", incarnation, groupOf groupId (MemoryTableStore incarnation), 1L)
-    let check = ReadOnlyCheck(catalogue, Unchecked.defaultof<_>, Unchecked.defaultof<_>, Unchecked.defaultof<_>)
+    let check = ReadOnlyCheck(catalogue, Unchecked.defaultof<_>, NoWriteGuard())
     fun () -> check.ThrowIfMayBeDiscardedAsync(table, Unchecked.defaultof<_>).GetAwaiter().GetResult()
 
 let private cost =

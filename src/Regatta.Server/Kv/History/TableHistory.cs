@@ -6,7 +6,6 @@ using Regatta.Core.Queries;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Kv.Quotas;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Kv.Writes;
 using Regatta.Server.Leadership;
@@ -32,8 +31,8 @@ internal abstract record DiffTarget
 /// <summary>Compares a table with an earlier state, reverts it, and lists its history. Thread-safe.</summary>
 internal sealed class TableHistory(
     Authorizer access, ServedTables tables, INodeAdminClient site, WriteGate gate, TableDiffer comparison, ReadScheduler scheduler,
-    WriteOriginStamper origins, ReadOnlyCheck readOnly, QuotaCheck quotas, RingAlias alias, CallDeadlinePool deadlines, TimeProvider time,
-    SessionConsistency sessions, RevisionLogPager log, DryRunProposals dryRuns)
+    WriteOriginStamper origins, ReadOnlyCheck readOnly, IWriteLimiter limiter, RingAlias alias, CallDeadlinePool deadlines,
+    TimeProvider time, SessionConsistency sessions, RevisionLogPager log, DryRunProposals dryRuns)
 {
     private const int PageBytes = 1 << 20;
 
@@ -112,7 +111,7 @@ internal sealed class TableHistory(
         while (remaining.Length > 0)
         {
             TableCommand revert = origins.Stamp(CreateRevertTxn(remaining), call);
-            using IDisposable? reservation = await quotas.AdmitAsync(call, table, revert, deadline);
+            using IDisposable? reservation = await limiter.AdmitAsync(call, table, revert, deadline);
             await dryRuns.EndIfDryRunAsync(call, table.Group, revert, deadline);
             // Another site might have been promoted during the comparison.
             gate.ThrowUnlessWritable(table);

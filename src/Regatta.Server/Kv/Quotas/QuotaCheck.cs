@@ -12,7 +12,7 @@ namespace Regatta.Server.Kv.Quotas;
 /// </summary>
 /// <remarks>See docs/design/decisions/0058.</remarks>
 internal sealed class QuotaCheck(
-    QuotaCache quotas, TableSizeMonitor sizes, WriteRateLimiter rates, TableCatalogue catalogue, Authorizer access)
+    QuotaCache quotas, TableSizeMonitor sizes, WriteRateLimiter rates, TableCatalogue catalogue, Authorizer access) : IWriteLimiter
 {
     private long _sizeRefusalCount;
     private long _rateRefusalCount;

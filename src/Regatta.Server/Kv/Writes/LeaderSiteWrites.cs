@@ -4,7 +4,6 @@ using Regatta.Protocol.Channels;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Kv.Quotas;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Leadership;
 using Regatta.Server.Options;
@@ -17,7 +16,7 @@ namespace Regatta.Server.Kv.Writes;
 /// <summary>At the leader site: checks a write against the limits, and proposes it to the table's Raft group. Thread-safe.</summary>
 internal sealed class LeaderSiteWrites(
     ServedTables tables, WriteGate gate, TxnWorkLimiter cost, SortedReads sorted, WriteOriginStamper origins,
-    SessionConsistency sessions, LeaseAuthorizer leases, ReadOnlyCheck readOnly, QuotaCheck quotas, ReplyMemoryReserver replies,
+    SessionConsistency sessions, LeaseAuthorizer leases, ReadOnlyCheck readOnly, IWriteLimiter limiter, ReplyMemoryReserver replies,
     DryRunProposals dryRuns, LeaseFormatCheck leaseFormat, ServerOptions options)
 {
     public async ValueTask<WriteResult> ProposeAsync(
@@ -25,9 +24,7 @@ internal sealed class LeaderSiteWrites(
     {
         ServedTable table = gate.GetWritable(tables.Get(name));
         await readOnly.ThrowIfReadOnlyAsync(table, deadline);
-        if (command is GrantLeaseCommand && StagedTableNames.IsDraft(table.Name))
-            throw ServerError.FailedPrecondition(
-                "a draft cannot have leases; keep locks and expiring keys in a table that does not use staged releases").ToException();
+        readOnly.ThrowIfForbidden(table, command);
         if (command is GrantLeaseCommand { EndsWithLastKey: true } grant && !leaseFormat.AllNodesUnderstandCheckpoints)
             command = grant with { EndsWithLastKey = false };
         // Check the session again: while the write waited, the table might have been replaced, or the session's revision discarded.
@@ -54,7 +51,7 @@ internal sealed class LeaderSiteWrites(
 
         if (command is not PutCommand)
             await cost.ThrowIfDeletesTooMuchAsync(reader, command, deadline);
-        using IDisposable? reservation = await quotas.AdmitAsync(call, table, command, deadline);
+        using IDisposable? reservation = await limiter.AdmitAsync(call, table, command, deadline);
         await dryRuns.EndIfDryRunAsync(call, table.Group, command, deadline);
         // The checks above can wait for seconds. If this node has heard of a new leader site since, the write would be discarded.
         gate.ThrowUnlessWritable(table);

@@ -5,7 +5,7 @@ using Regatta.Protocol.Channels;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Kv.Quotas;
+using Regatta.Server.Kv;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Leadership;
 using Regatta.Server.Lifecycle;
@@ -24,7 +24,7 @@ namespace Regatta.Server.Operations.Imports;
 /// <remarks>See docs/design/decisions/0089.</remarks>
 internal sealed class TableReplacements(
     TableImports imports, TableRestores restores, StagedTableRestoreGuard staged, TableCatalogue catalogue, IGroupHost groups,
-    HistoryBreakProposer breaks, QuotaCheck quotas, ReadScheduler scheduler, CallDeadlinePool deadlines, ServerOptions options,
+    HistoryBreakProposer breaks, IWriteLimiter limiter, ReadScheduler scheduler, CallDeadlinePool deadlines, ServerOptions options,
     PrefilledTableCreator creator, TimeProvider time)
 {
     /// <summary>Each build holds the index and filter of one file in memory.</summary>
@@ -74,9 +74,8 @@ internal sealed class TableReplacements(
                 ThrowIfOutdated(table.Name, old, catalogue.Find(table.Name), records);
                 if (missing is not null)
                     await missing.CountThroughPageAsync(page, request.Last, token);
-                // Wait for the caller's write rate. A refusal would discard the whole upload.
-                while (!table.DryRun && page.Count > 0 && quotas.ChargeRate(call, records.TotalBytes - bytesBefore) is { Ticks: > 0 } wait)
-                    await Task.Delay(wait, time, token);
+                if (!table.DryRun && page.Count > 0)
+                    await WaitForWriteRateAsync(call, records.TotalBytes - bytesBefore, token);
                 yield return page;
                 if (request.Last)
                     break;
@@ -85,6 +84,13 @@ internal sealed class TableReplacements(
             if (missing is not null && missing.MissingCount * 100 > missing.ScannedKeyCount * table.MaxDeletePercent)
                 throw TooManyDeletesError(table, missing);
         }
+    }
+
+    /// <summary>Waits instead of refusing, because a refusal would discard the whole upload.</summary>
+    private async Task WaitForWriteRateAsync(Call call, long bytes, CancellationToken cancellationToken)
+    {
+        while (limiter.ChargeRate(call, bytes) is { Ticks: > 0 } wait)
+            await Task.Delay(wait, time, cancellationToken);
     }
 
     /// <returns>The table to replace, or null if there is none.</returns>
@@ -179,7 +185,7 @@ internal sealed class TableReplacements(
         // Otherwise a compare with the mod revision of an old value could match a new one.
         if (restores.HighestKnownRevision(name) >= records.Revision)
             throw AbortedError($"writes or a recovery have moved table '{name}' past the revision that was chosen for the new keys");
-        quotas.ThrowIfTooLarge(name, records.TotalBytes);
+        limiter.ThrowIfTooLarge(name, records.TotalBytes);
     }
 
     private static ServerException ReplacedError(string name) =>
