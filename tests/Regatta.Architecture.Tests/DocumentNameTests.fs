@@ -1,0 +1,55 @@
+/// The names and paths that the current documents give must exist.
+module DocumentNameTests
+
+open System.Text.RegularExpressions
+open Expecto
+open DocumentNames
+
+let private document = @"^(README|CONTRIBUTING|SECURITY|chaos/README|tla/README|docs/.*)\.md$"
+
+/// These describe their own date, as CHANGELOG.md does, and keep its names. The last one lists other projects' tests in past runs.
+let private historical = @"/(decisions/\d{4}-.*|track-record|earlier-measurements|etcd-test-suites)\.md$"
+
+let private currentDocuments =
+    testCase "every code name and path in a current document exists in the sources" (fun () ->
+        let pages = files |> List.filter (fun file -> Regex.IsMatch(file, document) && not (Regex.IsMatch(file, historical)))
+        Expect.containsAll pages [ "README.md"; "docs/design/architecture.md"; "docs/design/decisions/readme.md" ] "the pages"
+
+        let found =
+            [ for page in pages do
+                  for mistake in mistakes page (read page) -> $"{page}: {mistake}" ]
+
+        if not found.IsEmpty then failtest (String.concat "\n" found))
+
+let private authorizer = "../src/Regatta.Server/Access/Authorizer.cs"
+
+let private madeUp =
+    testCase "the check of documents finds a made-up name, member, file, folder and link text" (fun () ->
+        for text, expected in
+            [ "`WriteJuggler`", "no source has the name WriteJuggler"
+              "`new WriteJuggler(1)`", "no source has the name WriteJuggler"
+              "the client's `WriteJuggler`", "no source has the name WriteJuggler"
+              "`Authorizer.Campaign`", "no source has the name Authorizer.Campaign"
+              "`Authorizer.fs`", "there is no path Authorizer.fs"
+              "`Server/Juggling`", "there is no path Server/Juggling"
+              "`src/Regatta.Api/Access`", "there is no path src/Regatta.Api/Access"
+              "```sh\ntests/juggle long\n```", "there is no path tests/juggle"
+              $"[WritePipeline]({authorizer})", $"the link WritePipeline leads to {authorizer}" ] do
+            Expect.equal (mistakes "docs/page.md" text) [ expected ] text)
+
+let private real =
+    testCase "the check of documents accepts real names, short paths, placeholders and names with a foreign owner" (fun () ->
+        for text in
+            [ "`RaftCore.Campaign`, `Authorizer.cs` and `TimeProvider`"
+              "`Server/Access`, `tla/TableRaft` and `TableRaft/two-terms`"
+              "`tests/baselines/data/VERSION.zip` and `tla/*Trace.tla`"
+              "etcd's `WriteJuggler`"
+              $"[Authorizer]({authorizer})" ] do
+            Expect.isEmpty (mistakes "docs/page.md" text) text)
+
+let private comments =
+    testCase "a name that only a comment has is not in the sources" (fun () ->
+        let text = "class Real; // Line\n/// Doc\n/* Block\n More */\n(* Note *)\n\\* Spec\n# Shell\n<!-- Markup -->"
+        Expect.equal (List.ofSeq (source text).Words) [ "Real" ] "the words")
+
+let all = testList "documents" [ currentDocuments; madeUp; real; comments ]
