@@ -6,13 +6,18 @@ using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1;
 using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
-using Regatta.Server.Leadership;
+using Regatta.Server.Features.GoRegatta;
 
 namespace Regatta.Api.RemoteSites;
 
 internal sealed partial class GrpcRemoteSites
 {
-    public IGoRegattaClient GoNode => new GoRegattaNodeClient(this, endpoints.Current);
+    public IGoRegattaSite AsGoRegattaSite() => new GoRegattaSite(this, endpoints);
+
+    private sealed class GoRegattaSite(GrpcRemoteSites sites, ChannelSet nodes) : IGoRegattaSite
+    {
+        public IGoRegattaClient CurrentNode => new GoRegattaNodeClient(sites, nodes.Current);
+    }
 
     private sealed class GoRegattaNodeClient(GrpcRemoteSites sites, ChannelRoute route) : IGoRegattaClient
     {

@@ -5,6 +5,7 @@ using Regatta.Protocol.Channels;
 using Regatta.Protocol.Sessions;
 using Regatta.Server;
 using Regatta.Server.Calls;
+using Regatta.Server.Features.GoRegatta;
 using Regatta.Server.Leadership;
 using Regatta.Server.Replication.Routing;
 
@@ -41,7 +42,7 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
                     options.Headers!.Add(ForwardedCallHeaders.WriteMessageHeader, Uri.EscapeDataString(message));
                 using AsyncUnaryCall<TReply> rpc = method(route.Invoker, options);
                 TReply reply = await rpc;
-                if (call.IsToGoRegatta || IsRegattaResponse(rpc.GetTrailers()))
+                if (call.UpstreamKind == GoRegattaUpstream.Kind || IsRegattaResponse(rpc.GetTrailers()))
                     return reply;
                 throw WrongSiteError(route);
             }

@@ -12,6 +12,7 @@ using Regatta.Protocol.Channels;
 using Regatta.Server.Access;
 using Regatta.Server.Access.Oidc;
 using Regatta.Server.Composition;
+using Regatta.Server.Features.GoRegatta;
 using Regatta.Server.Kv;
 using Regatta.Server.Leadership;
 using Regatta.Server.Replication.Routing;
@@ -57,6 +58,7 @@ internal static class ApiServiceRegistration
         {
             Leadership = provider.Get<SiteLeadership>(),
         })
+        .AddSingleton(static provider => ((GrpcRemoteSites)provider.Get<IRemoteSiteClient>()).AsGoRegattaSite())
         .Add<LeaderSiteCallRunner>()
         .AddSingleton<ILeaderSiteForwarder, GrpcLeaderSiteForwarder>()
         .AddSingleton(static provider => new PortCallPolicy(provider.Get<CallGuard>(), V1Errors.StatusOf)

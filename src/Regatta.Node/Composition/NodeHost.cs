@@ -17,6 +17,7 @@ using Regatta.Server;
 using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Composition;
+using Regatta.Server.Features.GoRegatta;
 using Regatta.Server.Health;
 using Regatta.Server.Leadership;
 using Regatta.Server.Membership.Joining;
@@ -198,7 +199,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             builder.Services.AddFeatures(options, environment);
         builder.Services
             .AddLoop<AccessPolicyCache>(policies => token => certificates.RevokedKeys.RunAsync(policies, token))
-            .AddApi(options, catalogue.FollowsGoRegatta, environment.OpenChannel);
+            .AddApi(options, catalogue.FollowsGoRegatta(), environment.OpenChannel);
         return builder.Build();
     }
 

@@ -7,6 +7,7 @@ using Regatta.Server.Access.Oidc;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Composition;
+using Regatta.Server.Features.GoRegatta;
 using Regatta.Server.Health;
 using Regatta.Server.Kv;
 using Regatta.Server.Kv.Conditional;
@@ -63,6 +64,7 @@ internal static class ServerServiceRegistration
         .AddPromotions()
         .AddKeyValue()
         .AddAdministration(options)
+        .AddGoRegatta()
         .AddReleases();
 
     private static IServiceCollection AddTables(this IServiceCollection services) => services
@@ -127,8 +129,7 @@ internal static class ServerServiceRegistration
         .Add<SharedFeedRegistry>()
         .Add<SnapshotCompression>()
         .Add<WatermarkRoundCache>()
-        .Add<GoLeaderSiteClient>()
-        .Add<GoTableListSync>()
+        .AddAs<IUpstreamSource, NativeUpstreamSource>()
         .Add<RoundTripTracker>()
         .AddSingleton(static provider => provider.Create<WatermarkMessages>(provider.Get<TableCatalogue>().HistoryId))
         .AddSingleton(static provider =>
@@ -137,7 +138,7 @@ internal static class ServerServiceRegistration
                 (provider.Get<SiteLeadership>(), provider.Get<UpstreamWatermarkProbe>());
             TableCatalogue catalogue = provider.Get<TableCatalogue>();
             return new ReadFreshnessGate(
-                provider.Get<WriteGate>().CanWrite, () => leadership.IsLeaderSite ? null : probe, () => !catalogue.FollowsGoRegatta,
+                provider.Get<WriteGate>().CanWrite, () => leadership.IsLeaderSite ? null : probe, () => catalogue.UpstreamKind,
                 () => leadership.LatestEpoch, provider.Get<TimeProvider>());
         })
         .AddLoop<SiteFollower>(static follower => follower.RunAsync)
@@ -248,9 +249,7 @@ internal static class ServerServiceRegistration
         .Add<InventoryRequestHandler>()
         .Add<PromotionCatchUp>()
         .AddAs<IPeerRequestHandler, PromotionPeerHandler>()
-        .Add<GoRegattaTakeover>()
-        .Add<GoTableComparison>()
-        .Add<GoTableLimitsCheck>();
+        .AddDefault<ITakeover, NoTakeover>();
 
     private static IServiceCollection AddKeyValue(this IServiceCollection services) => services
         .Add<LeaderSiteRouter>()
@@ -265,8 +264,7 @@ internal static class ServerServiceRegistration
         .Add<WritePipeline>()
         .Add<LeaderSiteWrites>()
         .Add<ForwardedWrites>()
-        .Add<GoWriteForwarder>()
-        .AddAs<IPeerRequestHandler, GoWriteHoldPeerHandler>()
+        .AddAs<IWriteForwarder, NativeWriteForwarder>()
         .Add<WriteOriginStamper>()
         .Add<ReadOnlyCheck>()
         .AddDefault<IWriteGuard, NoWriteGuard>()
@@ -301,7 +299,6 @@ internal static class ServerServiceRegistration
         .Add<TableDiffer>()
         .Add<KeyReverts>()
         .Add<RevisionLogPager>()
-        .Add<GoRegattaReadBarrier>()
         .AddSingleton(static provider => ReadScheduler.ForThisMachine(provider.GetRequiredService<ServerOptions>().HeapBytes / 12))
         .AddSingleton(static provider => new CatchUpOptions(provider.GetRequiredService<ReadScheduler>().WaitForTurnAsync))
         .Add<OpenWatchStreams>()

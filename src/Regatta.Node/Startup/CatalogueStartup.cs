@@ -5,6 +5,7 @@ using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Security.Connections;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Features.GoRegatta;
 using Regatta.Server.Leadership;
 using Regatta.Server.Operations.Repairs;
 using Regatta.Server.Replication.FollowerSite;
@@ -49,7 +50,10 @@ internal sealed partial class CatalogueStartup(
 
     private async Task<TableCatalogue> StartAsync(CancellationToken cancellationToken)
     {
-        TableCatalogue catalogue = new(await groups.StartAsync(_spec, cancellationToken), _spec.Incarnation.History, time);
+        TableCatalogue catalogue = new(await groups.StartAsync(_spec, cancellationToken), _spec.Incarnation.History, time)
+        {
+            FirstUpstreamKind = GoRegattaUpstream.FirstKindOf(_spec.Incarnation.History),
+        };
         // A damaged record would otherwise fail every start, before the loop that repairs tables has begun.
         _ = catalogue.Read(CountRecords);
         return catalogue;

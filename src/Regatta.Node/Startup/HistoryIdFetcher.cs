@@ -1,6 +1,6 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Replication.Pull;
-using Regatta.Server;
+using Regatta.Server.Features.GoRegatta;
 using Regatta.Tables;
 
 namespace Regatta.Node.Startup;

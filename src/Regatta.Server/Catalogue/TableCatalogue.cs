@@ -1,6 +1,7 @@
 using System.Collections.Immutable;
 using Regatta.Core;
 using Regatta.Platform;
+using Regatta.Server.Features.GoRegatta;
 using Regatta.Server.Options;
 using Regatta.Tables;
 using Regatta.Tables.Disks;
@@ -16,7 +17,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
 {
     private static readonly TimeSpan PollInterval = TimeSpan.FromSeconds(1);
 
-    private volatile bool _mayFollowGo = GoRegattaHistoryId.IsGoId(historyId);
+    private volatile UpstreamKind _firstUpstreamKind = UpstreamKind.Native;
     private volatile CachedSiteNodes? _siteNodeCache;
     private volatile CachedBreakFloors? _breakFloorCache;
     private volatile CachedPromotions _promotionCache = new(CatalogueEpoch: default, Promotions: []);
@@ -30,22 +31,33 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
 
     public Incarnation Incarnation => new(historyId, CatalogueKeys.CatalogueIncarnation);
 
-    /// <summary>
-    /// Whether the leader site runs Go Regatta (jamf/regatta), which numbers groups differently and has no epochs, staleness reports or
-    /// divergence checks. Becomes false with the first promotion.
-    /// </summary>
+    /// <summary>The kind of the leader site of epoch 0.</summary>
+    public UpstreamKind FirstUpstreamKind
+    {
+        get => _firstUpstreamKind;
+        init => _firstUpstreamKind = value;
+    }
+
+    /// <summary>The kind of the current leader site. It becomes native with the first promotion, and then stays so.</summary>
     /// <remarks>
-    /// A follower site that is added after that promotion can wrongly report true until it has synced the catalogue. This is harmless,
-    /// because it serves no clients until then.
+    /// A follower site that is added after that promotion can wrongly report the first kind until it has synced the catalogue. This is
+    /// harmless, because it serves no clients until then.
     /// </remarks>
-    public bool FollowsGoRegatta => _mayFollowGo && Epoch.Number == 0;
+    public UpstreamKind UpstreamKind
+    {
+        get
+        {
+            UpstreamKind first = FirstUpstreamKind;
+            return first == UpstreamKind.Native || Epoch.Number == 0 ? first : UpstreamKind.Native;
+        }
+    }
 
     public SiteEpoch Epoch => Group.Reader.Epoch;
 
     public CatalogueVersion Version => new(Epoch, Group.Reader.Revision);
 
-    /// <summary>Call this when a reply from the leader site contains this <c>HistoryId</c>. Go Regatta never sends one.</summary>
-    public void RecordNonGoLeaderSite() => _mayFollowGo = false;
+    /// <summary>Call this when a reply from the leader site contains this <c>HistoryId</c>. Only a native one sends it.</summary>
+    public void RecordNativeLeaderSite() => _firstUpstreamKind = UpstreamKind.Native;
 
     public static GroupSpec CreateGroupSpec(Guid historyId)
     {

@@ -31,7 +31,7 @@ internal sealed class UpstreamReportFetcher(
     /// </summary>
     public bool IsSiteListPartial => !IsTopmostSite && latest.Uptime.Ticks >= Volatile.Read(ref _siteListCompleteUntilTicks);
 
-    private bool IsTopmostSite => leadership.IsLeaderSite || catalogue.FollowsGoRegatta;
+    private bool IsTopmostSite => leadership.IsLeaderSite || !catalogue.UpstreamKind.ExchangesReports;
 
     /// <summary>
     /// Fetches the upstream's reports, waiting at most the given time. Failures do not throw, but show in <see cref="IsSiteListPartial"/>.

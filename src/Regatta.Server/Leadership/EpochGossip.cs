@@ -140,12 +140,12 @@ internal sealed partial class EpochGossip(
             yield return $"other sites would not follow this one after `regatta site recover`: {error.Message}";
     }
 
-    /// <returns>The other node's answer, already processed by this node. Null if this site follows Go Regatta.</returns>
+    /// <returns>The other node's answer, already processed by this node. Null if the leader site has no epochs.</returns>
     /// <exception cref="LeaderSiteException">The other node refuses the call, or does not answer.</exception>
     /// <exception cref="InvalidDataException">The answer is malformed.</exception>
     public async Task<Meeting?> ExchangeWithAsync(Uri node, CancellationToken cancellationToken)
     {
-        if (catalogue.FollowsGoRegatta)
+        if (!catalogue.UpstreamKind.HasEpochs)
             return null;
         Meeting response = await sites.GossipAsync(node, CreateMessage(), cancellationToken);
         // A site can register ever new addresses.
@@ -316,7 +316,7 @@ internal sealed partial class EpochGossip(
 
     private async Task RequestRegistrationAsync(CancellationToken cancellationToken)
     {
-        if (catalogue.FollowsGoRegatta
+        if (!catalogue.UpstreamKind.HasEpochs
             || (_pendingRegistration is { AnsweredAttemptCount: >= RegistrationAttemptsBeforeBackoff } last
                 && time.GetElapsedTime(last.LastResponseAt) < RegistrationBackoff))
             return;

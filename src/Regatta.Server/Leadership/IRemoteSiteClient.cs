@@ -21,11 +21,6 @@ internal interface IRemoteSiteClient : ILeaderSiteClient
 
     Uri UpstreamNode { get; }
 
-    /// <summary>
-    /// A client for one node of a leader site that runs Go Regatta. After a call fails, this property moves on to the site's next node.
-    /// </summary>
-    IGoRegattaClient GoNode { get; }
-
     void RedirectLeaderSite(ImmutableArray<Uri> addresses);
 
     /// <summary>Switches to another upstream, and ends the replication stream from the previous one.</summary>

@@ -33,9 +33,11 @@ internal sealed class HandoverRequester(
         FollowingResponse before = await GetSettledStatusAsync(deadline.Token);
         if (!leadership.IsLeaderSite)
         {
-            if (catalogue.FollowsGoRegatta)
+            UpstreamKind upstream = catalogue.UpstreamKind;
+            if (!upstream.HasEpochs)
                 throw ServerError.FailedPrecondition(
-                    "the leader site runs Go Regatta, which does not support a planned promotion: use --from-go-regatta").ToException();
+                    $"the leader site runs {upstream.Name}, which does not support a planned promotion: use --from-go-regatta")
+                    .ToException();
             checks.ThrowUnlessEligible(cause: null);
             ThrowIfLagging(before);
             await Task.WhenAll(
@@ -56,7 +58,7 @@ internal sealed class HandoverRequester(
         string? fetching = null;
         try
         {
-            while (!leadership.IsLeaderSite && !catalogue.FollowsGoRegatta)
+            while (!leadership.IsLeaderSite && catalogue.UpstreamKind.HasEpochs)
             {
                 FollowingResponse status = await following.GetSiteStatusAsync(deadline.Token);
                 fetching = status.Tables.FirstOrDefault(IsBeingFetched)?.Name;

@@ -70,8 +70,8 @@ internal sealed class PromotionChecks(
         // Granting the right 'promote' is a write, so a leader site that holds writes could never get it.
         if (gate.StartupBlock is null)
             gossip.ThrowUnlessMayLead();
-        if (cause == RecoveryCause.GoTakeover && !catalogue.FollowsGoRegatta)
-            throw ServerError.FailedPrecondition("the leader site does not run Go Regatta: leave out --from-go-regatta").ToException();
+        if (cause == RecoveryCause.GoTakeover && catalogue.UpstreamKind.HasEpochs)
+            throw NoTakeover.Error.ToException();
     }
 
     /// <param name="next">Collects the signals to wait for before checking again.</param>

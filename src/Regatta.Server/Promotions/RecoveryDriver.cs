@@ -12,7 +12,7 @@ namespace Regatta.Server.Promotions;
 
 /// <summary>Performs the phases that <see cref="RecoveryState"/> asks for, one recovery at a time. Thread-safe.</summary>
 internal sealed partial class RecoveryDriver(
-    WriteGate gate, PromotionChecks checks, PromotionCatchUp catchUp, PromotionCampaign campaign, GoRegattaTakeover fromGo,
+    WriteGate gate, PromotionChecks checks, PromotionCatchUp catchUp, PromotionCampaign campaign, ITakeover takeover,
     CatalogueEpochWriter writer, HistoryBreakProposer breaks, EpochGossip gossip, ILogger<RecoveryDriver> logger)
 {
     private SemaphoreSlim Mutex { get; } = new(1);
@@ -47,7 +47,7 @@ internal sealed partial class RecoveryDriver(
             gate.Apply(new RecoveryEvent.PhaseFailed(e.Message));
             await attempt.EndReservationAsync();
             if (hasPausedWrites)
-                await fromGo.ResumeForwardingWritesAsync();
+                await takeover.ResumeForwardingWritesAsync();
             throw;
         }
     }
@@ -65,7 +65,7 @@ internal sealed partial class RecoveryDriver(
                 breaks.ValidateBump(request.BumpRevision);
                 break;
             case RecoveryPhase.DrainGoRegatta:
-                attempt.GoRevisions = await fromGo.DrainAsync(request, deadline.Token);
+                attempt.DrainedRevisions = await takeover.DrainAsync(request, deadline.Token);
                 break;
             case RecoveryPhase.CatchUp or RecoveryPhase.FinalCatchUp:
                 attempt.CatchUp = await catchUp.RunAsync(request, deadline);
@@ -103,7 +103,7 @@ internal sealed partial class RecoveryDriver(
         writer.ThrowIfMustYield(state, rival: default);
         checks.ThrowUnlessEligible(state.Cause);
         if (state.Cause == RecoveryCause.GoTakeover)
-            catchUp.ThrowIfTableWasAdded(attempt.GoRevisions.Keys.Select(static table => table.Incarnation.Number));
+            catchUp.ThrowIfTableWasAdded(attempt.DrainedRevisions.Keys.Select(static table => table.Incarnation.Number));
         if ((attempt.Request is { Force: true, WithoutWitnesses: true } ? new WitnessSet() : attempt.Witnesses) is { } witnesses)
             yield return PromotionCampaign.CreateWitnessesPut(witnesses, epoch);
         else if (campaign.HasWitnesses)
@@ -115,8 +115,7 @@ internal sealed partial class RecoveryDriver(
     private async Task AnnounceAsync(Attempt attempt)
     {
         (PromoteResponse response, CancellationToken token) = (attempt.Response, attempt.Deadline.Token);
-        response.Tables.AddRange(
-            await Task.WhenAll(attempt.GoRevisions.Select(table => fromGo.CreateRowAsync(table.Key, table.Value, token))));
+        response.Tables.AddRange(await takeover.CreateRowsAsync(attempt.DrainedRevisions, token));
         foreach (PlannedTable table in attempt.CatchUp?.Plan.Tables ?? [])
         {
             if (table.Missing.Length > 0)
@@ -139,7 +138,7 @@ internal sealed partial class RecoveryDriver(
     {
         public PromoteResponse Response { get; } = new();
 
-        public Dictionary<ServedTable, long> GoRevisions { get; set; } = [];
+        public Dictionary<ServedTable, long> DrainedRevisions { get; set; } = [];
 
         public CatchUpResult? CatchUp { get; set; }
 

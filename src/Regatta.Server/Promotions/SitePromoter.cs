@@ -15,13 +15,13 @@ namespace Regatta.Server.Promotions;
 /// Thread-safe.
 /// </summary>
 internal sealed class SitePromoter(
-    PromotionChecks checks, HandoverRequester handover, RecoveryDriver recovery, PromotionCatchUp catchUp, GoRegattaTakeover goHandover,
+    PromotionChecks checks, HandoverRequester handover, RecoveryDriver recovery, PromotionCatchUp catchUp, ITakeover takeover,
     PromotionCampaign candidacy, GossipScheduler rounds, Authorizer access, ServedTables served, NodeStallDetector progress,
     HistoryBreakProposer breaks, CallDeadlinePool deadlines)
 {
     private SemaphoreSlim Mutex { get; } = new(1);
 
-    /// <summary>Performs a dry run of a forced promotion or of a takeover from Go Regatta.</summary>
+    /// <summary>Performs a dry run of a forced promotion or of a takeover.</summary>
     /// <exception cref="ServerException">This site cannot be promoted.</exception>
     public async Task<PromotionPlan> PlanAsync(Call call, PlanPromotionRequest request)
     {
@@ -35,7 +35,7 @@ internal sealed class SitePromoter(
             switch (cause)
             {
                 case RecoveryCause.GoTakeover:
-                    return await goHandover.PlanAsync([], deadline.Token);
+                    return await takeover.PlanAsync([], deadline.Token);
                 case RecoveryCause.ForcedPromotion:
                     Task<PromotionPlan> plan = catchUp.PlanAsync(request, deadline.Token);
                     await Task.WhenAll(plan, request.WithoutWitnesses ? Task.CompletedTask : candidacy.CheckQuorumAsync(deadline.Token));

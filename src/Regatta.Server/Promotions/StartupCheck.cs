@@ -173,10 +173,11 @@ internal sealed partial class StartupCheck(
     private StartupFacts CollectFacts(CancellationToken stopping)
     {
         SiteState site = leadership.Current;
+        bool hasHeardOfOtherLeader = (reports.RecentLeaderSite(site.SiteId) ?? site.SiteId) != site.SiteId;
         StartupFacts facts = new(site)
         {
             IsCopy = directory.MayLackWrites,
-            HasLiveLeaderSite = catalogue.FollowsGoRegatta || (reports.RecentLeaderSite(site.SiteId) ?? site.SiteId) != site.SiteId,
+            HasLiveLeaderSite = !catalogue.UpstreamKind.ExchangesReports || hasHeardOfOtherLeader,
             IsEnteringOwnEpoch = IsEnteringOwnEpoch(site),
         };
         return site.ClaimsLeadership ? survey.AddResponses(facts, stopping) : facts;

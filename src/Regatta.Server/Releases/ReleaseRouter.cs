@@ -41,9 +41,9 @@ internal sealed class ReleaseRouter(
         async Task<T> ForwardAsync(CallDeadline deadline)
         {
             ForwardedCall forwarded = router.PrepareAdmin(call, table, comparesHistory: true);
-            if (forwarded.IsToGoRegatta)
+            if (!forwarded.UpstreamKind.HasFullApi)
                 throw ServerError.FailedPrecondition(
-                    "the leader site runs Go Regatta, which does not support staged releases; "
+                    $"the leader site runs {forwarded.UpstreamKind.Name}, which does not support staged releases; "
                     + "to use them, first make this site the leader site with `regatta site promote`").ToException();
             IMessage reply = await leaderSite.ForwardReleaseCallAsync(forwarded, request, deadline);
             using TimeLimit limit = new(ReplicationTimeout, time, deadline.Token);

@@ -18,7 +18,7 @@ internal sealed class ReadPipeline(
     Authorizer access, HotKeyTracker hotKeys, SessionConsistency sessions, LeaderSiteRouter router, LocalReads local,
     ILeaderSiteForwarder leaderSite, ServedTables tables, WriteGate gate, ReadFreshnessGate freshness, ReplicationWaiter catchUp,
     TrafficCounters traffic, RingReadRouter rings, CallDeadlinePool deadlines, ReleaseFeedbackCollector feedback,
-    ReplacedTableReads replacedReads, GoRegattaReadBarrier goBarrier, TimeProvider time)
+    ReplacedTableReads replacedReads, IEnumerable<IUpstreamReadBarrier> upstreamBarriers, TimeProvider time)
 {
     // How long a read waits for its revision to be replicated before it is forwarded to the leader site. If the revision is already on its
     // way, waiting is faster than forwarding.
@@ -29,6 +29,8 @@ internal sealed class ReadPipeline(
 
     private static readonly ServerError NotStreamableError =
         new(ErrorKind.Unimplemented, "a streamed range cannot be sorted, or filtered by revision; use Range instead");
+
+    private readonly IUpstreamReadBarrier[] _upstreamBarriers = [.. upstreamBarriers];
 
     /// <summary>For a paged query, returns the first page. A local read of one key completes on the caller's thread.</summary>
     /// <exception cref="ServerException">The read was refused, or could not be answered before the deadline.</exception>
@@ -198,8 +200,12 @@ internal sealed class ReadPipeline(
     private async ValueTask<(StagedReadSource?, FreshnessRequirement)> ChooseSourceAsync(
         Call call, ByteString table, Query query, FreshnessRequirement requirement)
     {
-        if (goBarrier.IsNeeded(call, requirement))
-            requirement = await goBarrier.WaitAsync(call, table, query, requirement);
+        foreach (IUpstreamReadBarrier barrier in _upstreamBarriers)
+        {
+            if (barrier.IsNeeded(call, requirement))
+                requirement = await barrier.WaitAsync(call, table, query, requirement);
+        }
+
         if (requirement.Consistency == ReadConsistency.Site)
             router.ThrowIfStalled(table);
         ServedTable? served = tables.Find(table);
@@ -334,7 +340,7 @@ internal sealed class ReadPipeline(
         call.BeginStage(CallStage.Replication);
         try
         {
-            if (call.HasEtcdSemantics && !forwarded.IsToGoRegatta)
+            if (call.HasEtcdSemantics && forwarded.UpstreamKind.RepliesWithGroupIds)
                 await catchUp.WaitAsync(table, result.Header, deadline.Token);
             return result;
         }

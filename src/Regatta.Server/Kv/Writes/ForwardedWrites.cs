@@ -1,6 +1,5 @@
 using Google.Protobuf;
 using Regatta.Core;
-using Regatta.Protocol.Channels;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Reads;
@@ -14,9 +13,10 @@ namespace Regatta.Server.Kv.Writes;
 /// the error says so, and the write is not retried. Thread-safe.
 /// </summary>
 internal sealed class ForwardedWrites(
-    LeaderSiteRouter router, ILeaderSiteForwarder leaderSite, SessionConsistency sessions, ServedTables tables, GoWriteForwarder goWrites,
-    ReplicationWaiter catchUp, ReplyMemoryReserver replies)
+    LeaderSiteRouter router, SessionConsistency sessions, ReplyMemoryReserver replies, IEnumerable<IWriteForwarder> forwarders)
 {
+    private readonly Dictionary<UpstreamKind, IWriteForwarder> _forwarders = forwarders.ToDictionary(static forwarder => forwarder.Kind);
+
     public async Task<WriteResult> ForwardAsync(Call call, ByteString table, TableCommand command, CallDeadline deadline)
     {
         ForwardedCall forwarded = router.PrepareForwardedCall(call, table);
@@ -25,46 +25,10 @@ internal sealed class ForwardedWrites(
         if (command is not GrantLeaseCommand)
             router.ThrowIfStalled(table);
         await replies.ReserveForwardedAsync(call, table, command);
-        if (forwarded.IsToGoRegatta && call.IsDryRun)
-            throw new ServerException(ErrorKind.Unimplemented, "the leader site runs Go Regatta, which has no dry runs");
+        UpstreamKind upstream = forwarded.UpstreamKind;
+        if (call.IsDryRun && !upstream.HasFullApi)
+            throw new ServerException(ErrorKind.Unimplemented, $"the leader site runs {upstream.Name}, which has no dry runs");
         call.BeginStage(CallStage.LeaderSite);
-        if (forwarded.IsToGoRegatta)
-            return await goWrites.ForwardAsync(forwarded, command, deadline);
-
-        WriteResult result = await leaderSite.WriteAsync(forwarded, command, deadline);
-        call.BeginStage(CallStage.Replication);
-        try
-        {
-            if (command is CompactCommand compact)
-                await WaitForCompactionAsync(table, compact.Revision, deadline.Token);
-            else if (command is not GrantLeaseCommand)
-                await WaitForApplyAsync(table, result.Header, deadline);
-            return result;
-        }
-        catch (ServerException)
-        {
-            sessions.Record(call, table, result.Header);
-            throw;
-        }
-    }
-
-    private async Task WaitForApplyAsync(ByteString name, ReplyHeader header, CallDeadline deadline)
-    {
-        string message = $"the write was applied at the leader site at revision {header.Revision}";
-        try
-        {
-            await catchUp.WaitAsync(name, header, deadline.Token);
-        }
-        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
-        {
-            throw deadline.ExpiredError($"{message}, but has not been replicated to this node yet", WriteOutcome.Applied);
-        }
-    }
-
-    /// <summary>Reaching the deadline is not an error, because the leader site has already committed the compaction.</summary>
-    private async Task WaitForCompactionAsync(ByteString name, long revision, CancellationToken deadline)
-    {
-        if (tables.Find(name) is { } table)
-            await table.Group.WaitForCompactionAsync(revision, deadline).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return await _forwarders[upstream].ForwardAsync(forwarded, command, deadline);
     }
 }

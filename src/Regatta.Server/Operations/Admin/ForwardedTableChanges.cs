@@ -10,11 +10,6 @@ namespace Regatta.Server.Operations.Admin;
 internal sealed class ForwardedTableChanges(
     LeaderSiteRouter router, ILeaderSiteForwarder leaderSite, ServedTables served, ReplicationWaiter catchUp, TimeProvider time)
 {
-    // Go Regatta's replication port has no Tables service.
-    private static readonly ServerError LeaderSiteRunsGoError = ServerError.FailedPrecondition(
-        "this follower site cannot create or delete tables, because the leader site runs Go Regatta; "
-        + "send the request to a node of the leader site");
-
     /// <returns>The id of the table's Raft group.</returns>
     public async Task<long> CreateAsync(Call call, string name, CallDeadline deadline)
     {
@@ -56,8 +51,11 @@ internal sealed class ForwardedTableChanges(
 
     private ForwardedCall Prepare(Call call, string name)
     {
-        if (router.PrepareAdmin(call, ByteString.CopyFromUtf8(name), comparesHistory: false) is not { IsToGoRegatta: false } forwarded)
-            throw LeaderSiteRunsGoError.ToException();
-        return forwarded;
+        ForwardedCall forwarded = router.PrepareAdmin(call, ByteString.CopyFromUtf8(name), comparesHistory: false);
+        if (forwarded.UpstreamKind.HasFullApi)
+            return forwarded;
+        throw ServerError.FailedPrecondition(
+            $"this follower site cannot create or delete tables, because the leader site runs {forwarded.UpstreamKind.Name}; "
+            + "send the request to a node of the leader site").ToException();
     }
 }

@@ -62,7 +62,8 @@ internal sealed class SiteHealthReporter(
             (_upstreamSiteId, _sender.UpstreamSiteId) = (upstream, CommandProtoMapper.Id(upstream));
         if (IsReporter && (latest.Uptime + MinLoopDelay >= _nextReportAt || HasUnreportedChanges()))
             await CreateReportAsync(stopping);
-        if (!leadership.IsLeaderSite && !catalogue.FollowsGoRegatta && !(await TrySendAsync(stopping) && HasRecentLeaderSiteReport()))
+        bool sendsReports = !leadership.IsLeaderSite && catalogue.UpstreamKind.ExchangesReports;
+        if (sendsReports && !(await TrySendAsync(stopping) && HasRecentLeaderSiteReport()))
             gossip.RequestUrgentRound();
 
         TimeSpan interval = positions.HasTrackedTables ? RevisionWaitPollInterval : ReportForwardInterval;

@@ -27,7 +27,7 @@ internal sealed class RepairSources(
     public RepairUpstream? GetUpstream(GroupSpec spec)
     {
         string name = spec.GroupId == CatalogueKeys.CatalogueGroupId ? LeaderSiteTables.CatalogueTableName : spec.Name;
-        if (leadership.IsLeaderSite || catalogue.FollowsGoRegatta)
+        if (leadership.IsLeaderSite || !catalogue.UpstreamKind.SendsTableFiles)
             return null;
         return new RepairUpstream(
             _ => UpstreamSnapshotFetcher.CreateFetchCall(sites, name, spec.Incarnation, leadership.LatestEpoch),

@@ -18,9 +18,10 @@ internal sealed class TableRequestHandler(
     public async Task<MetadataResponse> ListTablesAsync(Call call)
     {
         served.ThrowIfNoCatalogue();
-        if (catalogue.FollowsGoRegatta)
+        UpstreamKind upstream = catalogue.UpstreamKind;
+        if (!upstream.CanBeRelayed)
             throw ServerError.FailedPrecondition(
-                "cannot replicate from the upstream site, because it still follows Go Regatta; promote the upstream site first, "
+                $"cannot replicate from the upstream site, because it still follows {upstream.Name}; promote the upstream site first, "
                     + "or point your site's replication.leader-address at another site").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.ReadBarrierOrThrowAsync(deadline);

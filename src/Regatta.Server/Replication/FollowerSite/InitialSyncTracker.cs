@@ -121,11 +121,14 @@ internal sealed class InitialSyncTracker(
         return Math.Min(GetLeaderSiteRevision(table.Group.GroupId), table.Freshness.Latest?.Revision ?? InitialSyncTarget.UnknownRevision);
     }
 
-    // Go Regatta's list of tables has no revisions, so the catalogue counts as fetched once all listed tables have been created here.
     private long CatalogueTargetRevision()
     {
-        if (leadership.IsLeaderSite
-            || (catalogue.FollowsGoRegatta && GetLeaderSiteRevision(CatalogueKeys.CatalogueGroupId) < InitialSyncTarget.UnknownRevision))
+        if (leadership.IsLeaderSite)
+            return catalogue.Group.Reader.Revision;
+
+        // A polled list of tables has no revisions, so the catalogue counts as fetched once all listed tables have been created here.
+        bool isListPolled = !catalogue.UpstreamKind.HasCatalogue;
+        if (isListPolled && GetLeaderSiteRevision(CatalogueKeys.CatalogueGroupId) < InitialSyncTarget.UnknownRevision)
             return catalogue.Group.Reader.Revision;
         return GetLeaderSiteRevision(CatalogueKeys.CatalogueGroupId);
     }

@@ -49,7 +49,7 @@ internal sealed class ReplicationPauseGate(
         }
     }
 
-    private bool IsBypassed => leadership.IsLeaderSite || catalogue.FollowsGoRegatta;
+    private bool IsBypassed => leadership.IsLeaderSite || !catalogue.UpstreamKind.HasCatalogue;
 
     /// <summary>Returns the reason why a table must wait before applying replicated data, or null if it can proceed.</summary>
     /// <param name="firstResponseAt">

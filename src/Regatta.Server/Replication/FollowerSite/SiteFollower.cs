@@ -33,11 +33,9 @@ internal sealed class SiteFollower
     private readonly IRemoteSiteClient _remoteSites;
     private readonly IGroupHost _groupHost;
     private readonly ISnapshotSource _smallerOnlySnapshots;
-    private readonly SitePuller _puller;
-    private readonly SitePuller _goPuller;
+    private readonly Dictionary<UpstreamKind, UpstreamLink> _links;
+    private readonly SitePuller _nativePuller;
     private readonly PullLeadershipTransfer _leadershipTransfer;
-    private readonly GoTableListSync _goTableListSync;
-    private readonly GoLeaderSiteClient _goLeaderSite;
     private readonly TimeProvider _time;
     private readonly ILogger _logger;
 
@@ -48,31 +46,29 @@ internal sealed class SiteFollower
 
     public SiteFollower(
         TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, UpstreamRoutes routes,
-        IRemoteSiteClient sites, RevocationSafeSnapshotSource snapshots, PeerRpcClient rpc, ServerOptions options, TimeProvider time,
-        IGroupHost groups, GoLeaderSiteClient go, GoTableListSync goCatalogue, UpstreamSnapshotFetcher files, UpstreamWatermarkProbe probe,
-        ILoggerFactory loggers)
+        IRemoteSiteClient sites, IEnumerable<IUpstreamSource> sources, PeerRpcClient rpc, ServerOptions options, TimeProvider time,
+        IGroupHost groups, UpstreamSnapshotFetcher files, UpstreamWatermarkProbe probe, ILoggerFactory loggers)
     {
         groups.LeaderChanged += _ => _pullTargetsChanged.Raise();
         (_catalogue, _servedTables, _leadership, _routes) = (catalogue, served, leadership, routes);
-        (_remoteSites, _time, _goLeaderSite, _goTableListSync) = (sites, time, go, goCatalogue);
+        (_remoteSites, _time) = (sites, time);
         (_groupHost, _smallerOnlySnapshots) = (groups, files.SmallerOnlySource);
         _logger = loggers.CreateLogger<SiteFollower>();
         PullOptions pullOptions =
             new() { PollInterval = options.ReplicationPollInterval, MaxBufferedBytes = options.MaxReplicationBytesInFlight / 64 };
         ILogger<SitePuller> logger = loggers.CreateLogger<SitePuller>();
-        _puller = new SitePuller(
-            () => catalogue.FollowsGoRegatta ? [] : GetTargets(), options.RaftNodeId, comparesHistory: true, sites, pullOptions,
-            Random.Shared, time, logger, snapshots);
-        // Leave out the catalogue, because Go Regatta has none. GoTableListSync polls the list of tables instead.
-        _goPuller = new SitePuller(
-            () => catalogue.FollowsGoRegatta ? GetTargets().Where(static target => target.Name != LeaderSiteTables.CatalogueTableName) : [],
-            options.RaftNodeId, comparesHistory: false, go, pullOptions, Random.Shared, time, logger, go);
+        _links = sources.ToDictionary(static source => source.Kind, source => new UpstreamLink(source, CreatePuller(source)));
+        _nativePuller = _links[UpstreamKind.Native].Puller;
         _leadershipTransfer = new PullLeadershipTransfer(
             rpc, GetTargets, GetStatus, new GrowingBacklogDetector(served, time), probe, time,
             loggers.CreateLogger<PullLeadershipTransfer>());
         PauseGate = new ReplicationPauseGate(
             () => GetStatus(CatalogueKeys.CatalogueGroupId), catalogue, leadership, rpc, options, time,
             loggers.CreateLogger<ReplicationPauseGate>());
+
+        SitePuller CreatePuller(IUpstreamSource source) => new(
+            () => GetTargetsFor(source.Kind), options.RaftNodeId, source.Kind.ComparesHistory, source.Changes, pullOptions, Random.Shared,
+            time, logger, source.Snapshots);
     }
 
     public ReplicationPauseGate PauseGate { get; }
@@ -84,33 +80,28 @@ internal sealed class SiteFollower
         [
             token => WorkLoop.RunAsync(
                 RefreshAsync, [_leadership.Changed, _leadership.UpstreamChanged, _servedTables.TablesPublished], _time, _logger, token),
-            token => _puller.RunAsync(() => _pullTargetsChanged.Next, token),
-            token => _goPuller.RunAsync(() => _pullTargetsChanged.Next, token),
+            .. _links.Values.Select(link => PullLoopOf(link.Puller)),
             _leadershipTransfer.RunAsync,
             PauseGate.RunAsync,
-            _goTableListSync.RunAsync,
         ],
         cancellationToken);
 
     /// <summary>Null if another node pulls the table.</summary>
     public PullStatus? GetStatus(long groupId)
     {
-        if (!_catalogue.FollowsGoRegatta)
-            return _puller.GetStatus(groupId);
-        if (groupId == CatalogueKeys.CatalogueGroupId)
-            return _goTableListSync.Status;
-        return _goPuller.GetStatus(groupId);
+        (IUpstreamSource source, SitePuller puller) = _links[_catalogue.UpstreamKind];
+        return groupId == CatalogueKeys.CatalogueGroupId ? source.GetTableListStatus(puller) : puller.GetStatus(groupId);
     }
 
     /// <inheritdoc cref="TablePuller.IsStreaming"/>
-    public bool IsStreaming(long groupId) => _puller.Find(groupId)?.IsStreaming == true;
+    public bool IsStreaming(long groupId) => _nativePuller.Find(groupId)?.IsStreaming == true;
 
     /// <summary>Lets the leader site's copy replace a diverged table. See <see cref="TablePuller.AllowAdoptingLeaderSiteCopy"/>.</summary>
     public ServerError? AllowAdoptingLeaderSiteCopy(long groupId, bool isDryRun)
     {
-        if (_catalogue.FollowsGoRegatta)
-            return new ServerError(ErrorKind.FailedPrecondition, "`regatta table adopt` is not supported, because the leader site runs Go "
-                + "Regatta");
+        UpstreamKind upstream = _catalogue.UpstreamKind;
+        if (!upstream.ComparesHistory)
+            return ServerError.FailedPrecondition($"`regatta table adopt` is not supported, because the leader site runs {upstream.Name}");
         if (_leadership.Role == SiteRole.Recovered)
             return ServerError.FailedPrecondition(
                 "`regatta table adopt` works only at a follower site, but this site is becoming the leader site after a recovery; "
@@ -120,7 +111,7 @@ internal sealed class SiteFollower
         if (_followedEpoch.Value is null)
             return ServerError.Unavailable(
                 "cannot adopt the table, because this site has not found its leader site yet; see `regatta status`");
-        if (_puller.Find(groupId) is not { } puller)
+        if (_nativePuller.Find(groupId) is not { } puller)
             return new ServerError(ErrorKind.Unavailable,
                 "cannot adopt the table, because its replication is not running (its Raft leader may be changing); "
                     + "try again, and see `regatta status` if this persists");
@@ -154,6 +145,19 @@ internal sealed class SiteFollower
         return false;
     }
 
+    private Func<CancellationToken, Task> PullLoopOf(SitePuller puller) => token => puller.RunAsync(() => _pullTargetsChanged.Next, token);
+
+    /// <summary>Each kind of upstream has its own puller. Only that of the current kind gets tables.</summary>
+    private IEnumerable<PullTarget> GetTargetsFor(UpstreamKind kind)
+    {
+        if (kind != _catalogue.UpstreamKind)
+            return [];
+        return GetTargets().Where(target => CanPull(kind, target));
+    }
+
+    private static bool CanPull(UpstreamKind kind, PullTarget target) =>
+        kind.HasCatalogue || target.Name != LeaderSiteTables.CatalogueTableName;
+
     /// <summary>
     /// Returns the tables to pull. Normally these are all tables. While this site is becoming the leader site, they are only those that
     /// still lack writes of the former leader site.
@@ -163,15 +167,14 @@ internal sealed class SiteFollower
         SiteEpoch epoch = _leadership.LatestEpoch;
         if (epoch != _followedEpoch.Value)
             return [];
+        ISnapshotSource? smallerSnapshots = _catalogue.UpstreamKind.SendsTableFiles ? _smallerOnlySnapshots : null;
         IEnumerable<PullTarget> tables = _servedTables.Snapshot.Tables
             .Where(table => !_leadership.IsLeaderSite || !(_leadership.HasEnteredEpoch(table) || _leadership.IsNewInEpoch(table)))
             .Select(table => new PullTarget(table.Name, table.Incarnation, table.Group)
             {
                 Epoch = epoch,
                 GetPause = PauseGate.GetPause,
-                DiskPolicy = new(batch => _groupHost.GetDiskRefusal(table.Group.GroupId, batch), _catalogue.FollowsGoRegatta
-                    ? null
-                    : _smallerOnlySnapshots),
+                DiskPolicy = new(batch => _groupHost.GetDiskRefusal(table.Group.GroupId, batch), smallerSnapshots),
             });
         if (_leadership.IsLeaderSite)
             return tables;
@@ -189,7 +192,7 @@ internal sealed class SiteFollower
         if (_upstreamAddresses != _remoteSites.UpstreamAddresses)
         {
             _upstreamAddresses = _remoteSites.UpstreamAddresses;
-            _puller.RetryNow();
+            _nativePuller.RetryNow();
         }
 
         _pullTargetsChanged.Raise();
@@ -198,16 +201,18 @@ internal sealed class SiteFollower
 
     private async Task<bool> ProbeUpstreamAsync(PullTarget target, CancellationToken cancellationToken)
     {
-        if (_catalogue.FollowsGoRegatta && target.Name == LeaderSiteTables.CatalogueTableName)
+        IUpstreamSource source = _links[_catalogue.UpstreamKind].Source;
+        if (!CanPull(source.Kind, target))
         {
-            await _remoteSites.ListTablesAsync(cancellationToken);
+            await source.Changes.ListTablesAsync(cancellationToken);
             return true;
         }
 
         FeedPosition next = new(target.Group.Reader.Revision + 1, target.Incarnation, null) { FollowedEpoch = target.Epoch };
-        await foreach (PulledItem item in (_catalogue.FollowsGoRegatta ? _goLeaderSite : (ILeaderSiteClient)_remoteSites).PullAsync(
-            target.Name, next, cancellationToken))
+        await foreach (PulledItem item in source.Changes.PullAsync(target.Name, next, cancellationToken))
             return item.Item is not FeedItem.Diverged;
         return true;
     }
+
+    private sealed record UpstreamLink(IUpstreamSource Source, SitePuller Puller);
 }

@@ -34,9 +34,9 @@ internal sealed class UpstreamRoutes(
 
     /// <summary>
     /// Whether this node is allowed to pull from a relay. False if no upstream is configured, or if this site leads, is being promoted, or
-    /// follows Go Regatta.
+    /// follows a leader site that cannot be relayed.
     /// </summary>
-    public bool MayUseRelays => IsConfigured && !catalogue.FollowsGoRegatta && leadership.LatestEpoch.Site != leadership.SiteId;
+    public bool MayUseRelays => IsConfigured && catalogue.UpstreamKind.CanBeRelayed && leadership.LatestEpoch.Site != leadership.SiteId;
 
     /// <summary>The node pulls nothing until it has chosen an upstream.</summary>
     public bool NeedsUpstream => !leadership.Upstream.IsChosen && MayUseRelays;

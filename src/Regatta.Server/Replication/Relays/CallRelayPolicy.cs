@@ -25,7 +25,7 @@ internal sealed class CallRelayPolicy(
         // Refuse if the caller knows of a later promotion than this node does. We would otherwise forward the call to a former leader site.
         if (followedEpoch > leadership.LatestEpoch)
             throw ServerError.NotLeaderSite.ToException();
-        if (leadership.IsLeaderSite || catalogue.FollowsGoRegatta)
+        if (leadership.IsLeaderSite || !catalogue.UpstreamKind.CanBeRelayed)
             return false;
         served.ThrowIfClosed();
         access.Authorize(call, RequiredAccess.OfCallingSite(isClientCall ? AccessRights.Forward : AccessRights.Follow));

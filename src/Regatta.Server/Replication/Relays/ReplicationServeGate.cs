@@ -44,7 +44,7 @@ internal sealed class ReplicationServeGate(
     public RelayRefusal? GetRefusal(ServedTable table, SiteEpoch followedEpoch)
     {
         SiteEpoch latest = leadership.LatestEpoch;
-        if (followedEpoch > latest || catalogue.FollowsGoRegatta || leadership.Role == SiteRole.Recovered)
+        if (followedEpoch > latest || !catalogue.UpstreamKind.CanBeRelayed || leadership.Role == SiteRole.Recovered)
             return RelayRefusal.OtherEpoch;
         if (leadership.IsLeaderSite)
             return table == Catalogue || leadership.HasEnteredEpoch(table) ? null : RelayRefusal.BeforeEpoch;

@@ -1,6 +1,7 @@
 using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Replication.Routing;
 
@@ -17,7 +18,8 @@ namespace Regatta.Server.Replication.Routing;
 /// </param>
 internal sealed record ForwardedCall(Call ClientCall, ByteString Table, Guid HistoryId, Caller Caller, FollowerPosition? FollowerPosition)
 {
-    public bool IsToGoRegatta { get; init; }
+    /// <summary>The kind of the leader site at the time when the call was prepared.</summary>
+    public required UpstreamKind UpstreamKind { get; init; }
 
     /// <summary>Whether the call renews leases. It may then use the memory that the leader site keeps for renewals.</summary>
     public bool IsRenewal { get; init; }
@@ -40,17 +42,20 @@ internal sealed record ForwardedCall(Call ClientCall, ByteString Table, Guid His
     public string? TablesToken { get; init; }
 
     /// <summary>
-    /// Throws if a transaction for Go Regatta compares a key's version or revision. Go Regatta would misread such a condition as "the key
-    /// exists".
+    /// Throws if a transaction compares a key's version or revision, and the leader site lacks the full API. It would misread such a
+    /// condition as "the key exists".
     /// </summary>
     /// <param name="txn">The transaction, or null if the call is not a transaction.</param>
     /// <exception cref="ServerException">The leader site would misread the transaction.</exception>
     public ForwardedCall ThrowIfComparesUnsupported(TxnCommand? txn)
     {
-        if (IsToGoRegatta && txn is { IsEtcd: false } && txn.Compares.Any(static compare => compare.Target > CompareTarget.Value))
+        if (UpstreamKind.HasFullApi || txn is not { IsEtcd: false })
+            return this;
+        if (txn.Compares.Any(static compare => compare.Target > CompareTarget.Value))
         {
             throw new ServerException(
-                ErrorKind.Unimplemented, "the leader site runs Go Regatta, whose transactions cannot compare versions or revisions; "
+                ErrorKind.Unimplemented,
+                $"the leader site runs {UpstreamKind.Name}, whose transactions cannot compare versions or revisions; "
                     + "compare the value instead");
         }
 

@@ -88,15 +88,15 @@ internal sealed class LeaderSiteRouter(
         tables.ThrowIfClosed();
         tables.ThrowIfExcluded(table);
         FollowerPosition? state = null;
-        bool isToGo = catalogue.FollowsGoRegatta;
+        UpstreamKind upstream = catalogue.UpstreamKind;
         // This site might have been promoted since we decided to forward the call. Without this check, the call could still be forwarded to
-        // a former leader site that runs Go Regatta.
+        // a former leader site that has no epochs, and so would accept it.
         if (leadership.IsLeaderSite)
             throw ServerError.NotLeaderSite.ToException();
-        if (comparesHistory && !isToGo && tables.Find(table) is { } local)
+        if (comparesHistory && upstream.ComparesHistory && tables.Find(table) is { } local)
             state = leadership.IsInLatestEpoch(local) ? FollowerPositionOf(local) : throw OldEpochError(local).ToException();
         Caller caller = call.PreauthorizedCaller ?? access.GetCaller(call);
-        return new ForwardedCall(call, table, catalogue.HistoryId, caller, state) { IsToGoRegatta = isToGo };
+        return new ForwardedCall(call, table, catalogue.HistoryId, caller, state) { UpstreamKind = upstream };
     }
 
     /// <summary>

@@ -85,13 +85,13 @@ internal sealed class SessionConsistency(
     /// <summary>Null if the table that produced the reply has since been deleted.</summary>
     public Incarnation? IncarnationOf(ByteString name, in ReplyHeader header)
     {
-        // header.GroupId normally encodes the table's incarnation. In a reply from Go Regatta it holds a shard id instead, so use the
+        // header.GroupId normally encodes the table's incarnation. An upstream without group ids sends its shard id instead, so use the
         // incarnation of this node's copy of the table.
         ServedTable? table = tables.Find(name);
-        bool isFromGo = catalogue.FollowsGoRegatta
-            ? table?.Predecessor?.Group.GroupId != header.GroupId
-            : table?.GoShardId == header.GroupId;
-        long? number = isFromGo ? table?.Incarnation.Number : CatalogueKeys.ToIncarnationNumber(header.GroupId);
+        bool isShardId = catalogue.UpstreamKind.RepliesWithGroupIds
+            ? table?.GoShardId == header.GroupId
+            : table?.Predecessor?.Group.GroupId != header.GroupId;
+        long? number = isShardId ? table?.Incarnation.Number : CatalogueKeys.ToIncarnationNumber(header.GroupId);
         return number is { } value ? new Incarnation(_historyId, value) : null;
     }
 

@@ -13,21 +13,16 @@ namespace Regatta.Server.Replication.Staleness;
 /// </remarks>
 /// <param name="acceptsWrites">Whether this site accepts writes to the given table. If it does, no other site has newer writes.</param>
 /// <param name="getProbe">Returns the client that asks the leader site for watermarks; null while this site is the leader site.</param>
-/// <param name="isMeasurable">Returns false while the leader site runs Go Regatta, which reports no staleness.</param>
+/// <param name="upstreamKind">Returns the kind of the current leader site.</param>
 /// <param name="latestEpoch">Returns the latest epoch that this node has heard of.</param>
 internal sealed class ReadFreshnessGate(
-    Func<ServedTable, bool> acceptsWrites, Func<UpstreamWatermarkProbe?> getProbe, Func<bool> isMeasurable, Func<SiteEpoch> latestEpoch,
-    TimeProvider time)
+    Func<ServedTable, bool> acceptsWrites, Func<UpstreamWatermarkProbe?> getProbe, Func<UpstreamKind> upstreamKind,
+    Func<SiteEpoch> latestEpoch, TimeProvider time)
 {
-    private static readonly ServerError UnsupportedError = new(
-        ErrorKind.Unimplemented,
-        "the leader site runs Go Regatta, which does not report staleness, so max_staleness_ms is not supported here; "
-        + "use min_revision or consistency GLOBAL");
-
     private bool _areWatermarksInDemand;
 
-    /// <summary>False while the leader site runs Go Regatta.</summary>
-    public bool IsStalenessMeasurable => isMeasurable();
+    /// <summary>False while the leader site sends no watermarks.</summary>
+    public bool IsStalenessMeasurable => upstreamKind().SendsWatermarks;
 
     /// <summary>
     /// Records that a read or another site needs recent watermarks. Without such demand, the node polls its upstream less often. See
@@ -158,8 +153,15 @@ internal sealed class ReadFreshnessGate(
     /// </summary>
     private async ValueTask WaitForFreshnessAsync(ulong maxStalenessMs, ServedTable table, CallDeadline deadline)
     {
-        if (!IsStalenessMeasurable)
-            throw UnsupportedError.ToException();
+        UpstreamKind upstream = upstreamKind();
+        if (!upstream.SendsWatermarks)
+        {
+            throw new ServerError(
+                ErrorKind.Unimplemented,
+                $"the leader site runs {upstream.Name}, which does not report staleness, so max_staleness_ms is not supported here; "
+                + "use min_revision or consistency GLOBAL").ToException();
+        }
+
         if (IsFreshEnough(maxStalenessMs, table))
             return;
 

@@ -16,6 +16,8 @@ open Regatta.Tables
 open Regatta.Replication.Freshness
 open Regatta.Testing
 
+let private native = UpstreamKind.Native
+
 /// A clock in microseconds that the test advances.
 type private Clock() =
     inherit TimeProvider()
@@ -238,7 +240,7 @@ let private stopped =
         let node = Node clock
         let watermark = FreshnessWatermark(0L, ChainHash(), clock.Now - 20_000L)
         node.Freshness.AddLocalWatermark &watermark
-        let freshness = ReadFreshnessGate((fun _ -> true), (fun () -> null), (fun () -> true), (fun () -> SiteEpoch()), clock)
+        let freshness = ReadFreshnessGate((fun _ -> true), (fun () -> null), (fun () -> native), (fun () -> SiteEpoch()), clock)
         use deadline = new CallDeadline(CallDeadlinePool(TimeSpan.FromMinutes 1.0, TimeProvider.System))
         let mutable reads = 0
 
@@ -260,7 +262,7 @@ let private notAccepted =
         use deadline = new CallDeadline(CallDeadlinePool(TimeSpan.FromMinutes 1.0, TimeProvider.System))
 
         let read accepts consistency =
-            let freshness = ReadFreshnessGate((fun _ -> accepts), (fun () -> null), (fun () -> true), (fun () -> SiteEpoch()), clock)
+            let freshness = ReadFreshnessGate((fun _ -> accepts), (fun () -> null), (fun () -> native), (fun () -> SiteEpoch()), clock)
             freshness.WaitAsync(FreshnessRequirement(consistency, 0L, 0UL), node.Served, deadline).AsTask().GetAwaiter().GetResult()
 
         let refused =
@@ -277,7 +279,7 @@ let private replaced =
         let homeSite, east = Guid(Array.create 16 1uy), Guid(Array.create 16 2uy)
 
         let isKnownIn (latest: SiteEpoch) =
-            ReadFreshnessGate((fun _ -> false), (fun () -> null), (fun () -> true), (fun () -> latest), clock)
+            ReadFreshnessGate((fun _ -> false), (fun () -> null), (fun () -> native), (fun () -> latest), clock)
                 .Staleness(node.Served)
                 .HasValue
 

@@ -5,7 +5,7 @@ open System
 open System.Threading.Tasks
 open Expecto
 open Grpc.Core
-open Regatta.Server
+open Regatta.Server.Features.GoRegatta
 open Regatta.Node.Tests.Followers
 open Regatta.Node.Tests.GoSites
 open Regatta.Protocol.V1

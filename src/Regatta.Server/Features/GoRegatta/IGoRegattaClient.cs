@@ -1,7 +1,7 @@
 using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
 
-namespace Regatta.Server.Leadership;
+namespace Regatta.Server.Features.GoRegatta;
 
 /// <summary>Calls a single node. A failed call throws a <see cref="LeaderSiteException"/>. Thread-safe.</summary>
 internal interface IGoRegattaClient

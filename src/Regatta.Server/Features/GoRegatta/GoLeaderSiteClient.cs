@@ -10,7 +10,7 @@ using Regatta.Tables;
 using Regatta.Tables.Hosting;
 using Regatta.Tables.Snapshots;
 
-namespace Regatta.Server.Replication.FollowerSite;
+namespace Regatta.Server.Features.GoRegatta;
 
 /// <summary>Gets the changes and snapshots of tables from a leader site that runs Go Regatta. Thread-safe.</summary>
 /// <remarks>
@@ -19,7 +19,7 @@ namespace Regatta.Server.Replication.FollowerSite;
 /// expected id, the data belongs to that shard.
 /// </remarks>
 internal sealed class GoLeaderSiteClient(
-    IRemoteSiteClient sites, ServedTables served, IGroupHost groups, NodeDirectory directory, ServerOptions options)
+    IRemoteSiteClient sites, IGoRegattaSite goSite, ServedTables served, IGroupHost groups, NodeDirectory directory, ServerOptions options)
     : ILeaderSiteClient, ISnapshotSource, IDisposable
 {
     private readonly SemaphoreSlim _snapshotFetchSlots = new((int)options.ReplicationMaxRecoveries);
@@ -29,7 +29,7 @@ internal sealed class GoLeaderSiteClient(
     public async IAsyncEnumerable<PulledItem> PullAsync(
         string table, FeedPosition position, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
-        (ServedTable localTable, IGoRegattaClient node) = (Find(table, position.Incarnation), sites.GoNode);
+        (ServedTable localTable, IGoRegattaClient node) = (Find(table, position.Incarnation), goSite.CurrentNode);
         // In Go Regatta, a changed shard id means that the table was recreated. Before reporting that, confirm that the leader site runs Go
         // Regatta, whose table list has a null HistoryId. If it does not, open the stream anyway: the caller will notice from
         // the responses, and stop replicating the table.
@@ -83,7 +83,7 @@ internal sealed class GoLeaderSiteClient(
 
         async IAsyncEnumerable<ReadOnlyMemory<byte>> ReadChunksAsync()
         {
-            IGoRegattaClient node = sites.GoNode;
+            IGoRegattaClient node = goSite.CurrentNode;
             await ThrowIfShardDiffersAsync(node, table, cancellationToken);
             await foreach (ReadOnlyMemory<byte> chunk in node.StreamSnapshotAsync(table.Name, cancellationToken))
                 yield return chunk;

@@ -4,9 +4,8 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Replication.Feed;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Replication.FollowerSite;
 
-namespace Regatta.Server.Promotions;
+namespace Regatta.Server.Features.GoRegatta;
 
 /// <summary>
 /// Compares this site's copy of a table with the copy at a leader site that runs Go Regatta. All keys and values are compared, and writes

@@ -6,9 +6,8 @@ using Regatta.Replication.Pull;
 using Regatta.Security;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
-using Regatta.Server.Replication.FollowerSite;
 
-namespace Regatta.Server.Promotions;
+namespace Regatta.Server.Features.GoRegatta;
 
 /// <summary>
 /// Finds what Go Regatta accepts in a table, and this site would refuse after its promotion. Looks at the table's name, at its content, and

@@ -4,10 +4,9 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Peers;
-using Regatta.Server.Replication.FollowerSite;
-using Regatta.Server.Replication.Routing;
+using Regatta.Server.Promotions;
 
-namespace Regatta.Server.Promotions;
+namespace Regatta.Server.Features.GoRegatta;
 
 /// <summary>
 /// Runs the checks for promoting a site that follows Go Regatta, which has no handover protocol. It compares the tables, pauses this site's
@@ -16,7 +15,7 @@ namespace Regatta.Server.Promotions;
 /// <remarks>See docs/design/decisions/0041. <see cref="GoWriteForwarder"/> guarantees that no write through this site is lost.</remarks>
 internal sealed class GoRegattaTakeover(
     GoLeaderSiteClient leader, GoTableComparison comparison, GoTableLimitsCheck limits, GoWriteForwarder writes, ServedTables served,
-    PeerRpcClient rpc, TimeProvider time)
+    PeerRpcClient rpc, TimeProvider time) : ITakeover
 {
     private const string NotPromotedMessage = "this site was not promoted";
 
@@ -29,12 +28,7 @@ internal sealed class GoRegattaTakeover(
 
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(3);
 
-    /// <summary>
-    /// Compares all tables with those of the leader site, which runs Go Regatta, and warns of what this site would refuse later. A
-    /// table whose name this site cannot hold is marked <see cref="PlannedTable.Missing"/>.
-    /// </summary>
-    /// <param name="compared">The tables to skip, because an earlier plan has already compared them.</param>
-    /// <exception cref="ServerException">A table differs, or cannot be compared now.</exception>
+    /// <remarks>A table whose name this site cannot hold is marked <see cref="PlannedTable.Missing"/>.</remarks>
     public Task<PromotionPlan> PlanAsync(IEnumerable<PlannedTable> compared, CancellationToken deadline) => MapErrorsAsync(async () =>
     {
         (ServedTable[] tables, PlannedTable[] missing) = await MatchTablesAsync(deadline);
@@ -50,17 +44,16 @@ internal sealed class GoRegattaTakeover(
         return plan;
     });
 
-    /// <summary>Pauses this site's writes, and waits until it has caught up with Go Regatta.</summary>
-    /// <returns>Each table's final revision.</returns>
-    /// <exception cref="ServerException">A table differs between the two sites, or someone else is still writing to Go Regatta.</exception>
     public async Task<Dictionary<ServedTable, long>> DrainAsync(PromoteRequest request, CancellationToken deadline)
     {
         await PlanAsync(request.Planned, deadline);
         return await MapErrorsAsync(() => WaitUntilQuietAsync(request.GiveUpTables, deadline));
     }
 
-    /// <summary>Call this only after a failure. A node that has not applied a promotion yet would forward writes to Go Regatta.</summary>
     public Task ResumeForwardingWritesAsync() => SetForwardingPausedAsync(isPaused: false, CancellationToken.None);
+
+    public Task<PromotedTable[]> CreateRowsAsync(Dictionary<ServedTable, long> finalRevisions, CancellationToken deadline) =>
+        Task.WhenAll(finalRevisions.Select(table => CreateRowAsync(table.Key, table.Value, deadline)));
 
     private static async Task<T> MapErrorsAsync<T>(Func<Task<T>> action)
     {
@@ -146,7 +139,7 @@ internal sealed class GoRegattaTakeover(
     /// Builds a table's row in the promotion's result. Reads the former leader site's revision once more, so that the operator can see
     /// whether a write arrived there after the handover.
     /// </summary>
-    public async Task<PromotedTable> CreateRowAsync(ServedTable table, long finalRevision, CancellationToken deadline)
+    private async Task<PromotedTable> CreateRowAsync(ServedTable table, long finalRevision, CancellationToken deadline)
     {
         PromotedTable row = new() { Name = table.Name, Revision = (ulong)finalRevision };
         using TimeLimit limit = new(RequestTimeout, time, deadline);

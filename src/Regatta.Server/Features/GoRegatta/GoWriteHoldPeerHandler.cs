@@ -2,7 +2,7 @@ using Regatta.Protocol.Peer;
 using Regatta.Server.Peers;
 using Kind = Regatta.Protocol.Peer.NodeRequest.RequestOneofCase;
 
-namespace Regatta.Server.Replication.Routing;
+namespace Regatta.Server.Features.GoRegatta;
 
 /// <summary>Stops or resumes the forwarding of writes to Go Regatta, for the node that runs a takeover.</summary>
 internal sealed class GoWriteHoldPeerHandler(GoWriteForwarder goWrites) : IPeerRequestHandler

@@ -8,7 +8,7 @@ using Regatta.Server.Leadership;
 using Regatta.Server.Options;
 using Regatta.Tables;
 
-namespace Regatta.Server.Replication.FollowerSite;
+namespace Regatta.Server.Features.GoRegatta;
 
 /// <summary>
 /// Keeps a follower site's list of tables in sync with a leader site that runs Go Regatta. That site's list cannot be replicated, so this
@@ -19,8 +19,8 @@ namespace Regatta.Server.Replication.FollowerSite;
 /// only if it is missing from two consecutive polls, and its data is quarantined rather than deleted.
 /// </remarks>
 internal sealed partial class GoTableListSync(
-    TableCatalogue catalogue, IRemoteSiteClient sites, LeaderChangeNotifier leaders, ServerOptions options, TimeProvider time,
-    ILogger<GoTableListSync> logger)
+    TableCatalogue catalogue, IRemoteSiteClient sites, IGoRegattaSite goSite, LeaderChangeNotifier leaders, ServerOptions options,
+    TimeProvider time, ILogger<GoTableListSync> logger)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
@@ -41,7 +41,7 @@ internal sealed partial class GoTableListSync(
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
         async token =>
         {
-            for (Task leaderChanged = leaders.Changed.Next; catalogue.FollowsGoRegatta; leaderChanged = leaders.Changed.Next)
+            for (Task leaderChanged = leaders.Changed.Next; catalogue.FollowsGoRegatta(); leaderChanged = leaders.Changed.Next)
             {
                 if (IsCatalogueRaftLeader)
                     return await PollAsync(token);
@@ -59,7 +59,7 @@ internal sealed partial class GoTableListSync(
             LeaderSiteTables tables = await sites.ListTablesAsync(cancellationToken);
             if (tables.HistoryId == catalogue.HistoryId)
             {
-                catalogue.RecordNonGoLeaderSite();
+                catalogue.RecordNativeLeaderSite();
                 return Timeout.InfiniteTimeSpan;
             }
 
@@ -128,7 +128,7 @@ internal sealed partial class GoTableListSync(
     {
         try
         {
-            long shard = await sites.GoNode.GetShardIdAsync(name, cancellationToken);
+            long shard = await goSite.CurrentNode.GetShardIdAsync(name, cancellationToken);
             // Go Regatta gives a recreated table a higher shard id, so only a higher id replaces our copy. A lower id comes from a lagging
             // node, and is reported when the table's changes are pulled.
             if (catalogue.Find(name) is var existing && existing?.GoShardId >= shard)
@@ -152,7 +152,7 @@ internal sealed partial class GoTableListSync(
     private async Task<string?> ChangeCatalogueAsync(Func<long, ValueTask<ProposalOutcome>> propose)
     {
         long revision = catalogue.Group.Reader.Revision;
-        if (!catalogue.FollowsGoRegatta)
+        if (!catalogue.FollowsGoRegatta())
             return "this site was promoted";
         ProposalOutcome outcome = await propose(revision);
         return outcome.Result is ReplicatedResult { IsApplied: true } ? null : outcome.Reason ?? "the catalogue has changed meanwhile";

@@ -1,4 +1,4 @@
-namespace Regatta.Server;
+namespace Regatta.Server.Features.GoRegatta;
 
 /// <summary>Go Regatta has no history id, so the node that founds its follower site generates one.</summary>
 /// <remarks>

@@ -4,9 +4,9 @@ using Regatta.Core;
 using Regatta.Replication.Pull;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Replication.FollowerSite;
+using Regatta.Server.Kv.Reads;
 
-namespace Regatta.Server.Kv.Reads;
+namespace Regatta.Server.Features.GoRegatta;
 
 /// <summary>
 /// Makes a read see every write that Go Regatta has acknowledged, while this site follows it. Asks Go Regatta for the table's revision, and
@@ -14,13 +14,13 @@ namespace Regatta.Server.Kv.Reads;
 /// Thread-safe.
 /// </summary>
 internal sealed class GoRegattaReadBarrier(
-    GoLeaderSiteClient leader, TableCatalogue catalogue, ServedTables tables, CallDeadlinePool deadlines)
+    GoLeaderSiteClient leader, TableCatalogue catalogue, ServedTables tables, CallDeadlinePool deadlines) : IUpstreamReadBarrier
 {
     private readonly ConditionalWeakTable<ServedTable, SharedRevisionQuery> _queries = [];
 
     public bool IsNeeded(Call call, in FreshnessRequirement requirement) =>
         (requirement.Consistency == ReadConsistency.Global || requirement.IsGlobalUnderGoRegatta)
-        && catalogue.FollowsGoRegatta && !call.IsFromSite;
+        && catalogue.FollowsGoRegatta() && !call.IsFromSite;
 
     /// <returns>
     /// What the read still needs. That is a site's read, which also sees the writes after a promotion that this node has not applied yet.
@@ -40,13 +40,13 @@ internal sealed class GoRegattaReadBarrier(
         {
             throw deadline.NotArrivedError("this read needs the latest writes of the leader site, which runs Go Regatta");
         }
-        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.NoTable && catalogue.FollowsGoRegatta)
+        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.NoTable && catalogue.FollowsGoRegatta())
         {
             throw ServerError.TableNotFound(name.DecodeName()).ToException();
         }
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or TableClosedException)
         {
-            if (!catalogue.FollowsGoRegatta)
+            if (!catalogue.FollowsGoRegatta())
                 return requirement;
             // Go Regatta would ignore the revision of a read.
             if (query.IsGoCompatible() && query.Revision == 0)

@@ -4,8 +4,9 @@ using Regatta.Protocol.Channels;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Lifecycle;
+using Regatta.Server.Replication.Routing;
 
-namespace Regatta.Server.Replication.Routing;
+namespace Regatta.Server.Features.GoRegatta;
 
 /// <summary>
 /// Forwards writes to a leader site that runs Go Regatta, and keeps them safe while this site is being promoted. Thread-safe.
@@ -17,7 +18,7 @@ namespace Regatta.Server.Replication.Routing;
 /// </remarks>
 internal sealed class GoWriteForwarder(
     ILeaderSiteForwarder leaderSite, SessionConsistency sessions, ServedTables tables, TableCatalogue catalogue, TableReconciler reconciler,
-    TimeProvider time)
+    TimeProvider time) : IWriteForwarder
 {
     /// <summary>
     /// The longest time for which forwarding stays paused. It then resumes, in case the node that requested the pause has crashed.
@@ -26,15 +27,13 @@ internal sealed class GoWriteForwarder(
 
     private long _pausedAt;
 
+    public UpstreamKind Kind => GoRegattaUpstream.Kind;
+
     /// <summary>
     /// Pauses or resumes the forwarding of new writes during a promotion. This is best effort: correctness does not depend on it.
     /// </summary>
     public void SetPaused(bool isPaused) => Volatile.Write(ref _pausedAt, isPaused ? time.GetTimestamp() : 0);
 
-    /// <summary>Forwards a write to Go Regatta, and waits until it has been replicated back to this node.</summary>
-    /// <exception cref="ServerException">
-    /// The write failed. If the error is <see cref="ErrorKind.NotLeaderSite"/>, the caller must route the write again.
-    /// </exception>
     public async Task<WriteResult> ForwardAsync(ForwardedCall call, TableCommand command, CallDeadline deadline)
     {
         // Go Regatta allows table names that are invalid here. Refuse writes to such tables, because this site could never read them back.
@@ -96,6 +95,6 @@ internal sealed class GoWriteForwarder(
                 + "check with a read before you retry");
         // Revision 0 means that the write was a transaction that only evaluated its conditions and ran no operations. If this site was
         // promoted meanwhile, return false so that it runs again: the conditions might have depended on writes that never arrived here.
-        return header.Revision > 0 ? !lastBreak.Skips(header.Revision) : catalogue.FollowsGoRegatta;
+        return header.Revision > 0 ? !lastBreak.Skips(header.Revision) : catalogue.FollowsGoRegatta();
     }
 }
