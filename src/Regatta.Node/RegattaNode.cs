@@ -59,7 +59,7 @@ public sealed partial class RegattaNode : IAsyncDisposable
     public ListenAddress RestAddress { get; }
 
     /// <summary>The reasons why the node is not ready. Empty if all its tables accept writes.</summary>
-    public IReadOnlyList<string> NotReadyReasons => _readiness.GetNotReadyReasons();
+    public IReadOnlyList<string> NotReadyReasons => [.. _readiness.GetNotReadyReasons().ToMessages()];
 
     /// <summary>Completes after everything was closed: after <see cref="StopAsync"/>, or after a failure that stopped the node.</summary>
     public Task<NodeExit> Stopped => _stopped.Task;

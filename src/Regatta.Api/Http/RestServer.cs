@@ -66,18 +66,20 @@ internal static class RestServer
 
     private static Task ServeReadyAsync(HttpContext context, RestHandlers node)
     {
-        IReadOnlyList<string> reasons = node.Readiness.GetNotReadyReasons(includeDisk: context.Request.Query["exclude"] != "disk");
+        bool includeDisk = context.Request.Query["exclude"] != "disk";
+        IReadOnlyList<NodeProblem> reasons = node.Readiness.GetNotReadyReasons(includeDisk);
         bool isUnauthenticated = node.CheckListingAccess(context) is not null;
         if (reasons.Count == 0)
         {
-            return SendTextAsync(
-                context, StatusCodes.Status200OK,
-                isUnauthenticated ? "ready\n" : JoinLines(["ready", .. node.Readiness.GetWarnings()]) + node.DescribeStalestTables());
+            if (isUnauthenticated)
+                return SendTextAsync(context, StatusCodes.Status200OK, "ready\n");
+            string lines = JoinLines(["ready", .. node.Readiness.GetWarnings().ToMessages()]);
+            return SendTextAsync(context, StatusCodes.Status200OK, lines + node.DescribeStalestTables());
         }
 
         return SendTextAsync(
             context, StatusCodes.Status503ServiceUnavailable,
-            JoinLines(isUnauthenticated ? ["not ready; send a token or a client certificate to see why"] : reasons));
+            JoinLines(isUnauthenticated ? ["not ready; send a token or a client certificate to see why"] : reasons.ToMessages()));
     }
 
     private static Task ServeMetricsAsync(HttpContext context, RestHandlers node)

@@ -3,7 +3,7 @@ using Grpc.Core;
 using Grpc.Health.V1;
 using Regatta.Protocol.Channels;
 using Regatta.Server.Health;
-using Regatta.Server.Operations.Health;
+using Regatta.Server.Health.Checks;
 using Regatta.Server.Replication.Staleness;
 
 namespace Regatta.Api.Transport;

@@ -4,7 +4,7 @@ using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1;
 using Regatta.Server.Access;
-using Regatta.Server.Operations.Health;
+using Regatta.Server.Operations.Diagnostics;
 using Regatta.Server.Options;
 using Regatta.Server.Peers;
 

@@ -8,10 +8,11 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Events;
 using Regatta.Server.Health;
+using Regatta.Server.Health.Checks;
 using Regatta.Server.Leadership;
 using Regatta.Server.Leadership.Witnesses;
 using Regatta.Server.Operations.Admin;
-using Regatta.Server.Operations.Health;
+using Regatta.Server.Operations.Diagnostics;
 using Regatta.Server.Peers;
 using Regatta.Server.Promotions;
 

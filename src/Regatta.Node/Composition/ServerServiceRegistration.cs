@@ -8,7 +8,10 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Composition;
 using Regatta.Server.Features.GoRegatta;
+using Regatta.Server.Features.Releases;
 using Regatta.Server.Health;
+using Regatta.Server.Health.Checks;
+using Regatta.Server.Health.Findings;
 using Regatta.Server.Kv;
 using Regatta.Server.Kv.Conditional;
 using Regatta.Server.Kv.History;
@@ -26,7 +29,7 @@ using Regatta.Server.Membership.Joining;
 using Regatta.Server.Operations;
 using Regatta.Server.Operations.Admin;
 using Regatta.Server.Operations.Backups;
-using Regatta.Server.Operations.Health;
+using Regatta.Server.Operations.Diagnostics;
 using Regatta.Server.Operations.Imports;
 using Regatta.Server.Operations.Purges;
 using Regatta.Server.Operations.Repairs;
@@ -63,6 +66,7 @@ internal static class ServerServiceRegistration
         .AddWitnesses()
         .AddPromotions()
         .AddKeyValue()
+        .AddFindings()
         .AddAdministration(options)
         .AddGoRegatta()
         .AddReleases();
@@ -209,6 +213,36 @@ internal static class ServerServiceRegistration
             provider.Get<EpochGossip>().PromotableSiteAddresses, provider.Get<ServedTables>().TablesPublished,
             provider.Get<TrustedCaComparison>().DifferFromLeaderSite, token));
 
+    /// <summary>Findings of the same kind are listed in the order of their sources.</summary>
+    private static IServiceCollection AddFindings(this IServiceCollection services) => services
+        .Add<ServingFindings>()
+        .Add<PeerFindings>()
+        .Add<LeadershipFindings>()
+        .Add<LoopFindings>()
+        .Add<DiskFindings>()
+        .Add<ClockFindings>()
+        .Add<AccessFindings>()
+        .AddSingleton(static provider => provider.Create<CertificateFindings>(() => provider.Get<NodeCertificates>().ExpiryByFile))
+        .AddSingleton(static provider => provider.Create<LimitFindings>(() => provider.Get<PortFactory>().DescribeReachedLimits()))
+        .AddNodeFindings<ServingFindings>()
+        .AddNodeFindings<PeerFindings>()
+        .AddNodeFindings<TableRepairs>()
+        .AddNodeFindings<LeadershipFindings>()
+        .AddNodeFindings<CertificateFindings>()
+        .AddNodeFindings<LoopFindings>()
+        .AddNodeFindings<DiskFindings>()
+        .AddNodeFindings<LimitFindings>()
+        .AddNodeFindings<ClockFindings>()
+        .AddNodeFindings<AccessFindings>()
+        .AddSiteFindings<PeerFindings>()
+        .AddSiteFindings<ClockFindings>()
+        .AddSiteFindings<ServingFindings>()
+        .AddReportPart<ServingFindings>()
+        .AddReportPart<PeerFindings>()
+        .AddReportPart<CertificateFindings>()
+        .AddReportPart<TrustedCaComparison>()
+        .AddReportPart<StandbyReachabilityMonitor>();
+
     private static IServiceCollection AddRelays(this IServiceCollection services) => services
         .Add<UpstreamRoutes>()
         .Add<UpstreamSelector>()
@@ -277,6 +311,8 @@ internal static class ServerServiceRegistration
         .Add<QuotaCache>()
         .Add<QuotaAdmin>()
         .Add<TableSizeMonitor>()
+        .Add<QuotaFindings>()
+        .AddSiteFindings<QuotaFindings>()
         .Add<WriteRateLimiter>()
         .Add<ReadPipeline>()
         .Add<LocalReads>()
@@ -317,6 +353,11 @@ internal static class ServerServiceRegistration
         .AddAs<IWriteGuard, StagedWriteGuard>()
         .Add<ReleaseRouter>()
         .Add<ReleaseHealthSummarizer>()
+        .Add<ReleaseHealth>()
+        .AddSiteFindings<ReleaseHealth>()
+        .AddReportPart<ReleaseHealth>()
+        .AddSingleton<IRevisionVisibility, RingRevisionVisibility>()
+        .AddSingleton<ITimelineSource, ReleaseTimelineSource>()
         .Add<StagedTables>()
         .Add<ReleaseStateCommitter>()
         .Add<RingTableUpdater>()
@@ -344,6 +385,10 @@ internal static class ServerServiceRegistration
             .Add<SiteHealthQueries>()
             .Add<LiveBackupSource>()
             .Add<BackupStreamer>()
+            .Add<BackupHealth>()
+            .AddNodeFindings<BackupHealth>()
+            .AddSiteFindings<BackupHealth>()
+            .AddReportPart<BackupHealth>()
             .Add<TableRestores>()
             .Add<StagedTableRestoreGuard>()
             .Add<PrefilledTableCreator>()
@@ -356,19 +401,20 @@ internal static class ServerServiceRegistration
             .Add<HealthRequestHandler>()
             .Add<ClockSkewMonitor>()
             .Add<HealthReportCache>()
-            .Add<SiteHealthReporter>()
+            .AddSingleton(static provider => provider.Create<SiteHealthReporter>(
+                new Action(provider.Get<GossipScheduler>().RequestUrgentRound)))
             .Add<PeerReportSync>()
             .Add<UpstreamReportFetcher>()
             .Add<DownstreamReportHandler>()
             .Add<HistoryPurgeAdmin>()
             .Add<TablePurger>()
             .Add<PurgeRemnantFinder>()
+            .Add<PurgeReportPart>()
+            .AddReportPart<PurgeReportPart>()
             .Add<SiteWideHealthCheck>()
-            .Add<SiteLeadershipHealthCheck>()
-            .AddSingleton(static provider => provider.Create<LimitFindings>(() => provider.Get<PortFactory>().DescribeReachedLimits()))
             .AddSingleton(static provider => provider.Create<LoadReporter>(
                 (int count) => provider.Get<PortFactory>().GetLargestClients(count)))
-            .AddSingleton(static provider => provider.Create<NodeHealthCheck>(() => provider.Get<NodeCertificates>().ExpiryByFile))
+            .Add<NodeHealthCheck>()
             .AddSingleton(static provider => provider.Create<LocalRaftTerms>(provider.Get<SiteLeadership>().SiteId))
             .AddSingleton(provider => provider.Create<NodeStallDetector>(options.Groups.ElectionTimeout)).Add<NodeStallMonitor>()
             .AddSingleton(provider => provider.Create<RequireLeaderCheck>(options.Groups.ElectionTimeout))

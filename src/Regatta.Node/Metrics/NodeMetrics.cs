@@ -5,7 +5,6 @@ using Regatta.Server.Access;
 using Regatta.Server.Health;
 using Regatta.Server.Leadership;
 using Regatta.Server.Operations.Backups;
-using Regatta.Server.Operations.Health;
 using Regatta.Server.Releases;
 using Regatta.Server.Replication.Staleness;
 

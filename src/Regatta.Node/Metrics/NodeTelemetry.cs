@@ -1,5 +1,5 @@
 using Regatta.Api.Transport;
-using Regatta.Server.Operations.Health;
+using Regatta.Server;
 using Regatta.Tables;
 
 namespace Regatta.Node.Metrics;
@@ -17,5 +17,5 @@ public static class NodeTelemetry
         [ProcessMeterName, NodeMetrics.MeterName, ReplicationMetrics.MeterName, "Microsoft.AspNetCore.Hosting"];
 
     /// <summary>Regatta's version, including the commit that it was built from.</summary>
-    public static string Version => NodeStatusHandler.Version;
+    public static string Version => ServerVersion.Current;
 }

@@ -12,6 +12,10 @@ internal static class HealthFindings
 
     public static IEnumerable<HealthFinding> Of(Kind kind, IEnumerable<string> messages) => messages.Select(message => Of(kind, message));
 
+    /// <summary>Turns problems into messages, for a reply or a report.</summary>
+    public static IEnumerable<string> ToMessages(this IEnumerable<NodeProblem> problems) =>
+        problems.Select(static problem => problem.Describe());
+
     /// <summary>Keeps only a few of each kind, so that a thousand damaged tables cannot hide a certificate problem.</summary>
     public static IEnumerable<HealthFinding> OrderByUrgency(IEnumerable<HealthFinding> findings) =>
         findings.GroupBy(static finding => finding.Kind).OrderBy(static kind => kind.Key).SelectMany(static kind => kind.Take(MaxPerKind));

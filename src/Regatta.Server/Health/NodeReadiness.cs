@@ -1,3 +1,4 @@
+using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
 using Regatta.Server.Lifecycle;
@@ -6,121 +7,147 @@ using Regatta.Server.Replication.Staleness;
 using Regatta.Tables;
 using Regatta.Tables.Disks;
 using Regatta.Tables.Hosting;
+using static Regatta.Server.Health.NodeProblem;
 
 namespace Regatta.Server.Health;
 
 /// <summary>
-/// Reports, per table, whether this node can serve reads and writes. Thread-safe; cheap enough to be called several times a second.
+/// Finds this node's <see cref="NodeProblem">problems</see>. The node is ready if none of them blocks readiness. Thread-safe; cheap enough
+/// to be called several times a second.
 /// </summary>
 internal sealed class NodeReadiness(
     ServedTables served, IGroupHost groups, SiteFollower follower, InitialSyncTracker initialSync, StartupStatus progress,
-    SiteLeadership leadership, WriteGate gate, TableReconciler reconciler, NodeStallDetector node)
+    SiteLeadership leadership, WriteGate gate, TableReconciler reconciler, NodeStallDetector stalls)
 {
-    private const int MaxListedNames = 10;
+    private const int MaxListedTables = 10;
 
     /// <summary>Whether this node has stopped serving requests for good.</summary>
     public bool IsStopping => served.CloseError is not null;
-
-    /// <summary>
-    /// Returns the problems that prevent this node from accepting writes to one or more tables. Empty if all tables are writable.
-    /// </summary>
-    /// <param name="includeDisk">
-    /// Whether low disk space counts as a problem. A node that is low on space still serves reads and deletes.
-    /// </param>
-    public IReadOnlyList<string> GetNotReadyReasons(bool includeDisk = true) => node.HasHealthierPeer && !IsStopping
-        ? [.. GetLocalNotReadyReasons(includeDisk), .. node.GetImpairments().Take(1).Select(static impairment => impairment.Message)]
-        : GetLocalNotReadyReasons(includeDisk);
-
-    /// <summary>Returns those <see cref="GetNotReadyReasons"/> that do not depend on how well the node's peers do.</summary>
-    public IReadOnlyList<string> GetLocalNotReadyReasons(bool includeDisk = true)
-    {
-        if (served.CloseError is { } closed)
-            return [closed.Message];
-        if (groups.Membership.IsRemoved)
-            return ["this node was removed from its site: stop it"];
-        if (served.IsServingBeforeQuorum)
-            return ["the node is starting: " + progress.Status, "meanwhile it answers serializable reads, with unknown staleness"];
-        ServedTableSet tables = served.Snapshot;
-        string[] disk = includeDisk && groups.DiskShortage is { } shortage
-            ? [$"writes that add data are refused until disk space is freed: {shortage}"]
-            : [];
-        string? writeBlock = DescribeWriteBlock(tables) ?? (served.HasPendingStartupChanges ? "creating the configured tables" : null);
-        return
-        [
-            .. disk, .. initialSync.GetNotReadyReasons(), .. writeBlock is null ? Array.Empty<string>() : [writeBlock],
-            .. tables.Faults.Values.Select(static fault => fault.Message), .. tables.Tables.Select(DescribeFault).OfType<string>(),
-            .. DescribeLeaderless(tables, groups.PeerRpc), .. follower.HasUpstream ? [] : CycleWarnings(),
-        ];
-    }
 
     /// <summary>Free disk space of the site's nodes, as far as this node knows it.</summary>
     public IReadOnlyList<NodeDiskStatus> Disks => groups.NodeDisks;
 
     public int UnreachableNodeCount => groups.PeerRpc.UnreachableNodeDescriptions.Length;
 
-    /// <summary>Returns warnings for the operator about problems that need not make the node unready.</summary>
-    public IEnumerable<string> GetWarnings() =>
-        LowDiskWarnings().Concat(MissingTableWarnings()).Concat(follower.HasUpstream ? CycleWarnings() : [])
-            .Concat(node.GetImpairments().Where(static issue => issue.Cause == StallCause.Disk).Select(static issue => issue.Message));
+    /// <summary>Returns the problems that keep this node from accepting writes to one or more tables. Empty if it is ready.</summary>
+    /// <param name="includeDisk">Whether a <see cref="DiskShortage"/> counts.</param>
+    public IReadOnlyList<NodeProblem> GetNotReadyReasons(bool includeDisk = true) =>
+        [.. FindProblems().Where(problem => problem.BlocksReadiness && (includeDisk || problem is not DiskShortage))];
 
-    /// <summary>
-    /// Returns a message if this node has found sites that would replicate from each other in a cycle. This makes the node unready only if
-    /// there is no other upstream site to pull from.
-    /// </summary>
-    public IEnumerable<string> CycleWarnings() => leadership.Upstream.CycleWarning is { } cycle ? [cycle] : [];
-
-    public IEnumerable<string> LowDiskWarnings() => Disks
-        .Where(static disk => disk.Level != DiskLevel.Normal)
-        .Select(static disk => $"node {disk.NodeId} is low on disk space: {disk.FreeBytes >> 20} MiB free, less than disk.low-water-bytes"
-            + (disk.Level == DiskLevel.Full ? "; its disk counts as full, so its tables do not change" : ""));
-
-    /// <summary>Returns a warning for each table whose initial fetch is still unfinished after the grace period.</summary>
-    public IEnumerable<string> MissingTableWarnings() => initialSync.SyncingTables
-        .Where(table => initialSync.RemainingGrace(table) <= TimeSpan.Zero).Take(MaxListedNames)
-        .Select(static table =>
-            table.StillSyncingMessage + (table.ReadablePredecessor is null ? "" : "; stale reads get the table from before the restore"));
+    /// <summary>Returns the problems that an operator should know even if the node is ready.</summary>
+    public IEnumerable<NodeProblem> GetWarnings() => FindProblems().Where(static problem =>
+        problem is LowDisk or TableOverdue or ReplicationCycle { HasUpstream: true } or Stalled { Impairment.Cause: StallCause.Disk });
 
     /// <summary>Whether this node is ready to serve a table. Null if there is no such table.</summary>
-    public bool? IsReady(string table)
+    public bool? IsReady(string name)
     {
         ServedTableSet tables = served.Snapshot;
-        if (tables.Find(table) is { } servedTable)
-            return served.CloseError is null && groups.DiskShortage is null && DescribeFault(servedTable) is null
-                && servedTable.Group.LeaderNodeId != 0
-                && (servedTable.IsInitialSyncDone || servedTable.ReadablePredecessor is not null) && !node.HasHealthierPeer;
-        return tables.Faults.ContainsKey(table) ? false : null;
+        if (tables.Find(name) is not { } table)
+            return tables.Faults.ContainsKey(name) ? false : null;
+        if (IsStopping || groups.DiskShortage is not null || stalls.HasHealthierPeer)
+            return false;
+        if (FaultOf(table) is not null || table.Group.LeaderNodeId == 0)
+            return false;
+        return table.IsInitialSyncDone || table.ReadablePredecessor is not null;
+    }
+
+    /// <summary>Returns all current problems, in the order in which they are shown.</summary>
+    public IReadOnlyList<NodeProblem> FindProblems()
+    {
+        // While the node starts or stops, that is the only reason why it is not ready.
+        List<NodeProblem> problems = [.. FindLifecycleProblems()];
+        bool isRunning = problems.Count == 0;
+        if (isRunning)
+            problems.AddRange(FindServingProblems());
+
+        bool lacksLeaders = problems.Exists(static problem => problem is TablesLeaderless);
+        foreach (string peer in groups.PeerRpc.UnreachableNodeDescriptions)
+            problems.Add(new PeerUnreachable(peer) { BlocksReadiness = lacksLeaders });
+
+        foreach (NodeDiskStatus disk in Disks.Where(static disk => disk.Level != DiskLevel.Normal))
+            problems.Add(new LowDisk(disk) { BlocksReadiness = false });
+
+        foreach (ServedTable table in initialSync.SyncingTables.Where(IsOverdue).Take(MaxListedTables))
+            problems.Add(new TableOverdue(table, ServesPredecessor: table.ReadablePredecessor is not null) { BlocksReadiness = false });
+
+        if (leadership.Upstream.CycleWarning is { } cycle)
+        {
+            bool hasUpstream = follower.HasUpstream;
+            problems.Add(new ReplicationCycle(cycle, hasUpstream) { BlocksReadiness = isRunning && !hasUpstream });
+        }
+
+        // The first impairment can have caused the others.
+        if (stalls.GetImpairments().FirstOrDefault() is { } impairment)
+            problems.Add(new Stalled(impairment) { BlocksReadiness = stalls.HasHealthierPeer && !IsStopping });
+        return problems;
+    }
+
+    private static string? FaultOf(ServedTable table) => table.Group.Fault ?? table.Group.UnavailableReason;
+
+    private static bool IsLeaderless(ServedTable table) => FaultOf(table) is null && table.Group.LeaderNodeId == 0;
+
+    private bool IsOverdue(ServedTable table) => initialSync.RemainingGrace(table) <= TimeSpan.Zero;
+
+    private NodeProblem[] FindLifecycleProblems()
+    {
+        if (served.CloseError is { } error)
+            return [new Stopping(error)];
+        if (groups.Membership.IsRemoved)
+            return [new Removed()];
+        if (served.IsServingBeforeQuorum)
+            return [new Starting(progress.Status), new ServingBeforeQuorum()];
+        return [];
+    }
+
+    private IEnumerable<NodeProblem> FindServingProblems()
+    {
+        ServedTableSet tables = served.Snapshot;
+        if (groups.DiskShortage is { } shortage)
+            yield return new DiskShortage(shortage);
+
+        if (!served.HasCatalogue)
+            yield return new CatalogueMissing(follower.GetStatus(CatalogueKeys.CatalogueGroupId)?.Reason);
+        foreach (ServedTable table in initialSync.GetTablesBlockingReadiness().Take(MaxListedTables))
+            yield return new TableSyncing(table);
+
+        if (FindWriteBlock(tables) is { } block)
+            yield return block;
+        else if (served.HasPendingStartupChanges)
+            yield return new CreatingTables();
+
+        foreach (ServerError error in tables.Faults.Values)
+            yield return new TableNotOpen(error);
+        foreach (ServedTable table in tables.Tables)
+        {
+            if (FaultOf(table) is { } fault)
+                yield return new TableFault(table.Name, fault);
+        }
+
+        string[] leaderless = [.. tables.Tables.Where(IsLeaderless).Select(static table => table.Name)];
+        if (leaderless.Length > 0)
+            yield return new TablesLeaderless(leaderless, tables.Tables.Count);
     }
 
     /// <summary>A missing lease does not count: the node stays ready for reads.</summary>
-    private string? DescribeWriteBlock(ServedTableSet tables)
+    private NodeProblem? FindWriteBlock(ServedTableSet tables)
     {
         SiteState site = leadership.Current;
         if (gate.StartupBlock is { } startup)
-            return startup.Describe();
+            return new WritesBlocked(startup);
         if (!site.IsLeaderSite)
-            return reconciler.IsReconciled ? null : "opening new tables";
-        return (
-            from table in tables.Tables
-            let reason = RecoveryState.GetTableWriteBlock(site, gate.EpochStateOf(table))
-            where reason is not null
-            orderby reason is WriteBlockReason.AwaitingEpoch(IsNewTable: true)
-            select reason is WriteBlockReason.AwaitingBreak ? $"table '{table.Name}' is {reason.Describe()}" : reason.Describe())
-            .FirstOrDefault();
-    }
+            return reconciler.IsReconciled ? null : new OpeningTables();
 
-    private static string? DescribeFault(ServedTable table) =>
-        (table.Group.Fault ?? table.Group.UnavailableReason) is { } fault ? $"table '{table.Name}': {fault}" : null;
+        // Name a new table only if no other table is blocked.
+        WritesBlocked? firstNewTable = null;
+        foreach (ServedTable table in tables.Tables)
+        {
+            WriteBlockReason? reason = RecoveryState.GetTableWriteBlock(site, gate.EpochStateOf(table));
+            if (reason is WriteBlockReason.AwaitingEpoch(IsNewTable: true))
+                firstNewTable ??= new WritesBlocked(reason, table.Name);
+            else if (reason is not null)
+                return new WritesBlocked(reason, table.Name);
+        }
 
-    private static IEnumerable<string> DescribeLeaderless(ServedTableSet tables, ISitePeerRpc site)
-    {
-        string[] names = [.. tables.Tables.Where(table => table.Group is { Fault: null, UnavailableReason: null, LeaderNodeId: 0 })
-            .Select(table => table.Name)];
-        if (names.Length == 0)
-            return [];
-        return
-        [
-            $"waiting for leaders of {names.Length} of {tables.Tables.Count} tables: {NameList.FormatNames(names)}",
-            .. site.UnreachableNodeDescriptions,
-        ];
+        return firstNewTable;
     }
 }

@@ -36,8 +36,8 @@ internal sealed class SiteHealthQueries(
 
         sites[leadership.SiteId].Leads = leadership.IsLeaderSite;
         ILookup<string, SiteReport> byName = sites.Values.ToLookup(static site => site.Name);
-        SitesResponse reply =
-            new() { Problems = { readiness.GetNotReadyReasons().Take(MaxListedProblems) }, IsPartial = upstream.IsSiteListPartial };
+        SitesResponse reply = new() { IsPartial = upstream.IsSiteListPartial };
+        reply.Problems.AddRange(readiness.GetNotReadyReasons().Take(MaxListedProblems).ToMessages());
         reply.Sites.AddRange(sites.Where(site => site.Key == leadership.SiteId
                 || !(WasRebuilt(site.Value, byName[site.Value.Name]) || placements.IsForgotten(site.Key, site.Value.Name)))
             .OrderByDescending(site => site.Key == leadership.SiteId).ThenByDescending(static site => site.Value.Leads)
@@ -46,24 +46,26 @@ internal sealed class SiteHealthQueries(
         return reply;
     }
 
-    /// <summary>
-    /// Returns the site reports stored on this node, in the form that clients see. Removes the tables' revisions and hashes, and the
-    /// feedback on releases, because they could reveal stored values.
-    /// </summary>
+    /// <summary>Returns the site reports stored on this node, in the form that clients see.</summary>
     public SitesResponse ListCached()
     {
         SitesResponse response = ListWithPositions();
         foreach (SiteReport site in response.Sites)
-        {
-            site.WantedTables.Clear();
-            site.Positions.Clear();
-            site.Feedback.Clear();
-            site.Purges = null;
-            site.Consent = null;
-            site.Edition = 0;
-        }
-
+            RemoveInternalFields(site);
         return response;
+    }
+
+    /// <summary>
+    /// Removes what only other sites may see. The tables' revisions and hashes, and the feedback on releases, could reveal stored values.
+    /// </summary>
+    public static void RemoveInternalFields(SiteReport site)
+    {
+        site.WantedTables.Clear();
+        site.Positions.Clear();
+        site.Feedback.Clear();
+        site.Purges = null;
+        site.Consent = null;
+        site.Edition = 0;
     }
 
     /// <summary>Names the registered sites that a list leaves out as rebuilt. Such a site might only be cut off.</summary>

@@ -1,3 +1,4 @@
+using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
 using Regatta.Security;
@@ -7,9 +8,15 @@ namespace Regatta.Server.Health;
 
 /// <summary>Compares the CAs that nodes trust for connections between sites with those of the leader site. Thread-safe.</summary>
 internal sealed class TrustedCaComparison(CertificateStore certificates, HealthReportCache latest, SiteLeadership leadership)
+    : IReportPart
 {
     // A node with more CAs reports none. That keeps reports small, and a part of the list would look like missing CAs.
     private const int MaxReportedCas = 32;
+
+    public void AddToNodeReport(NodeHealth report) => report.Authorities.AddRange(GetLocal());
+
+    public void AddToSiteReport(SiteReport report, NodeReports nodes) =>
+        report.Authorities.AddRange(Merge(nodes.All.Select(static node => node.Authorities)));
 
     public TrustedAuthority[] GetLocal()
     {

@@ -5,6 +5,7 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
 using Regatta.Server.Options;
+using Regatta.Server.Peers;
 using Regatta.Tables.Site;
 
 namespace Regatta.Server.Operations.Admin;
@@ -79,20 +80,7 @@ internal sealed class MembershipAdmin(
         }
     }
 
-    public IEnumerable<SiteNode> List() => membership.Nodes.Select(static node => new SiteNode
-    {
-        NodeId = (ulong)node.Id,
-        Address = node.Address,
-        State = node.State switch
-        {
-            MemberState.Joining => SiteNode.Types.State.Joining,
-            MemberState.Leaving => SiteNode.Types.State.Leaving,
-            _ => SiteNode.Types.State.Member,
-        },
-        Votes = (uint)node.VoterGroupCount,
-        Tables = (uint)node.TotalGroupCount,
-        IsConnected = node.IsConnected,
-    });
+    public IEnumerable<SiteNode> List() => membership.ListNodes();
 
     private string? ValidateMember(SiteMember added)
     {

@@ -17,7 +17,7 @@ namespace Regatta.Server.Operations.Repairs;
 /// </summary>
 internal sealed partial class TableRepairs(
     IGroupHost groups, ServedTables served, TableReconciler reconciler, RepairSources sources, NodeDirectory directory, TimeProvider time,
-    ILogger<TableRepairs> logger)
+    ILogger<TableRepairs> logger) : INodeFindingSource
 {
     private static readonly TimeSpan ScrubRetryDelay = TimeSpan.FromMinutes(1);
 

@@ -15,7 +15,7 @@ namespace Regatta.Server.Promotions.Gossip;
 /// </remarks>
 internal sealed class StandbyReachabilityMonitor(
     SiteReachabilityProbe probe, EpochGossip gossip, SiteLeadership leadership, TableCatalogue catalogue, PromotionRights rights,
-    HealthReportCache reports, ServerOptions options, TimeProvider time, ILogger<StandbyReachabilityMonitor> logger)
+    HealthReportCache reports, ServerOptions options, TimeProvider time, ILogger<StandbyReachabilityMonitor> logger) : IReportPart
 {
     private const int MaxStandbysPerCheck = 4;
 
@@ -33,6 +33,8 @@ internal sealed class StandbyReachabilityMonitor(
 
     /// <summary>The value of <see cref="SiteReport.StandbyChecks"/>. Do not modify it.</summary>
     public StandbyChecks? Checks { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
+    public void AddToSiteReport(SiteReport report, NodeReports nodes) => report.StandbyChecks = Checks;
 
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(CheckStandbysAsync, RecheckInterval, time, logger, stopping);
 

@@ -19,8 +19,6 @@ internal sealed class InitialSyncTracker(
     InitialSyncStore store, ServedTables served, TableCatalogue catalogue, SiteFollower follower, SiteLeadership leadership, WriteGate gate,
     PeerRpcClient rpc, TimeProvider time, ILogger<InitialSyncTracker> logger)
 {
-    private const int MaxListedNames = 10;
-
     // For this long after a table is opened, reads wait for its initial fetch instead of failing. That is enough for a small table.
     private static readonly TimeSpan ReadGracePeriod = TimeSpan.FromSeconds(5);
 
@@ -34,18 +32,16 @@ internal sealed class InitialSyncTracker(
     public IEnumerable<ServedTable> SyncingTables => served.Snapshot.Tables.Where(static table => !table.IsInitialSyncDone);
 
     /// <summary>
-    /// Returns what a new node must still fetch before it is ready. Once the node is ready, a new table does not make it unready again.
-    /// Otherwise, creating one large table would take every site out of its load balancer.
+    /// Returns the tables that a new node must still fetch before it is ready. Once it is ready, a new table does not make it unready
+    /// again. Otherwise, creating one large table would take every site out of its load balancer.
     /// </summary>
-    public IReadOnlyList<string> GetNotReadyReasons()
+    /// <returns>Empty also while the node lacks the catalogue.</returns>
+    public IReadOnlyList<ServedTable> GetTablesBlockingReadiness()
     {
-        if (!served.HasCatalogue)
-        {
-            return ["waiting for the leader site's catalogue"
-                + (follower.GetStatus(CatalogueKeys.CatalogueGroupId) is { Reason.Length: > 0 } status ? ": " + status.Reason : "")];
-        }
+        if (_wasReady || !served.HasCatalogue)
+            return [];
 
-        string[] missing = _wasReady ? [] : [.. SyncingTables.Take(MaxListedNames).Select(static table => table.StillSyncingMessage)];
+        ServedTable[] missing = [.. SyncingTables];
         if (missing.Length == 0)
             _wasReady = true;
         return missing;
@@ -97,7 +93,7 @@ internal sealed class InitialSyncTracker(
             store.RecordTargets(responses.SelectMany(other => request.Groups.Zip(other.Response.Arrivals?.Revisions ?? [])));
         }
 
-        if (store.IsInitialSyncPending && GetNotReadyReasons().Count == 0)
+        if (store.IsInitialSyncPending && served.HasCatalogue && GetTablesBlockingReadiness().Count == 0)
             store.MarkAllTablesSynced();
         bool isInGracePeriod = missing.Any(table => RemainingGrace(table) > TimeSpan.Zero)
             || (!served.HasCatalogue && time.GetElapsedTime(_startedAt) < ReadGracePeriod);

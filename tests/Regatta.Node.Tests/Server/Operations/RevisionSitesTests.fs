@@ -8,7 +8,7 @@ open Regatta.Node.Tests.Followers
 open Regatta.Protocol.V1Ext
 open Regatta.Server
 open Regatta.Server.Health
-open Regatta.Server.Operations.Health
+open Regatta.Server.Health.Checks
 open Regatta.Testing
 
 type private Presence = RevisionAtSite.Types.Presence

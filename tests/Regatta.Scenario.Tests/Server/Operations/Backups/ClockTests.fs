@@ -7,7 +7,7 @@ open Expecto
 open Regatta.Backups
 open Regatta.Protocol.V1Ext
 open Regatta.Scenario.Tests.BackupTests
-open Regatta.Server.Operations.Health
+open Regatta.Server.Health
 open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
