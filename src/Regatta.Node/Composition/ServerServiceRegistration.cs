@@ -83,6 +83,7 @@ internal static class ServerServiceRegistration
             HadCatalogueBeforeResync = provider.Get<InitialSyncStore>().HadCatalogueBeforeResync,
         })
         .Add<TableReconciler>()
+        .Add<ReconciledTables>()
         .Add<StartupLeadershipTransfer>()
         .AddSingleton(static provider =>
         {

@@ -20,9 +20,10 @@ namespace Regatta.Node.Startup;
 /// in <c>tables.names</c>, or have a port in <c>etcd.listen</c>.
 /// </summary>
 internal sealed partial class TablesStartup(
-    NodeDirectory directory, IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
-    SiteLeadership leadership, GossipScheduler gossip, PrefilledTableCreator creator, NodeOptions options, StartupStatus progress,
-    StartupCheck check, WriteGate gate, StartupLeadershipTransfer transfer, TimeProvider time, ILogger<TablesStartup> logger)
+    NodeDirectory directory, IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, ReconciledTables reconciled,
+    ServedTables served, SiteLeadership leadership, GossipScheduler gossip, PrefilledTableCreator creator, NodeOptions options,
+    StartupStatus progress, StartupCheck check, WriteGate gate, StartupLeadershipTransfer transfer, TimeProvider time,
+    ILogger<TablesStartup> logger)
 {
     // `regatta release init` creates the draft tables of staged releases (NAME@draft).
     private IEnumerable<string> ConfiguredTables => options.TablesNames.Union(
@@ -67,7 +68,7 @@ internal sealed partial class TablesStartup(
         }
         finally
         {
-            reconciler.FailWaiters();
+            reconciled.FailWaiters();
         }
     }
 
@@ -104,7 +105,7 @@ internal sealed partial class TablesStartup(
             if (served.HasPendingStartupChanges && gate.StartupBlock is null)
             {
                 await ChangeCatalogueAsync(token);
-                await reconciler.Reconciled.WaitUntilAsync(() => reconciler.IsReconciled, time, token);
+                await reconciled.Changed.WaitUntilAsync(() => reconciled.IsCurrent, time, token);
                 served.HasPendingStartupChanges = false;
             }
 
@@ -128,7 +129,7 @@ internal sealed partial class TablesStartup(
         try
         {
             CatalogueState state = catalogue.Read();
-            if (reconciler.ReconciledRevision >= state.Revision && served.Snapshot.Faults.Count == 0)
+            if (reconciled.CatalogueRevision >= state.Revision && served.Snapshot.Faults.Count == 0)
                 return state.TablesIncludingRestores.Select(static table => table.GroupId).DefaultIfEmpty().Max();
             return null;
         }

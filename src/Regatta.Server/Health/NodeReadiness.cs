@@ -17,7 +17,7 @@ namespace Regatta.Server.Health;
 /// </summary>
 internal sealed class NodeReadiness(
     ServedTables served, IGroupHost groups, SiteFollower follower, InitialSyncTracker initialSync, StartupStatus progress,
-    SiteLeadership leadership, WriteGate gate, TableReconciler reconciler, NodeStallDetector stalls)
+    SiteLeadership leadership, WriteGate gate, ReconciledTables reconciled, NodeStallDetector stalls)
 {
     private const int MaxListedTables = 10;
 
@@ -135,7 +135,7 @@ internal sealed class NodeReadiness(
         if (gate.StartupBlock is { } startup)
             return new WritesBlocked(startup);
         if (!site.IsLeaderSite)
-            return reconciler.IsReconciled ? null : new OpeningTables();
+            return reconciled.IsCurrent ? null : new OpeningTables();
 
         // Name a new table only if no other table is blocked.
         WritesBlocked? firstNewTable = null;

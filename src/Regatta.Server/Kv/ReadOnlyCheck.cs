@@ -6,7 +6,7 @@ using Regatta.Server.Lifecycle;
 namespace Regatta.Server.Kv;
 
 /// <summary>Refuses clients' writes and lease calls while their table is being imported, or if a guard objects. Thread-safe.</summary>
-internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler reconciler, IWriteGuard guard)
+internal sealed class ReadOnlyCheck(TableCatalogue catalogue, ReconciledTables reconciled, IWriteGuard guard)
 {
     /// <summary>Costs only two volatile reads if the table is writable.</summary>
     /// <exception cref="ServerException">The table is read-only.</exception>
@@ -62,7 +62,7 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
     private async ValueTask ThrowIfImportingAsync(ServedTable table, CallDeadline deadline)
     {
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
-        await reconciler.WaitForCatalogueRevisionAsync(catalogue.Group.Reader.Revision, deadline.Token)
+        await reconciled.WaitForCatalogueRevisionAsync(catalogue.Group.Reader.Revision, deadline.Token)
             .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (table.IsReadOnlyForImport)
         {

@@ -19,7 +19,7 @@ namespace Regatta.Server.Lifecycle;
 /// changes nothing, and a table that is being replaced stays usable until then.
 /// </remarks>
 internal sealed partial class PrefilledTableCreator(
-    TableCatalogue catalogue, TableReconciler reconciler, TableCapacityCheck admission, IGroupHost groups, ServerOptions options,
+    TableCatalogue catalogue, ReconciledTables reconciled, TableCapacityCheck admission, IGroupHost groups, ServerOptions options,
     TableDeletionFence deletionFence, PeerRpcClient rpc, TimeProvider time, ILogger<PrefilledTableCreator> logger)
 {
     private static readonly TimeSpan AbortTimeout = TimeSpan.FromSeconds(30);
@@ -171,7 +171,7 @@ internal sealed partial class PrefilledTableCreator(
         bool isFilled = false;
         try
         {
-            await reconciler.WaitForCatalogueRevisionAsync(restore.Revision, cancellationToken);
+            await reconciled.WaitForCatalogueRevisionAsync(restore.Revision, cancellationToken);
             if (!groups.TryGet(restore.Table.GroupId, out ITableGroup? group))
                 throw new IOException("this node cannot open another table; its log says why");
             await table.FillAsync(restore, group);
@@ -197,7 +197,7 @@ internal sealed partial class PrefilledTableCreator(
 
         try
         {
-            await reconciler.WaitForCatalogueRevisionAsync(catalogue.Group.Reader.Revision, cancellationToken);
+            await reconciled.WaitForCatalogueRevisionAsync(catalogue.Group.Reader.Revision, cancellationToken);
             return restore.IncarnationNumber;
         }
         catch (Exception e) when (e is OperationCanceledException or TableClosedException)

@@ -17,7 +17,7 @@ namespace Regatta.Server.Lifecycle;
 /// completing a call. Thread-safe.
 /// </summary>
 internal sealed class TableDeletionFence(
-    IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, PeerRpcClient rpc, ServerOptions options, TimeProvider time)
+    IGroupHost groups, TableCatalogue catalogue, ReconciledTables reconciled, PeerRpcClient rpc, ServerOptions options, TimeProvider time)
     : IPeerRequestHandler
 {
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(30);
@@ -111,11 +111,11 @@ internal sealed class TableDeletionFence(
         {
             await catalogue.Group.WaitForRevisionAsync(request.ListedAt, cancellationToken);
             using TimeLimit openLimit = new(OpenTimeout, time, cancellationToken);
-            await reconciler.WaitForCatalogueRevisionAsync(request.ListedAt, openLimit.Token)
+            await reconciled.WaitForCatalogueRevisionAsync(request.ListedAt, openLimit.Token)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             cancellationToken.ThrowIfCancellationRequested();
             // If the table is merely slow to open, answer "unknown". The catalogue's mark needs every node, so it is a last resort.
-            if (reconciler.ReconciledRevision < request.ListedAt && !groups.MustFetchBeforeStart(request.GroupId)
+            if (reconciled.CatalogueRevision < request.ListedAt && !groups.MustFetchBeforeStart(request.GroupId)
                 && !groups.TryGet(request.GroupId, out _))
                 return new();
         }

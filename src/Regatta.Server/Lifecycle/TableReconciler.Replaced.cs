@@ -42,7 +42,7 @@ internal sealed partial class TableReconciler
     /// </summary>
     private async Task<ServedTable?> ReopenAsync(TombstoneRecord tombstone, CancellationToken cancellationToken)
     {
-        if (ReconciledRevision > 0 || host.MustFetchBeforeStart(tombstone.GroupId))
+        if (reconciled.CatalogueRevision > 0 || host.MustFetchBeforeStart(tombstone.GroupId))
             return null;
         try
         {
@@ -122,7 +122,7 @@ internal sealed partial class TableReconciler
             using CancellationTokenSource cancellation = new();
             await Task.WhenAny([changed, .. PendingReplacements.Select(table => table.WaitForInitialSyncAsync(time, cancellation.Token))]);
             await cancellation.CancelAsync();
-            await DropAsync(_droppedGroups, cancellationToken);
+            await DropAsync(reconciled.DroppedGroups, cancellationToken);
         }
 
         return await changed;

@@ -1,10 +1,7 @@
 using System.Collections.Concurrent;
 using System.Collections.Immutable;
-using System.Runtime.CompilerServices;
-using Google.Protobuf;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
-using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
 using Regatta.Server.Options;
@@ -25,7 +22,7 @@ namespace Regatta.Server.Lifecycle;
 /// </remarks>
 internal sealed partial class TableReconciler(
     IGroupHost host, TableCatalogue catalogue, ServerOptions options, ServedTables served, InitialSyncStore initialSync,
-    SiteLeadership leadership, SitePlacements placements, TimeProvider time, ILogger<TableReconciler> logger)
+    SiteLeadership leadership, SitePlacements placements, ReconciledTables reconciled, TimeProvider time, ILogger<TableReconciler> logger)
 {
     // Tables are opened in parallel, because opening one mostly waits for disk I/O.
     private const int MaxParallelStarts = 8;
@@ -35,65 +32,17 @@ internal sealed partial class TableReconciler(
     private readonly Dictionary<long, ServedTable> _runningTables = [];
     private readonly ConcurrentDictionary<string, (long GroupId, ServerError Reason)> _faults = new(StringComparer.Ordinal);
     private ImmutableArray<CatalogueTable> _tablesOverLimit = [];
-    private ImmutableHashSet<long> _droppedGroups = [];
     private bool _isNearTableLimit;
     private CatalogueVersion _seenCatalogueVersion;
-    private volatile StrongBox<CatalogueVersion> _reconciledVersion = new();
-    private readonly RevisionSignal _reconciledRevision = new();
 
     private readonly TableCountLimit _tableCountLimit = new(options.RaftNodeId, options.OpenFiles);
 
-    public long ReconciledRevision => _reconciledRevision.Revision;
+    public long ReconciledRevision => reconciled.CatalogueRevision;
 
-    /// <summary>
-    /// Whether the catalogue is unchanged since this node's tables were last reconciled with it. Comparing its revision with
-    /// <see cref="ReconciledRevision"/> is not enough, because installing a snapshot can lower that revision.
-    /// </summary>
-    public bool IsReconciled => _reconciledVersion.Value == catalogue.Version;
+    public bool IsReconciled => reconciled.IsCurrent;
 
-    /// <summary>The Raft group ids of deleted tables, as of the last reconciliation pass.</summary>
-    public ImmutableHashSet<long> DroppedGroups => Volatile.Read(ref _droppedGroups);
-
-    public WakeAllSignal Reconciled => _reconciledRevision.Changed;
-
-    /// <exception cref="TableClosedException">The node is stopping, so no such pass will happen.</exception>
-    public Task WaitForCatalogueRevisionAsync(long revision, CancellationToken cancellationToken) =>
-        _reconciledRevision.WaitAsync(revision, cancellationToken);
-
-    /// <summary>Waits until this node has opened every table that its site had before the call.</summary>
-    /// <exception cref="ServerException">The site has no majority, or the deadline has passed.</exception>
-    public async Task CatchUpAsync(CallDeadline deadline)
-    {
-        await catalogue.Group.BarrierBeforeWriteAsync(deadline);
-        try
-        {
-            await WaitForCatalogueRevisionAsync(catalogue.Group.Reader.Revision, deadline.Token);
-        }
-        catch (OperationCanceledException)
-        {
-            throw RaftErrors.ExpiredBeforeWrite(deadline);
-        }
-    }
-
-    /// <summary>
-    /// Waits until this node has opened a table that the leader site has created. Also returns if the table was deleted or cannot be
-    /// served.
-    /// </summary>
-    /// <param name="number">
-    /// The table's incarnation number, which grows when it is recreated. A later incarnation also ends the wait.
-    /// </param>
-    /// <exception cref="TableClosedException">The node is stopping.</exception>
-    public async Task WaitForTableAsync(ByteString name, long number, CancellationToken cancellationToken)
-    {
-        // Wait in a loop, because a restore takes more than one catalogue revision: it creates the Raft group first, and names the table
-        // later.
-        for (long revision = ReconciledRevision; IsPending(); revision = ReconciledRevision)
-            await WaitForCatalogueRevisionAsync(Math.Max(CatalogueKeys.CreateRevisionOf(number), revision + 1), cancellationToken);
-
-        bool IsPending() => !(served.Find(name)?.Incarnation.Number >= number)
-            && !DroppedGroups.Contains(CatalogueKeys.ToGroupId(number))
-            && served.Snapshot.FindFault(name.Span) is null;
-    }
+    public Task WaitForCatalogueRevisionAsync(long revision, CancellationToken token) =>
+        reconciled.WaitForCatalogueRevisionAsync(revision, token);
 
     /// <summary>
     /// Runs a reconciliation pass after every catalogue change, until cancelled. Call <see cref="ReconcileAsync"/> once before this.
@@ -117,7 +66,7 @@ internal sealed partial class TableReconciler(
         }
         finally
         {
-            FailWaiters();
+            reconciled.FailWaiters();
         }
     }
 
@@ -146,9 +95,7 @@ internal sealed partial class TableReconciler(
             Publish(state, unavailable: []);
         }
 
-        Volatile.Write(ref _droppedGroups, state.DeletedGroupIds);
-        _reconciledVersion = new StrongBox<CatalogueVersion>(_seenCatalogueVersion);
-        _reconciledRevision.Set(state.Revision);
+        reconciled.RecordPass(_seenCatalogueVersion, state);
     }
 
     /// <summary>
@@ -171,9 +118,6 @@ internal sealed partial class TableReconciler(
         Publish(state, unavailable: isUsable[false]);
         return true;
     }
-
-    /// <summary>Fails all pending <c>WaitForCatalogueRevisionAsync</c> calls. Call this when reconciliation has stopped for good.</summary>
-    public void FailWaiters() => _reconciledRevision.Close();
 
     /// <returns>A catalogue state in which every listed table has either been opened or failed to open.</returns>
     private async Task<CatalogueState> OpenListedAsync(CancellationToken cancellationToken)

@@ -20,7 +20,7 @@ namespace Regatta.Server.Operations;
 /// Thread-safe.
 /// </summary>
 internal sealed class HistoryPurgeAdmin(
-    Authorizer access, AccessPolicyCache policies, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
+    Authorizer access, AccessPolicyCache policies, TableCatalogue catalogue, ReconciledTables reconciled, ServedTables served,
     WriteGate gate, SiteHealthQueries reports, RevisionPropagationCheck revisions, CallDeadlinePool deadlines)
 {
     private static readonly ServerError NotLeaderSiteError =
@@ -39,7 +39,7 @@ internal sealed class HistoryPurgeAdmin(
         using CallDeadline deadline = deadlines.Start(call);
         while (true)
         {
-            await reconciler.CatchUpAsync(deadline);
+            await reconciled.CatchUpAsync(deadline);
             ServedTable? table = await GetPurgeableTableAsync(request, deadline);
             PurgeOrder[] orders = catalogue.Read(PurgeOrder.ReadAll);
             PurgeOrder? previous = orders.FirstOrDefault(order => order.Table == request.Table);

@@ -42,9 +42,9 @@ internal sealed record CatchUpResult(
 /// here. It uses ordinary replication, so it is safe to interrupt and repeat. Thread-safe.
 /// </summary>
 internal sealed partial class PromotionCatchUp(
-    TableRevisionInventory inventory, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, InitialSyncStore arrivals,
-    IRemoteSiteClient sites, IGroupHost groups, LeaderChangeNotifier leaders, ServerOptions options, TimeProvider time,
-    SiteLeadership leadership, ILogger<PromotionCatchUp> logger)
+    TableRevisionInventory inventory, TableCatalogue catalogue, TableReconciler reconciler, ReconciledTables reconciled,
+    ServedTables served, InitialSyncStore arrivals, IRemoteSiteClient sites, IGroupHost groups, LeaderChangeNotifier leaders,
+    ServerOptions options, TimeProvider time, SiteLeadership leadership, ILogger<PromotionCatchUp> logger)
 {
     private const int MaxParallelPulls = 4;
 
@@ -89,7 +89,7 @@ internal sealed partial class PromotionCatchUp(
     public async Task ReadBarrierOnAllTablesAsync(CallDeadline deadline)
     {
         await ThrowIfNoQuorumAsync(catalogue.Group, deadline);
-        await reconciler.Reconciled.WaitUntilAsync(() => reconciler.IsReconciled, time, deadline.Token);
+        await reconciled.Changed.WaitUntilAsync(() => reconciled.IsCurrent, time, deadline.Token);
         ThrowIfRestrictedByPlacement();
         await Task.WhenAll(served.Snapshot.Tables.Select(table => ThrowIfNoQuorumAsync(table.Group, deadline)));
         // Wait until this node can serve every table. Otherwise the promotion would treat a temporarily unavailable table as missing.

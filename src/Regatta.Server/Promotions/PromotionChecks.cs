@@ -10,7 +10,7 @@ namespace Regatta.Server.Promotions;
 
 /// <summary>Checks whether this site needs a promotion, whether it may have one, and whether one is complete. Thread-safe.</summary>
 internal sealed class PromotionChecks(
-    SiteLeadership leadership, WriteGate gate, TableCatalogue catalogue, ServedTables served, TableReconciler reconciler,
+    SiteLeadership leadership, WriteGate gate, TableCatalogue catalogue, ServedTables served, ReconciledTables reconciled,
     PromotionCatchUp catchUp, EpochGossip gossip, WitnessLeaseRenewer renewal, EpochConflictTracker conflicts, HealthReportCache reports,
     TimeProvider time)
 {
@@ -77,8 +77,8 @@ internal sealed class PromotionChecks(
     /// <param name="next">Collects the signals to wait for before checking again.</param>
     public bool AcceptsAllWrites(ChangeWaiter next)
     {
-        next.Register(leadership.Changed, reconciler.Reconciled);
-        return gate.SiteWideBlockReason is null && reconciler.IsReconciled
+        next.Register(leadership.Changed, reconciled.Changed);
+        return gate.SiteWideBlockReason is null && reconciled.IsCurrent
             && served.Snapshot.Tables.All(table => gate.CanWrite(table) || gate.CanWrite(table.SubscribeToInitialSync(next)));
     }
 

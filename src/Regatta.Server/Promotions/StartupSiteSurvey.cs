@@ -23,7 +23,7 @@ namespace Regatta.Server.Promotions;
 /// </summary>
 internal sealed class StartupSiteSurvey(
     SiteLeadership leadership, EpochGossip gossip, PromotionRights rights, TableCatalogue catalogue, ServedTables served,
-    TableReconciler reconciler, IRemoteSiteClient sites, PeerRpcClient rpc, NodeDirectory directory, ServerOptions options,
+    ReconciledTables reconciled, IRemoteSiteClient sites, PeerRpcClient rpc, NodeDirectory directory, ServerOptions options,
     TimeProvider time)
 {
     public static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
@@ -250,7 +250,7 @@ internal sealed class StartupSiteSurvey(
         // A site that has just pulled its own handover is still opening the tables that the catalogue has brought.
         async Task WaitUntilOpenAsync(InventoryTable row)
         {
-            while (served.Snapshot.Find((long)row.Incarnation) is null && !reconciler.IsReconciled)
+            while (served.Snapshot.Find((long)row.Incarnation) is null && !reconciled.IsCurrent)
             {
                 _awaitingComparison[node] = true;
                 await Task.Delay(PollInterval, time, stopping);

@@ -13,7 +13,7 @@ namespace Regatta.Server.Releases;
 
 /// <summary>Commits release steps to the staged table's <c>Decision</c>, on any node of the leader site. Thread-safe.</summary>
 internal sealed partial class ReleaseStateCommitter(
-    StagedTables staged, ServedTables served, WriteGate gate, TableReconciler reconciler,
+    StagedTables staged, ServedTables served, WriteGate gate, ReconciledTables reconciled,
     TimeProvider time, ILogger<ReleaseStateCommitter> logger)
 {
     /// <summary>Raised when this node has committed a change to a table's release state.</summary>
@@ -78,7 +78,7 @@ internal sealed partial class ReleaseStateCommitter(
     /// <summary>Returns the existing ring tables, once this node has opened them and applied their committed entries.</summary>
     public async Task<ServedTable[]> CatchUpOnRingsAsync(ServedTable table, CallDeadline deadline)
     {
-        await reconciler.CatchUpAsync(deadline);
+        await reconciled.CatchUpAsync(deadline);
         ServedTable[] rings = [.. staged.GetRingTables(table)];
         foreach (ServedTable ring in rings)
             await gate.GetWritable(ring).Group.BarrierBeforeWriteAsync(deadline);

@@ -18,7 +18,7 @@ namespace Regatta.Server.Releases;
 /// run concurrently, at least one sees the other.
 /// </remarks>
 internal sealed class StagedTableRestoreGuard(
-    TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, StagedTables staged, CallDeadlinePool deadlines)
+    TableCatalogue catalogue, ReconciledTables reconciled, ServedTables served, StagedTables staged, CallDeadlinePool deadlines)
 {
     /// <summary>Returns the latest release state of a table that a restore is about to replace.</summary>
     /// <param name="existing">The table's catalogue entry, read after a read barrier. Null if the table does not exist.</param>
@@ -28,7 +28,7 @@ internal sealed class StagedTableRestoreGuard(
     {
         if (existing is null)
             return null;
-        await reconciler.WaitForCatalogueRevisionAsync(existing.ModRevision, cancellationToken);
+        await reconciled.WaitForCatalogueRevisionAsync(existing.ModRevision, cancellationToken);
         ServedTable? table = served.Snapshot.Find(existing.Name);
         bool hasCompanions = catalogue.Read().Tables
             .Any(other => StagedTableNames.IsDraftOrRing(other.Name) && StagedTableNames.TableOf(other.Name) == existing.Name);

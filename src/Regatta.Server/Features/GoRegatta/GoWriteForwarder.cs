@@ -17,8 +17,8 @@ namespace Regatta.Server.Features.GoRegatta;
 /// site executes it again.
 /// </remarks>
 internal sealed class GoWriteForwarder(
-    ILeaderSiteForwarder leaderSite, SessionConsistency sessions, ServedTables tables, TableCatalogue catalogue, TableReconciler reconciler,
-    TimeProvider time) : IWriteForwarder
+    ILeaderSiteForwarder leaderSite, SessionConsistency sessions, ServedTables tables, TableCatalogue catalogue,
+    ReconciledTables reconciled, TimeProvider time) : IWriteForwarder
 {
     /// <summary>
     /// The longest time for which forwarding stays paused. It then resumes, in case the node that requested the pause has crashed.
@@ -75,10 +75,10 @@ internal sealed class GoWriteForwarder(
     {
         ServedTable? table;
         // If the table is new, wait for it. This site creates it the next time that it lists the leader site's tables.
-        for (long revision = reconciler.ReconciledRevision; (table = tables.Find(name)) is null || table.GoShardId < header.GroupId;)
+        for (long revision = reconciled.CatalogueRevision; (table = tables.Find(name)) is null || table.GoShardId < header.GroupId;)
         {
-            await reconciler.WaitForCatalogueRevisionAsync(revision + 1, deadline);
-            revision = reconciler.ReconciledRevision;
+            await reconciled.WaitForCatalogueRevisionAsync(revision + 1, deadline);
+            revision = reconciled.CatalogueRevision;
         }
 
         // A higher shard id means that the table was deleted and recreated after the write, so there is nothing to wait for.

@@ -14,7 +14,7 @@ namespace Regatta.Server.Kv.Reads;
 /// </summary>
 /// <remarks>See docs/design/decisions/0051-appendix.md.</remarks>
 internal sealed class RingReadRouter(
-    RingAlias alias, ServedTables tables, TableCatalogue catalogue, TableReconciler reconciler, WriteGate gate,
+    RingAlias alias, ServedTables tables, TableCatalogue catalogue, ReconciledTables reconciled, WriteGate gate,
     ReadFreshnessGate freshness, CallDeadlinePool deadlines, TimeProvider time)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
@@ -187,7 +187,7 @@ internal sealed class RingReadRouter(
     {
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.ReadBarrierOrThrowAsync(deadline);
-        ServedTable? ring = reconciler.IsReconciled ? tables.Find(choice.RingTableName) : throw RingNotReadyError.ToException();
+        ServedTable? ring = reconciled.IsCurrent ? tables.Find(choice.RingTableName) : throw RingNotReadyError.ToException();
         if (ring is null)
             return;
         await ring.Group.ReadBarrierOrThrowAsync(deadline);

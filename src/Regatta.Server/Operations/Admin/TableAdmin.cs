@@ -18,7 +18,7 @@ namespace Regatta.Server.Operations.Admin;
 /// Its errors match those of Go Regatta, for compatibility. Thread-safe.
 /// </summary>
 internal sealed class TableAdmin(
-    Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, TableCapacityCheck admission, ServedTables served,
+    Authorizer access, TableCatalogue catalogue, ReconciledTables reconciled, TableCapacityCheck admission, ServedTables served,
     TableDeletionFence deletionFence, WriteGate gate, LeaderSiteRouter router, SessionConsistency sessions, ForwardedTableChanges forwarded,
     CallDeadlinePool deadlines)
 {
@@ -120,7 +120,7 @@ internal sealed class TableAdmin(
     {
         try
         {
-            await reconciler.WaitForCatalogueRevisionAsync(revision, deadline.Token);
+            await reconciled.WaitForCatalogueRevisionAsync(revision, deadline.Token);
         }
         catch (TableClosedException)
         {

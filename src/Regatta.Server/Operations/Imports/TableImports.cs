@@ -20,8 +20,8 @@ namespace Regatta.Server.Operations.Imports;
 /// </summary>
 /// <remarks>See docs/design/decisions/0040.</remarks>
 internal sealed partial class TableImports(
-    Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership, WriteGate gate,
-    IGroupHost groups, CallDeadlinePool deadlines, ServerOptions options, TimeProvider time, ILogger<TableImports> logger)
+    Authorizer access, TableCatalogue catalogue, ReconciledTables reconciled, ServedTables served, SiteLeadership leadership,
+    WriteGate gate, IGroupHost groups, CallDeadlinePool deadlines, ServerOptions options, TimeProvider time, ILogger<TableImports> logger)
 {
     /// <summary>
     /// The maximum size of a batch of imported changes. This also keeps each revision small enough for one replication message, which
@@ -150,7 +150,7 @@ internal sealed partial class TableImports(
 
     public async Task<ServedTable> WaitUntilServedAsync(CatalogueTable entry, CallDeadline deadline)
     {
-        await reconciler.WaitForCatalogueRevisionAsync(entry.ModRevision, deadline.Token);
+        await reconciled.WaitForCatalogueRevisionAsync(entry.ModRevision, deadline.Token);
         ServedTable table = served.GetEvenIfSyncing(ByteString.CopyFromUtf8(entry.Name));
         if (table.Incarnation.Number != entry.IncarnationNumber)
             throw ServerError.TableClosed.ToException();

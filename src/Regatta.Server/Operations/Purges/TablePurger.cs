@@ -12,7 +12,7 @@ namespace Regatta.Server.Operations.Purges;
 /// store. Each pass compares the disk with the catalogue, so it also finishes work that a crash or an outage interrupted. Thread-safe.
 /// </summary>
 internal sealed partial class TablePurger(
-    IGroupHost host, TableCatalogue catalogue, ServedTables served, TableReconciler reconciler, SiteLeadership leadership,
+    IGroupHost host, TableCatalogue catalogue, ServedTables served, ReconciledTables reconciled, SiteLeadership leadership,
     TimeProvider time, ILogger<TablePurger> logger)
 {
     private const string UnfinishedMessage = "the purge has not finished";
@@ -32,7 +32,7 @@ internal sealed partial class TablePurger(
     /// <summary>Whether a table is being rewritten. The short attempts that meet an obstacle do not count.</summary>
     public bool IsRewriting => _attemptStartedAt is { } startedAt && time.GetElapsedTime(startedAt.Value) > RecheckInterval;
 
-    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(RunOnceAsync, [reconciler.Reconciled], time, logger, stopping);
+    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(RunOnceAsync, [reconciled.Changed], time, logger, stopping);
 
     /// <summary>Covers this node's tables and Raft log. Empty if the purge is complete here.</summary>
     public IEnumerable<string> GetUnfinishedReasons(PurgeOrder order, CatalogueState state)
@@ -76,7 +76,7 @@ internal sealed partial class TablePurger(
 
         // Purge only the Raft groups that the reconciler knows to be deleted. The catalogue can be ahead of it, and list a group as deleted
         // while the reconciler is still opening that group.
-        if (reconciler.ReconciledRevision > 0 && reconciler.DroppedGroups is var dropped)
+        if (reconciled.CatalogueRevision > 0 && reconciled.DroppedGroups is var dropped)
         {
             string? error = await host.Purges.PurgeDeletedAsync(dropped.Except(host.GroupsOnDisk), stopping);
             foreach (long groupId in dropped.Where(id => !host.Purges.IsDeletedGroupPurged(id)))

@@ -22,7 +22,7 @@ namespace Regatta.Server.Replication.Feed;
 /// </summary>
 internal sealed class ReplicationSource(
     Authorizer access, ServedTables tables, ReplicationServeGate gate, SiteLeadership leadership, IGroupHost groups,
-    CallDeadlinePool deadlines, TableReconciler reconciler, NodeStallDetector progress, ServerOptions options, TimeProvider time)
+    CallDeadlinePool deadlines, ReconciledTables reconciled, NodeStallDetector progress, ServerOptions options, TimeProvider time)
 {
     /// <summary>The size of a snapshot chunk, the same as in Go Regatta.</summary>
     private const int SnapshotChunkBytes = 1 << 20;
@@ -121,7 +121,7 @@ internal sealed class ReplicationSource(
         if (leadership.IsLeaderSite && position.Incarnation?.Number > table.Incarnation.Number)
         {
             using CallDeadline deadline = deadlines.Start(call);
-            await reconciler.CatchUpAsync(deadline);
+            await reconciled.CatchUpAsync(deadline);
         }
     }
 

@@ -13,7 +13,7 @@ namespace Regatta.Server.Replication.FollowerSite;
 internal sealed partial class ExcludedTableEraser(
     ServedTables served,
     TableCatalogue catalogue,
-    TableReconciler reconciler,
+    ReconciledTables reconciled,
     SiteLeadership leadership,
     LeaderChangeNotifier leaders,
     ServerOptions options,
@@ -51,7 +51,7 @@ internal sealed partial class ExcludedTableEraser(
         // This node's catalogue might lag, so confirm after a read barrier that the table must still be erased. The site might have
         // regained its right to the table, or the leader site might have changed.
         if (!(await catalogue.Group.ReadBarrierAsync(stopping)).Succeeded
-            || !reconciler.IsReconciled || !served.Snapshot.ExcludedByPlacement.Contains(table) || !leadership.IsInLatestEpoch(table))
+            || !reconciled.IsCurrent || !served.Snapshot.ExcludedByPlacement.Contains(table) || !leadership.IsInLatestEpoch(table))
             return;
         if ((await table.Group.ProposeAsync(InstallCommand.Erasure(table.Incarnation), stopping)).Result is not null)
             LogErased(table.Name);

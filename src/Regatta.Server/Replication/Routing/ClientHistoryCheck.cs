@@ -14,7 +14,7 @@ namespace Regatta.Server.Replication.Routing;
 /// </summary>
 /// <remarks>See docs/design/decisions/0098.</remarks>
 internal sealed class ClientHistoryCheck(
-    ServedTables tables, TableReconciler reconciler, TableCatalogue catalogue, SiteLeadership leadership, ReadFreshnessGate freshness,
+    ServedTables tables, ReconciledTables reconciled, TableCatalogue catalogue, SiteLeadership leadership, ReadFreshnessGate freshness,
     RingAlias alias, EpochConflictTracker conflicts, TimeProvider time)
 {
     // Ordinary lag ends within this time, and so costs no request to the leader site.
@@ -81,7 +81,7 @@ internal sealed class ClientHistoryCheck(
     {
         try
         {
-            await reconciler.CatchUpAsync(deadline);
+            await reconciled.CatchUpAsync(deadline);
             // If the client's table is missing, any other shows whether this node hears from the leader site.
             IReadOnlyList<ServedTable> served = tables.Snapshot.Tables;
             if (served.Count == 0)

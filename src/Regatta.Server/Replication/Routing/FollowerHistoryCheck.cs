@@ -15,7 +15,7 @@ namespace Regatta.Server.Replication.Routing;
 /// The histories can be compared only while the changelog still contains the follower site's revision. If that revision has been compacted,
 /// the write is accepted. This is safe because the follower site will then catch up from a snapshot, and so will see the write.
 /// </remarks>
-internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler reconciler, WriteGate gate)
+internal sealed class FollowerHistoryCheck(ServedTables tables, ReconciledTables reconciled, WriteGate gate)
 {
     private const string RollbackHint = "the leader site was probably restored from an older backup";
 
@@ -51,7 +51,7 @@ internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler 
         if (table.Incarnation.Number >= incarnation)
             return table;
         // The follower site has a newer incarnation of the table. This node might just be lagging, so catch up and look again.
-        await reconciler.CatchUpAsync(deadline);
+        await reconciled.CatchUpAsync(deadline);
         return gate.GetWritable(tables.Get(name));
     }
 

@@ -15,7 +15,7 @@ namespace Regatta.Server.Replication.Routing;
 /// </summary>
 internal sealed class LeaderSiteRouter(
     SiteLeadership leadership, WriteGate gate, ServedTables tables, TableCatalogue catalogue, FollowerHistoryCheck historyCheck,
-    Authorizer access, TableReconciler reconciler, NodeStallDetector progress, CallDeadlinePool deadlines, TimeProvider time)
+    Authorizer access, ReconciledTables reconciled, NodeStallDetector progress, CallDeadlinePool deadlines, TimeProvider time)
 {
     private static readonly TimeSpan MinRetryDelay = TimeSpan.FromMilliseconds(20);
     private static readonly TimeSpan MaxRetryDelay = TimeSpan.FromSeconds(1);
@@ -78,7 +78,7 @@ internal sealed class LeaderSiteRouter(
     {
         tables.ThrowIfClosed();
         if (!table.IsEmpty)
-            await reconciler.CatchUpAsync(deadline);
+            await reconciled.CatchUpAsync(deadline);
         return tables.Find(table);
     }
 

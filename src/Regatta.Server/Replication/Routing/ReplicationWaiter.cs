@@ -10,7 +10,7 @@ namespace Regatta.Server.Replication.Routing;
 /// At a follower site: waits until this node has reached the revision in a reply from the leader site, so that the client's next read here
 /// does not see older data. Thread-safe.
 /// </summary>
-internal sealed class ReplicationWaiter(ServedTables tables, TableReconciler reconciler, TimeProvider time)
+internal sealed class ReplicationWaiter(ServedTables tables, ReconciledTables reconciled, TimeProvider time)
 {
     /// <summary>
     /// Waits until this node's copy of the table has reached the revision in the reply header. Also returns if the table is deleted or
@@ -21,7 +21,7 @@ internal sealed class ReplicationWaiter(ServedTables tables, TableReconciler rec
         try
         {
             // The table might be so new that this node's catalogue does not list it yet.
-            await reconciler.WaitForTableAsync(name, CatalogueKeys.ToIncarnationNumber(header.GroupId), cancellationToken);
+            await reconciled.WaitForTableAsync(name, CatalogueKeys.ToIncarnationNumber(header.GroupId), cancellationToken);
             // If the table is missing now, or has a different group id, it was deleted in the meantime and there is nothing to wait for.
             if (tables.Find(name) is { } table && table.Group.GroupId == header.GroupId)
             {

@@ -21,7 +21,7 @@ namespace Regatta.Server.Replication.Routing;
 /// See G3, G4 and G7 in docs/reference/guarantees.md.
 /// </remarks>
 internal sealed class SessionConsistency(
-    ServedTables tables, TableReconciler reconciler, TableCatalogue catalogue, RingAlias alias, ClientHistoryCheck histories,
+    ServedTables tables, ReconciledTables reconciled, TableCatalogue catalogue, RingAlias alias, ClientHistoryCheck histories,
     SiteLeadership leadership, CallDeadlinePool deadlines)
 {
     private readonly Guid _historyId = catalogue.HistoryId;
@@ -283,12 +283,12 @@ internal sealed class SessionConsistency(
         if (table?.Incarnation.Number >= number || tables.CloseError is not null)
             return table;
         // Do not wait for a table that was created under a former leader site. If the catalogue lacks it now, it will never appear.
-        if (CatalogueKeys.EpochOf(number) < catalogue.Epoch.Number && reconciler.IsReconciled)
+        if (CatalogueKeys.EpochOf(number) < catalogue.Epoch.Number && reconciled.IsCurrent)
             return tables.Find(name);
         using CallDeadline deadline = deadlines.Start(call);
         try
         {
-            await reconciler.WaitForTableAsync(name, number, deadline.Token);
+            await reconciled.WaitForTableAsync(name, number, deadline.Token);
             return tables.Find(name);
         }
         catch (TableClosedException)
