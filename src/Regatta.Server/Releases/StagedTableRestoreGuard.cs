@@ -5,6 +5,8 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Lifecycle;
 using Regatta.Server.Releases.Guards;
+using Regatta.Server.Releases.Steps;
+using Regatta.Tables;
 
 namespace Regatta.Server.Releases;
 
@@ -19,12 +21,34 @@ namespace Regatta.Server.Releases;
 /// </remarks>
 internal sealed class StagedTableRestoreGuard(
     TableCatalogue catalogue, ReconciledTables reconciled, ServedTables served, StagedTables staged, CallDeadlinePool deadlines)
+    : IRestoreGuard
 {
+    public async Task<bool> ProtectsAsync(CatalogueTable? existing, CancellationToken cancellationToken) =>
+        await FindDecisionAsync(existing, cancellationToken) is not null;
+
+    public RestoreCheck CreateCheck(ITableReader copy, Incarnation source)
+    {
+        using StagedView view = new(copy, source);
+        Decision? backup = view.ReadDecision();
+        return (existing, token) => CheckRestoreAsync(existing, backup, token);
+    }
+
+    /// <summary>Turns a copy of a ring table into an ordinary table.</summary>
+    public async Task DetachAsync(ITableGroup copy, Incarnation incarnation, CancellationToken cancellationToken)
+    {
+        if (!copy.Reader.RevisionScheme.IsRingCopy)
+            return;
+        using StagedView ring = new(copy.Reader, incarnation);
+        ReleaseCommand unstage = RingCommands.Unstage(ring);
+        await PrefilledTableCreator.ProposeUntilRevisionAsync(
+            copy, unstage.NewRevision, () => copy.ProposeAsync(unstage, cancellationToken).AsTask(), cancellationToken);
+    }
+
     /// <summary>Returns the latest release state of a table that a restore is about to replace.</summary>
     /// <param name="existing">The table's catalogue entry, read after a read barrier. Null if the table does not exist.</param>
     /// <returns>Null if the table is not staged, or staging is being turned off.</returns>
     /// <exception cref="ServerException">The table appears to be staged, but this node cannot read it.</exception>
-    public async Task<Decision?> FindDecisionAsync(CatalogueTable? existing, CancellationToken cancellationToken)
+    private async Task<Decision?> FindDecisionAsync(CatalogueTable? existing, CancellationToken cancellationToken)
     {
         if (existing is null)
             return null;
@@ -57,7 +81,7 @@ internal sealed class StagedTableRestoreGuard(
     /// <see cref="FindDecisionAsync"/>.
     /// </summary>
     /// <param name="backup">The release state stored in the backup, if any.</param>
-    public async Task<ServerError?> CheckRestoreAsync(CatalogueTable? existing, Decision? backup, CancellationToken cancellationToken)
+    private async Task<ServerError?> CheckRestoreAsync(CatalogueTable? existing, Decision? backup, CancellationToken cancellationToken)
     {
         if (await FindDecisionAsync(existing, cancellationToken) is not { Table: var name } current
             || string.Join(" and ", DescribeLosses(current, backup)) is not { Length: > 0 } losses)

@@ -1,28 +1,21 @@
-using Microsoft.Extensions.Logging;
-using Regatta.Core;
-using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication.Feed;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
-using Regatta.Server.Lifecycle;
+using Regatta.Server.Operations.Imports;
 using Regatta.Server.Options;
-using Regatta.Server.Releases;
-using Regatta.Server.Releases.Steps;
 using Regatta.Storage.DataDirectory;
-using Regatta.Tables;
 using Regatta.Tables.Hosting;
 using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Operations.Backups;
 
 /// <summary>Restores tables at the leader site. Clients do not see a table until it is fully restored. Thread-safe.</summary>
-internal sealed partial class TableRestores(
-    PrefilledTableCreator creator, TableCatalogue catalogue, IGroupHost groups, Authorizer access, WriteGate gate, ServedTables served,
-    HistoryBreakProposer breaks, NodeDirectory directory, ServerOptions options, StagedTableRestoreGuard staged,
-    ILogger<TableRestores> logger)
+internal sealed class TableRestores(
+    TableInstaller installer, TableCatalogue catalogue, IGroupHost groups, Authorizer access, WriteGate gate, HistoryBreakProposer breaks,
+    NodeDirectory directory, ServerOptions options)
 {
     private static readonly ServerError NotLeaderSiteError = ServerError.FailedPrecondition(
         "this node cannot restore tables, because its site is not the leader site; use a node of the leader site");
@@ -72,16 +65,12 @@ internal sealed partial class TableRestores(
         using ReceivedGoSnapshot backup =
             await ReceivedGoSnapshot.ReceiveAsync(chunks, directory.ScratchPath, () => groups.DiskShortage, cancellationToken);
         // A Go Regatta backup has no revisions, so give all its keys a revision above any that a table of this name has used.
-        long revision = breaks.GetBreakRevision(HighestKnownRevision(name), bump: 0);
+        long revision = breaks.GetBreakRevision(installer.HighestKnownRevision(name), bump: 0);
         await using ISnapshotFileSet files = await groups.BuildSnapshotAsync(
             catalogue.Incarnation, revision, epoch: default, historyBreak: default,
             backup.ReadPages(revision, cancellationToken).ToAsyncEnumerable(), cancellationToken);
         await InstallAsync(new RestoreTable { Name = name, Replace = true }, files, reauthorize, cancellationToken);
     }
-
-    private static ServerError AlreadyExistsError(string name) => new(
-        ErrorKind.AlreadyExists,
-        $"table '{name}' already exists, so it was not restored: restore under another name (--as), or use --replace to overwrite it");
 
     /// <returns>A check that throws once the caller has lost its right. The client decides how long a restore takes.</returns>
     private Action AdmitAndGetReauthorizer(Call call, string name)
@@ -107,79 +96,7 @@ internal sealed partial class TableRestores(
     }
 
     private Task<long> InstallAsync(RestoreTable table, ISnapshotFileSet files, Action reauthorize, CancellationToken cancellationToken) =>
-        InstallAsync(table, files, reauthorize, static plan => plan, cancellationToken);
-
-    /// <summary>Installs files as a hidden table, breaks its history, and gives it its name. The caller must be authorized.</summary>
-    /// <param name="customize">Adds the caller's own steps and checks.</param>
-    /// <returns>The table's incarnation number, or 0 for a dry run.</returns>
-    public async Task<long> InstallAsync(
-        RestoreTable table, ISnapshotFileSet files, Action reauthorize, Func<PrefilledTableSpec, PrefilledTableSpec> customize,
-        CancellationToken cancellationToken)
-    {
-        (string name, bool replaces, SnapshotManifest manifest) = (table.Name, table.Replace, files.Manifest);
-        breaks.ThrowIfClockIsWrong(table.BumpRevision);
-        long incarnation = await creator.CreateAsync(PlanAsync, preemptedName: null, cancellationToken);
-        if (!table.DryRun)
-            LogRestored(name, CatalogueKeys.ToGroupId(incarnation), manifest.Applied.Revision);
-        return incarnation;
-
-        async Task<PrefilledTableSpec?> PlanAsync()
-        {
-            if (!replaces && catalogue.Find(name) is not null)
-                throw AlreadyExistsError(name).ToException();
-            long firstRevision =
-                breaks.GetBreakRevision(Math.Max(manifest.Applied.Revision, HighestKnownRevision(name)), table.BumpRevision);
-            if (table.DryRun && await staged.FindDecisionAsync(catalogue.Find(name), cancellationToken) is null)
-            {
-                await creator.ThrowIfCannotCreateAsync(name, cancellationToken);
-                return null;
-            }
-
-            Decision? backupDecision = null;
-            return customize(new PrefilledTableSpec(
-                name, firstRevision, Import: null,
-                async (restore, group) =>
-                {
-                    await creator.InstallFilesAsync(group, files, cancellationToken);
-                    reauthorize();
-                    using (StagedView view = new(group.Reader, manifest.Applied.Incarnation))
-                        backupDecision = view.ReadDecision();
-                    if (!table.DryRun)
-                        await BreakHistoryAsync(restore, group, cancellationToken);
-                },
-                async existing => existing is not null && !replaces
-                    ? AlreadyExistsError(name)
-                    : await staged.CheckRestoreAsync(existing, backupDecision, cancellationToken)
-                        ?? (HighestKnownRevision(name) >= firstRevision ? PrefilledTableCreator.ConcurrentChangeError : null),
-                table.DryRun));
-        }
-    }
-
-    /// <summary>The highest revision that any current or former table with this name has reached, as far as this node knows.</summary>
-    public long HighestKnownRevision(string name) => Math.Max(
-        Math.Max(catalogue.FindDeletedTableRevision(name) ?? 0, catalogue.Find(name)?.FirstRevision ?? 0),
-        served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0);
-
-    private async Task BreakHistoryAsync(PendingRestore restore, ITableGroup group, CancellationToken cancellationToken)
-    {
-        Incarnation incarnation = new(catalogue.HistoryId, restore.IncarnationNumber);
-        if (group.Reader.RevisionScheme.IsRingCopy)
-        {
-            using StagedView ring = new(group.Reader, incarnation);
-            ReleaseCommand unstage = RingCommands.Unstage(ring);
-            await PrefilledTableCreator.ProposeUntilRevisionAsync(
-                group, unstage.NewRevision, () => group.ProposeAsync(unstage, cancellationToken).AsTask(), cancellationToken);
-        }
-
-        BreakCommand breakCommand =
-            new(restore.FirstRevision, default, incarnation) { PreviousBreakRevision = group.Reader.Break.Revision };
-        await PrefilledTableCreator.ProposeUntilRevisionAsync(
-            group, restore.FirstRevision, () => breaks.ProposeAsync(restore.Name, group, breakCommand, cancellationToken),
-            cancellationToken);
-    }
-
-    [LoggerMessage(LogLevel.Information, "Table {Table} (group {GroupId}) was restored from a copy at revision {Revision}")]
-    private partial void LogRestored(string table, long groupId, long revision);
+        installer.InstallAsync(table, files, reauthorize, static plan => plan, cancellationToken);
 
     private sealed record ClientBackupFiles(
         SnapshotManifest Manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> ReadChunk)

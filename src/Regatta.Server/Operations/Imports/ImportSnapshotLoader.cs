@@ -7,7 +7,6 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Lifecycle;
-using Regatta.Server.Operations.Backups;
 using Regatta.Server.Options;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
@@ -26,7 +25,7 @@ internal sealed partial class ImportSnapshotLoader(
     private const int MaxSourceIdLength = 128;
 
     /// <param name="receive">Receives the client's next request. Called after each request that has <c>more</c> set.</param>
-    /// <exception cref="ServerException">In the same cases as for <see cref="TableRestores.RestoreAsync"/>.</exception>
+    /// <exception cref="ServerException">Nothing was changed, unless the status is UNKNOWN.</exception>
     /// <exception cref="IOException">The site cannot store the table now; nothing was changed.</exception>
     public async Task<ImportStatus> LoadAsync(
         Call call, ImportLoadRequest first, Func<CancellationToken, Task<ImportLoadRequest>> receive, CancellationToken cancellationToken)

@@ -9,9 +9,7 @@ using Regatta.Server.Kv;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Leadership;
 using Regatta.Server.Lifecycle;
-using Regatta.Server.Operations.Backups;
 using Regatta.Server.Options;
-using Regatta.Server.Releases;
 using Regatta.Tables.Hosting;
 using Regatta.Tables.Snapshots;
 
@@ -23,7 +21,7 @@ namespace Regatta.Server.Operations.Imports;
 /// </summary>
 /// <remarks>See docs/design/decisions/0089.</remarks>
 internal sealed class TableReplacements(
-    TableImports imports, TableRestores restores, StagedTableRestoreGuard staged, TableCatalogue catalogue, IGroupHost groups,
+    TableImports imports, TableInstaller installer, IRestoreGuard guard, TableCatalogue catalogue, IGroupHost groups,
     HistoryBreakProposer breaks, IWriteLimiter limiter, ReadScheduler scheduler, CallDeadlinePool deadlines, ServerOptions options,
     PrefilledTableCreator creator, TimeProvider time)
 {
@@ -33,7 +31,7 @@ internal sealed class TableReplacements(
     private int _activeBuildCount;
 
     /// <param name="accept">Tells the client to send its records. Not called if the first request is also the last.</param>
-    /// <exception cref="ServerException">In the same cases as for <see cref="TableRestores.RestoreAsync"/>.</exception>
+    /// <exception cref="ServerException">Nothing was changed, unless the status is UNKNOWN.</exception>
     /// <exception cref="IOException">The site cannot store the table now; nothing was changed.</exception>
     public async Task<ReplaceResponse> ReplaceAsync(
         Call call, ReplaceRequest first, Func<ReplaceResponse, Task> accept, Func<CancellationToken, Task<ReplaceRequest>> receive,
@@ -43,7 +41,7 @@ internal sealed class TableReplacements(
         CatalogueTable? old = await CheckAndFindTargetAsync(call, table, cancellationToken);
         MissingKeyCounter? missing = old is null || table.MaxDeletePercent >= 100 ? null : await CreateMissingKeyCounterAsync(call, old);
         Limits limits = options.LimitsOf(table.Name);
-        ReplacementRecordValidator records = new(limits, breaks.GetBreakRevision(restores.HighestKnownRevision(table.Name), bump: 0));
+        ReplacementRecordValidator records = new(limits, breaks.GetBreakRevision(installer.HighestKnownRevision(table.Name), bump: 0));
         ReplaceResponse reply =
             new() { Incarnation = old?.IncarnationNumber ?? 0, MaxKeyBytes = limits.MaxKeyBytes, MaxValueBytes = limits.MaxValueBytes };
         receive = imports.AdmitEach(call, table.Name, receive);
@@ -148,7 +146,7 @@ internal sealed class TableReplacements(
     {
         long revision = 0;
         await ThrowIfReadOnlyAsync(catalogue.Find(name), cancellationToken);
-        long incarnation = await restores.InstallAsync(
+        long incarnation = await installer.InstallAsync(
             new RestoreTable { Name = name, Replace = true }, files, () => imports.Admit(call, name, isAudited: false), Customize,
             cancellationToken);
         return (incarnation, revision);
@@ -173,8 +171,8 @@ internal sealed class TableReplacements(
         if (table is { IsImporting: true })
             throw ServerError.FailedPrecondition(
                 $"cannot replace table '{table.Name}', because its migration is not finished; run `regatta migrate finish`").ToException();
-        if (await staged.FindDecisionAsync(table, cancellationToken) is { } decision)
-            throw StagedError(decision.Table);
+        if (table is not null && await guard.ProtectsAsync(table, cancellationToken))
+            throw StagedError(table.Name);
     }
 
     /// <summary>The checks that run for each page, and again before the switch.</summary>
@@ -183,7 +181,7 @@ internal sealed class TableReplacements(
         if (current?.IncarnationNumber != old?.IncarnationNumber)
             throw ReplacedError(name);
         // Otherwise a compare with the mod revision of an old value could match a new one.
-        if (restores.HighestKnownRevision(name) >= records.Revision)
+        if (installer.HighestKnownRevision(name) >= records.Revision)
             throw AbortedError($"writes or a recovery have moved table '{name}' past the revision that was chosen for the new keys");
         limiter.ThrowIfTooLarge(name, records.TotalBytes);
     }
