@@ -15,10 +15,14 @@ internal sealed partial record AccessPolicy
     /// <summary>The hashes of the revoked keys. Empty while there are no rules.</summary>
     public ImmutableHashSet<string> RevokedKeyHashes { get; init; } = [];
 
-    public ServerError? CheckKeyRevocation(Caller caller) => !RevokedKeyHashes.IsEmpty && caller.KeyHash is { } key
-        && RevokedKeyHashes.Contains(key)
-        ? new ServerError(ErrorKind.PermissionDenied, $"the certificate of {caller} has a revoked key; use a certificate with a new key")
-        : null;
+    public ServerError? CheckKeyRevocation(Caller caller)
+    {
+        if (RevokedKeyHashes.IsEmpty || caller.KeyHash is not { } key)
+            return null;
+        if (!RevokedKeyHashes.Contains(key))
+            return null;
+        return new(ErrorKind.PermissionDenied, $"the certificate of {caller} has a revoked key; use a certificate with a new key");
+    }
 
     /// <summary>Returns each owner's next token to expire, if that happens within a week. The earliest comes first.</summary>
     public IEnumerable<StoredToken> ExpiringTokens(DateTimeOffset now) => TokensByHash.Values

@@ -52,10 +52,14 @@ internal sealed partial record AccessPolicy
     /// <summary>Access rules cannot override a placement.</summary>
     public static ServerError? CheckPlacement(Placement? placement, RequiredAccess access)
     {
-        bool isSiteWide = access is { Right: AccessRights.Follow or AccessRights.Forward, Table: AccessRule.AllTables };
-        if (placement is null || (isSiteWide ? !placement.IsSiteForgotten : placement.Covers(access.Table)))
+        if (placement is null)
             return null;
-        string action = placement.IsSiteForgotten ? "connect" : access.Right == AccessRights.Promote ? "be promoted" : access.ToString();
+        bool isSiteWide = access is { Right: AccessRights.Follow or AccessRights.Forward, Table: AccessRule.AllTables };
+        bool isAllowed = isSiteWide ? !placement.IsSiteForgotten : placement.Covers(access.Table);
+        if (isAllowed)
+            return null;
+        string requested = access.Right == AccessRights.Promote ? "be promoted" : access.ToString();
+        string action = placement.IsSiteForgotten ? "connect" : requested;
         string remedy = placement.IsSiteForgotten
             ? $"admit it again with `regatta limit set site-tables {placement.SitePattern} unlimited`"
             : "change that list with `regatta limit set site-tables`";
@@ -69,9 +73,13 @@ internal sealed partial record AccessPolicy
     /// </summary>
     public ServerError? CheckAdminForwarding(IEnumerable<Caller> sites, Caller client, RequiredAccess access)
     {
-        if (!IsUnrestricted
-            && !RulesFor(client).Any(rule => access.Right != AccessRights.Admin && rule.Rights.HasFlag(access.Right) && rule.Allows(access))
-            && sites.FirstOrDefault(site => !Grants(site, AccessRights.Promote)) is { } untrusted)
+        if (IsUnrestricted)
+            return null;
+        bool isAllowedWithoutAdmin = access.Right != AccessRights.Admin
+            && RulesFor(client).Any(rule => rule.Rights.HasFlag(access.Right) && rule.Allows(access));
+        if (isAllowedWithoutAdmin)
+            return null;
+        if (sites.FirstOrDefault(site => !Grants(site, AccessRights.Promote)) is { } untrusted)
         {
             return new ServerError(
                 ErrorKind.RightMissing,
@@ -93,9 +101,8 @@ internal sealed partial record AccessPolicy
         // would enable it to replace the real history with a forged one.
         if (right == AccessRights.Promote)
             return $"{message}, which is only for sites that are trusted to read and replace all tables and access rules";
-        string principal = site.Groups.IsEmpty || RightsOf(site.Name) != AccessRights.None
-            ? site.Name
-            : AccessRule.GroupPrefix + site.Groups[0];
+        bool suggestsGroup = !site.Groups.IsEmpty && RightsOf(site.Name) == AccessRights.None;
+        string principal = suggestsGroup ? AccessRule.GroupPrefix + site.Groups[0] : site.Name;
         string action = right == AccessRights.Follow ? "copy" : "forward the calls of any client except administrators to";
         // A grant replaces the existing rule, so the suggested command also lists the rights that the rule already has.
         return $"{message}; to let it {action} {(FindPlacement(site) is null ? "all" : "its")} tables, an administrator can run "

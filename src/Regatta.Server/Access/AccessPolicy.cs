@@ -125,13 +125,16 @@ internal sealed partial record AccessPolicy(
     {
         if (rules.Any(rule => rule.IsFullAdmin && rule.AppliesTo(caller)))
             return null;
-        return new ServerError(
-            ErrorKind.FailedPrecondition,
-            caller.IsAuthenticated
-                ? $"this change would lock {caller} out of the access rules: grant {caller} admin on '*' first, and let another "
-                    + "administrator revoke it if you want to give it up"
-                : "this change would lock you out of the access rules: identify yourself with a client certificate or a token "
-                    + "(`regatta access token create YOU`), and grant that name admin on '*' first");
+        if (caller.IsAuthenticated)
+        {
+            return ServerError.FailedPrecondition(
+                $"this change would lock {caller} out of the access rules: grant {caller} admin on '*' first, and let another "
+                    + "administrator revoke it if you want to give it up");
+        }
+
+        return ServerError.FailedPrecondition(
+            "this change would lock you out of the access rules: identify yourself with a client certificate or a token "
+                + "(`regatta access token create YOU`), and grant that name admin on '*' first");
     }
 
     private static ServerError UnauthenticatedError(Caller caller, string action)

@@ -59,15 +59,13 @@ internal sealed partial class AccessPolicyCache(
     /// </summary>
     public ServerError? CheckPromoteRight(Caller site)
     {
-        if ((served.HadCatalogueBeforeResync ? GetCurrentPolicy() : Policy) is var policy && policy != AccessPolicy.AwaitingRules)
-        {
-            return policy.CheckAccess(site, RequiredAccess.OfCallingSite(AccessRights.Promote))
-                ?? (site.IsAuthenticated
-                    ? AccessPolicy.CheckPlacement(policy.FindPlacement(site), RequiredAccess.OfCallingSite(AccessRights.Promote))
-                    : null);
-        }
-
-        return null;
+        AccessPolicy policy = served.HadCatalogueBeforeResync ? GetCurrentPolicy() : Policy;
+        if (policy == AccessPolicy.AwaitingRules)
+            return null;
+        RequiredAccess promote = RequiredAccess.OfCallingSite(AccessRights.Promote);
+        if (policy.CheckAccess(site, promote) is { } refusal)
+            return refusal;
+        return site.IsAuthenticated ? AccessPolicy.CheckPlacement(policy.FindPlacement(site), promote) : null;
     }
 
     /// <summary>Call it once before the node starts serving requests.</summary>
@@ -166,13 +164,15 @@ internal sealed partial class AccessPolicyCache(
 
     private void Publish(AccessPolicy policy)
     {
-        bool isSame = policy.Rules.SequenceEqual(_policy.Rules) && policy.OwnersByTokenId.Count == _policy.OwnersByTokenId.Count
-            && policy.Invitations.AdmitsSameAs(_policy.Invitations) && policy.RevokedKeyHashes.SetEquals(_policy.RevokedKeyHashes)
-            && policy.OwnersByTokenId.All(token => _policy.OwnersByTokenId.GetValueOrDefault(token.Key) == token.Value)
-            && policy.PlacementsBySitePattern.Count == _policy.PlacementsBySitePattern.Count
+        bool hasSameRules = policy.Rules.SequenceEqual(_policy.Rules);
+        bool hasSameTokens = policy.OwnersByTokenId.Count == _policy.OwnersByTokenId.Count
+            && policy.OwnersByTokenId.All(token => _policy.OwnersByTokenId.GetValueOrDefault(token.Key) == token.Value);
+        bool acceptsSameKeys = policy.Invitations.AdmitsSameAs(_policy.Invitations)
+            && policy.RevokedKeyHashes.SetEquals(_policy.RevokedKeyHashes);
+        bool hasSamePlacements = policy.PlacementsBySitePattern.Count == _policy.PlacementsBySitePattern.Count
             && policy.PlacementsBySitePattern.All(_policy.PlacementsBySitePattern.Contains);
         Volatile.Write(ref _policy, policy);
-        if (isSame)
+        if (hasSameRules && hasSameTokens && acceptsSameKeys && hasSamePlacements)
             return;
         LogChanged(policy.Rules.Length, policy.Revision);
         Changed.Raise();

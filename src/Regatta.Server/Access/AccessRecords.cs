@@ -104,7 +104,8 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode the record.</exception>
     public static string DecodeRevokedKey(ReadOnlySpan<byte> json)
     {
-        if (Decode(json, Default.RevokedKeyRecord).RevokedKey is var hash && RevokedKeyStore.IsHash(hash))
+        string hash = Decode(json, Default.RevokedKeyRecord).RevokedKey;
+        if (RevokedKeyStore.IsHash(hash))
             return hash;
         throw new InvalidDataException("the hash of a revoked key is malformed");
     }

@@ -48,9 +48,11 @@ internal sealed record AccessRule(string Principal, string TablePattern, ByteStr
         return false;
     }
 
-    public bool Allows(RequiredAccess access) =>
-        (Rights.HasFlag(access.Right) || (Rights.HasFlag(AccessRights.Admin) && !access.AppliesToCallingSite))
-        && CoversTable(access.Table) && CoversKeys(access.Keys);
+    public bool Allows(RequiredAccess access)
+    {
+        bool hasRight = Rights.HasFlag(access.Right) || (Rights.HasFlag(AccessRights.Admin) && !access.AppliesToCallingSite);
+        return hasRight && CoversTable(access.Table) && CoversKeys(access.Keys);
+    }
 
     public string? Validate()
     {

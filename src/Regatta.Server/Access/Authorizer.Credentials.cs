@@ -10,11 +10,7 @@ internal sealed partial class Authorizer
     public void AuthorizeAccessChange(Call call, string? subject)
     {
         Authorize(call, [RequiredAccess.SiteAdmin], subject);
-        // The right must come from the certificate. Otherwise an edge site could combine its own certificate with a token that it has seen.
-        // Without rules, a token that identifies nobody can be tables.token.
-        if (!options.AccessChangesRequireCertificate
-            || (call.Identity.KeyHash is not null
-                && (call.BearerToken is null || (!IsAccessControlEnabled && !GetCaller(call).IsAuthenticated))))
+        if (!options.AccessChangesRequireCertificate || ReliesOnCertificate(call))
             return;
         // PERMISSION_DENIED tells `regatta backup restore` that the site has rules, and that it can go on without those of the backup.
         throw new ServerException(
@@ -41,5 +37,19 @@ internal sealed partial class Authorizer
             throw ServerError.FailedPrecondition(
                 $"{credential} would outlive your own token, which expires at {end:u}; nothing was changed. "
                     + "Use a client certificate or a permanent token").ToException();
+    }
+
+    /// <summary>
+    /// Whether the caller's rights come from its certificate. Otherwise an edge site could combine its own certificate with a token that it
+    /// has seen.
+    /// </summary>
+    private bool ReliesOnCertificate(Call call)
+    {
+        if (call.Identity.KeyHash is null)
+            return false;
+        if (call.BearerToken is null)
+            return true;
+        // Without rules, a token that identifies nobody can be tables.token.
+        return !IsAccessControlEnabled && !GetCaller(call).IsAuthenticated;
     }
 }

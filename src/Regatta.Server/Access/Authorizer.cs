@@ -141,14 +141,17 @@ internal sealed partial class Authorizer(AccessPolicyCache policies, AuditLog? a
     {
         // Leave the caller's name empty, because a joining node authenticates only with its join token.
         AuditEntry entry = CreateAuditEntry(call, [], subject) with { Who = "" };
-        call.AuditCallback = audit is null || refusal is not null
-            ? null
-            : error =>
-                audit.AddAsync(error is null ? entry : entry.WithError(error), waitForWrite: true, isTrusted: isFirstUse && error is null);
-        if (refusal is null)
+        call.AuditCallback = null;
+        if (refusal is not null)
+        {
+            audit?.AddRefused(entry.WithError(refusal));
+            throw refusal.ToException();
+        }
+
+        if (audit is null)
             return;
-        audit?.AddRefused(entry.WithError(refusal));
-        throw refusal.ToException();
+        call.AuditCallback = error =>
+            audit.AddAsync(error is null ? entry : entry.WithError(error), waitForWrite: true, isTrusted: isFirstUse && error is null);
     }
 
     /// <returns>A callback to invoke before each reply. It throws if the access rules have changed and no longer allow the call.</returns>
@@ -229,17 +232,24 @@ internal sealed partial class Authorizer(AccessPolicyCache policies, AuditLog? a
 
     private static byte[] Hash(string token) => SHA256.HashData(Encoding.UTF8.GetBytes(token));
 
-    private static IEnumerable<RequiredAccess> WithSiteRights(IEnumerable<RequiredAccess> required) =>
-        (required.All(static access => access.AppliesToCallingSite) ? required : required.Prepend(
-            RequiredAccess.OfCallingSite(AccessRights.Forward)))
-            .Prepend(RequiredAccess.OfCallingSite(AccessRights.Follow));
+    private static IEnumerable<RequiredAccess> WithSiteRights(IEnumerable<RequiredAccess> required)
+    {
+        bool isOnlyForSite = required.All(static access => access.AppliesToCallingSite);
+        if (!isOnlyForSite)
+            required = required.Prepend(RequiredAccess.OfCallingSite(AccessRights.Forward));
+        return required.Prepend(RequiredAccess.OfCallingSite(AccessRights.Follow));
+    }
 
-    private static ServerError? CheckAccess(AccessPolicy policy, Call call, Caller client, RequiredAccess access) =>
-        ((access.AppliesToCallingSite ? call.CallingSite : client) is { } caller ? policy.CheckAccess(caller, access) : null)
-        ?? (call.ForwardingPath.Count > 1 ? CheckRelayedSites(policy, call, access) : null)
-        ?? (call.ForwardingPath.Count > 0 && !access.AppliesToCallingSite
-            ? policy.CheckAdminForwarding(call.ForwardingPath, client, access)
-            : null);
+    private static ServerError? CheckAccess(AccessPolicy policy, Call call, Caller client, RequiredAccess access)
+    {
+        Caller? caller = access.AppliesToCallingSite ? call.CallingSite : client;
+        if (caller is not null && policy.CheckAccess(caller, access) is { } refusal)
+            return refusal;
+        if (call.ForwardingPath.Count > 1 && CheckRelayedSites(policy, call, access) is { } relayedRefusal)
+            return relayedRefusal;
+        bool isForwardedForClient = call.ForwardingPath.Count > 0 && !access.AppliesToCallingSite;
+        return isForwardedForClient ? policy.CheckAdminForwarding(call.ForwardingPath, client, access) : null;
+    }
 
     /// <summary>Checks the rights and placement of each site that a relayed call passed through before the calling site.</summary>
     private static ServerError? CheckRelayedSites(AccessPolicy policy, Call call, RequiredAccess access) => call.ForwardingPath.SkipLast(1)
@@ -281,11 +291,21 @@ internal sealed partial class Authorizer(AccessPolicyCache policies, AuditLog? a
     private bool IsPrivilegedCaller(Call call, bool isSiteCall)
     {
         AccessPolicy policy = policies.Policy;
-        return policy.IsUnrestricted || (call.IsFromSite
-            ? call.ForwardingPath.All(CanLead) && (isSiteCall || call.Identity.IsAuthenticated)
-            : GetCaller(call) is { IsAuthenticated: true } caller
-                && (!caller.HasServerCertificate || !policy.Grants(caller, AccessRights.Follow) || CanLead(caller)
-                    || policy.IsFullAdmin(caller)));
+        if (policy.IsUnrestricted)
+            return true;
+
+        if (call.IsFromSite)
+        {
+            bool hasKnownSender = isSiteCall || call.Identity.IsAuthenticated;
+            return hasKnownSender && call.ForwardingPath.All(CanLead);
+        }
+
+        Caller caller = GetCaller(call);
+        if (!caller.IsAuthenticated)
+            return false;
+
+        bool isSite = caller.HasServerCertificate && policy.Grants(caller, AccessRights.Follow);
+        return !isSite || CanLead(caller) || policy.IsFullAdmin(caller);
 
         bool CanLead(Caller site) => policy.Grants(site, AccessRights.Promote);
     }
@@ -297,16 +317,20 @@ internal sealed partial class Authorizer(AccessPolicyCache policies, AuditLog? a
         bool hasClient =
             !call.IsFromSite || (forwarderCount == call.ForwardingPath.Count
                 && required.Any(static access => !access.AppliesToCallingSite));
+        IEnumerable<string> siteNames = call.ForwardingPath.TakeLast(forwarderCount + 1).Select(static site => site.Name);
         return new AuditEntry(
             time.GetUtcNow(), options.EffectiveNodeName, hasClient ? GetCaller(call).Name : "", call.PeerAddress, call.MethodName,
             required.Select(static access => access.Table).FirstOrDefault(""), Result: "OK", Reason: null, subject)
         {
-            Site = call.CallingSite is null
-            ? null
-            : string.Join(" via ", call.ForwardingPath.TakeLast(forwarderCount + 1).Select(static site => site.Name))
+            Site = call.CallingSite is null ? null : string.Join(" via ", siteNames),
         };
 
-        bool CanForward(Caller site) =>
-            site.IsAuthenticated && policies.Policy is var policy && (policy.IsUnrestricted || policy.Grants(site, AccessRights.Forward));
+        bool CanForward(Caller site)
+        {
+            if (!site.IsAuthenticated)
+                return false;
+            AccessPolicy policy = policies.Policy;
+            return policy.IsUnrestricted || policy.Grants(site, AccessRights.Forward);
+        }
     }
 }

@@ -29,10 +29,11 @@ internal sealed record InvitationRecord(
     public bool IsRestoredAndUnadmitted => KeyHash.StartsWith(RestoredKeyHashPrefix, StringComparison.Ordinal);
 
     /// <summary>The record that a restore installs. It voids an unused token, which might have been used since the backup.</summary>
-    public InvitationRecord AsRestored() =>
-        new(Format, Who, Hosts, Upstream, Expires, Recovery: -1, KeyHash.Length == 0 || IsRestoredAndUnadmitted
-            ? KeyHash
-            : RestoredKeyHashPrefix + KeyHash);
+    public InvitationRecord AsRestored()
+    {
+        bool needsPrefix = KeyHash.Length > 0 && !IsRestoredAndUnadmitted;
+        return new(Format, Who, Hosts, Upstream, Expires, Recovery: -1, needsPrefix ? RestoredKeyHashPrefix + KeyHash : KeyHash);
+    }
 
     public InvitationRecord AsAdmittedAfterRestore() =>
         IsRestoredAndUnadmitted ? this with { KeyHash = KeyHash[RestoredKeyHashPrefix.Length..] } : this;

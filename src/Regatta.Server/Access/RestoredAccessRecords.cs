@@ -40,10 +40,7 @@ internal sealed record RestoredAccessRecords(
     public IEnumerable<TxnOp> SiteChanges(AccessPolicy current) =>
     [
         .. FindSitesInheritingRights(current).SelectMany(current.Invitations.Revoke),
-        .. Placements.Select(limit => AccessRecords.PutOp(
-            current.IsSiteForgotten(limit.SitePattern) && !limit.IsSiteForgotten
-                ? limit with { TablePatterns = [], FormerTables = limit.TablePatterns }
-                : limit)),
+        .. Placements.Select(limit => AccessRecords.PutOp(KeepForgotten(limit, current))),
         .. Invitations.All.Where(entry => !current.IsSiteForgotten(entry.Record.Who))
             .Select(static entry => new TxnOp.Put(entry.Key, AccessRecords.Encode(entry.Record), WantPrevious: false)),
     ];
@@ -82,10 +79,20 @@ internal sealed record RestoredAccessRecords(
         return rule;
     }
 
-    private static Placement ReadPlacement(string json) =>
-        AccessRecords.DecodePlacement(Encoding.UTF8.GetBytes(json)) is { SitePattern.Length: > 0, TablePatterns.IsDefault: false } placement
-            ? placement
-            : throw new InvalidDataException("a table limit is incomplete");
+    private static Placement KeepForgotten(Placement restored, AccessPolicy current)
+    {
+        if (current.IsSiteForgotten(restored.SitePattern) && !restored.IsSiteForgotten)
+            return restored with { TablePatterns = [], FormerTables = restored.TablePatterns };
+        return restored;
+    }
+
+    private static Placement ReadPlacement(string json)
+    {
+        Placement placement = AccessRecords.DecodePlacement(Encoding.UTF8.GetBytes(json));
+        if (placement is not { SitePattern.Length: > 0, TablePatterns.IsDefault: false })
+            throw new InvalidDataException("a table limit is incomplete");
+        return placement;
+    }
 
     private static (byte[] Key, InvitationRecord Record) ReadInvitation(string secretHash, string json)
     {

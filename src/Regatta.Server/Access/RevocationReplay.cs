@@ -43,10 +43,7 @@ internal static class RevocationReplay
         bool IsDeferred(RevokedGrant grant) => locksOut && !grant.IsExpiringToken && BelongsToAdmin(grant.Record, policy);
         // A revoked key never waits: its owner keeps all rights, and needs only a new certificate. If this site has no rules yet, the other
         // site keeps its catalogue and reports again.
-        IEnumerable<string> keys = policy.IsUnrestricted
-            ? []
-            : revocations.Select(static revocation => AccessRecords.ParseRevokedKeyHash(revocation.Key.Span) ?? "")
-                .Where(RevokedKeyStore.IsHash);
+        IEnumerable<string> keys = policy.IsUnrestricted ? [] : RevokedKeyHashesIn(revocations);
         return
         [
             .. unapplied.Where(grant => !(IsDeferred(grant) && grant.Record.IsRevocationPending))
@@ -108,16 +105,32 @@ internal static class RevocationReplay
     private static AccessRights WithImpliedRights(AccessRights rights) =>
         rights.HasFlag(AccessRights.Admin) ? rights | AccessRights.Read | AccessRights.Write | AccessRights.OfReleases : rights;
 
+    private static IEnumerable<string> RevokedKeyHashesIn(IEnumerable<Revocation> revocations) => revocations
+        .Select(static revocation => AccessRecords.ParseRevokedKeyHash(revocation.Key.Span) ?? "")
+        .Where(RevokedKeyStore.IsHash);
+
     /// <summary>
     /// Whether the revocations would leave no administrator. An administrator who has tokens counts only if a permanent one remains,
     /// because we cannot know whether they also have a certificate.
     /// </summary>
-    private static bool LocksOut(RevokedGrant[] unapplied, AccessPolicy policy) => !policy.Rules.Any(rule => rule.IsFullAdmin
-        && !unapplied.Any(grant => grant.Record is RuleRecord revoked && revoked.Rule == rule
-            && !grant.RemainingRights.HasFlag(AccessRights.Admin))
-        && (!policy.OwnersByTokenId.Values.Contains(rule.Principal)
-            || unapplied.Count(grant => grant is { Record: TokenRecord, IsExpiringToken: false } && grant.Record.Who == rule.Principal)
-                < policy.PermanentAdminTokens().Count(token => token.Owner.Name == rule.Principal)));
+    private static bool LocksOut(RevokedGrant[] unapplied, AccessPolicy policy)
+    {
+        return !policy.Rules.Any(rule => rule.IsFullAdmin && !LosesAdminRight(rule) && KeepsCredential(rule.Principal));
+
+        bool LosesAdminRight(AccessRule rule) => unapplied.Any(
+            grant => grant.Record is RuleRecord revoked && revoked.Rule == rule && !grant.RemainingRights.HasFlag(AccessRights.Admin));
+
+        bool KeepsCredential(string admin)
+        {
+            bool hasTokens = policy.OwnersByTokenId.Values.Contains(admin);
+            if (!hasTokens)
+                return true;
+            int permanentTokens = policy.PermanentAdminTokens().Count(token => token.Owner.Name == admin);
+            int revokedPermanentTokens =
+                unapplied.Count(grant => grant is { Record: TokenRecord, IsExpiringToken: false } && grant.Record.Who == admin);
+            return revokedPermanentTokens < permanentTokens;
+        }
+    }
 
     private static bool BelongsToAdmin(AccessRecord record, AccessPolicy policy) =>
         record is RuleRecord rule ? rule.Rule.IsFullAdmin : policy.Rules.Any(other => other.IsFullAdmin && other.Principal == record.Who);

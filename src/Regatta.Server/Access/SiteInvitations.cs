@@ -42,13 +42,18 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
             return null;
         if (ForSite(site.Name).Any(record => record.AsAdmittedAfterRestore().KeyHash == site.JoinedKeyHash))
             return new ServerError(ErrorKind.PermissionDenied, NotAdmittedMessage(site.Name));
+        const string Remedy = "get a new join token with `regatta site invite` and restart that node with --join";
+        if (site.JoinedKeyHash is null)
+        {
+            return new ServerError(
+                ErrorKind.PermissionDenied,
+                $"the certificate of {site} was revoked when a join token was created for its site name; {Remedy}");
+        }
+
         return new ServerError(
             ErrorKind.PermissionDenied,
-            (site.JoinedKeyHash is null
-                ? $"the certificate of {site} was revoked when a join token was created for its site name; "
-                : $"the certificate of {site} was revoked, or the node has just joined and its record has not been replicated yet; "
-                    + "if the error persists, ")
-            + "get a new join token with `regatta site invite` and restart that node with --join");
+            $"the certificate of {site} was revoked, or the node has just joined and its record has not been replicated yet; "
+                + $"if the error persists, {Remedy}");
     }
 
     public bool AdmitsSameAs(SiteInvitations other) => KeyHashes.ToHashSet().SetEquals(other.KeyHashes);

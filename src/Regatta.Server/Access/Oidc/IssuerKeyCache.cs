@@ -145,7 +145,10 @@ internal sealed partial class IssuerKeyCache(
     {
         try
         {
-            if (File.Exists(path) && StoredIssuer.Parser.ParseJson(File.ReadAllText(path)) is var stored && stored.Issuer == options.Issuer)
+            if (!File.Exists(path))
+                return;
+            StoredIssuer stored = StoredIssuer.Parser.ParseJson(File.ReadAllText(path));
+            if (stored.Issuer == options.Issuer)
                 (_current, _persisted) = (Parse(stored, path), stored);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)

@@ -16,11 +16,13 @@ internal static class TokenClaims
     /// <summary>Returns the non-empty values of a claim.</summary>
     /// <param name="claim">A name, or the path of a nested claim, such as <c>/kubernetes.io/namespace</c>.</param>
     /// <exception cref="InvalidOperationException">A claim is not valid Unicode.</exception>
-    public static IEnumerable<string> ClaimValues(JsonWebToken token, string claim) =>
-        (claim.Split('/') is ["", string outer, _, ..] path
+    public static IEnumerable<string> ClaimValues(JsonWebToken token, string claim)
+    {
+        IEnumerable<string> values = claim.Split('/') is ["", string outer, _, ..] path
             ? NestedClaimValues(token, outer, path[2..])
-            : token.Claims.Where(candidate => candidate.Type == claim).Select(static candidate => candidate.Value))
-            .Where(static value => value.Length > 0);
+            : token.Claims.Where(candidate => candidate.Type == claim).Select(static candidate => candidate.Value);
+        return values.Where(static value => value.Length > 0);
+    }
 
     /// <summary>Returns why an email address cannot name the user, or null if it can. Many issuers let users enter any address.</summary>
     public static string? ValidateEmail(JsonWebToken token, string address)
