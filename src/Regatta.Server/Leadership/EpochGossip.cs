@@ -47,10 +47,7 @@ internal sealed partial class EpochGossip(
 
     private readonly NodeRegistrationQuota _registrationQuota = new(catalogue.AllSiteNodes);
 
-    private volatile VerifiedAnnouncement? _verifiedAnnouncement =
-        announcements.StoredAnnouncement is { Signature.IsEmpty: false } stored
-            ? new(CommandProtoMapper.FromProto(stored.Epoch), stored, VerifiedAt: null)
-            : null;
+    private volatile VerifiedAnnouncement? _verifiedAnnouncement = LoadSignedAnnouncement(announcements);
 
     private volatile RejectedAnnouncement? _rejectedAnnouncement;
     private volatile PendingRegistration? _pendingRegistration;
@@ -124,8 +121,7 @@ internal sealed partial class EpochGossip(
                 + "and that each relay on the way has all tables and the right 'forward' ('promote' for a standby)";
         }
 
-        if (leadership.Upstream.Relay is { } relay && rights.LocalIdentity is { } self && rights.CheckPromoteRight(self) is null
-            && AddressableNodes().Any(node => node.Site == relay.Id && !rights.MayLead(node)))
+        if (leadership.Upstream.Relay is { } relay && HasPromoteRight() && HasUntrustedNode(relay.Id))
         {
             yield return $"this site has the right 'promote', but follows the relay '{relay.Name}', "
                 + "which lacks it and could forge this site's data and rules. Change replication.leader-address";
@@ -262,8 +258,8 @@ internal sealed partial class EpochGossip(
         await RegisterSelfAsync(cancellationToken);
         // Other sites connect to the registered addresses. So a site that has no right to be promoted must not overwrite the address of a
         // site that has that right.
-        if (rights.CheckPromoteRight(identity) is null || (site != leadership.SiteId
-            && !RegisteredNodes().Any(record => record.Site == site && record.NodeId == (long)node.NodeId && rights.MayLead(record))))
+        bool isTrusted = rights.CheckPromoteRight(identity) is null;
+        if (isTrusted || !IsProtected(site, (long)node.NodeId))
             await StoreAsync(node, identity, claimedBy, cancellationToken);
     }
 
@@ -357,15 +353,37 @@ internal sealed partial class EpochGossip(
         }
     }
 
+    private static VerifiedAnnouncement? LoadSignedAnnouncement(EpochAnnouncementStore store)
+    {
+        if (store.StoredAnnouncement is not { Signature.IsEmpty: false } stored)
+            return null;
+        return new(CommandProtoMapper.FromProto(stored.Epoch), stored, VerifiedAt: null);
+    }
+
+    private bool HasPromoteRight() => rights.LocalIdentity is { } self && rights.CheckPromoteRight(self) is null;
+
+    private bool HasUntrustedNode(Guid site) => AddressableNodes().Any(node => node.Site == site && !rights.MayLead(node));
+
+    /// <summary>Whether a node belongs to this site, or is registered with the right to be promoted.</summary>
+    private bool IsProtected(Guid site, long nodeId) => site == leadership.SiteId
+        || RegisteredNodes().Any(record => record.Site == site && record.NodeId == nodeId && rights.MayLead(record));
+
+    private bool WasRecentlyVerified(SiteEpoch epoch, Meeting remote)
+    {
+        if (_verifiedAnnouncement is not { VerifiedAt: { } verifiedAt } verified)
+            return false;
+        bool isSame = verified.Epoch == epoch && verified.Message.LeaderAddresses.Equals(remote.LeaderAddresses);
+        return isSame && time.GetElapsedTime(verifiedAt) < VerificationCacheTtl;
+    }
+
     /// <summary>Verifies the epoch that another node has announced, and adopts it unless it is invalid or outdated.</summary>
     /// <returns>The message that was passed in, whether or not its epoch was accepted.</returns>
     private Meeting AdoptAnnouncedEpoch(Meeting remote)
     {
         SiteEpoch epoch = CommandProtoMapper.FromProto(remote.Epoch);
-        if (!SiteState.IsAnnounceable(epoch) || epoch < leadership.LatestEpoch
-            || CommandProtoMapper.Id(remote.HistoryId) != catalogue.HistoryId
-            || (_verifiedAnnouncement is { VerifiedAt: { } at } verified && verified.Epoch == epoch
-                && verified.Message.LeaderAddresses.Equals(remote.LeaderAddresses) && time.GetElapsedTime(at) < VerificationCacheTtl))
+        if (!SiteState.IsAnnounceable(epoch) || epoch < leadership.LatestEpoch)
+            return remote;
+        if (CommandProtoMapper.Id(remote.HistoryId) != catalogue.HistoryId || WasRecentlyVerified(epoch, remote))
             return remote;
         Meeting announcement = EpochAnnouncementStore.ExtractAnnouncement(remote);
         if ((rights.VerifyAnnouncement(announcement) ?? CheckWitnessBypass(epoch, remote)) is { } problem)
@@ -421,14 +439,22 @@ internal sealed partial class EpochGossip(
             return new Meeting(verified.Message) { Node = message.Node };
         ImmutableArray<Uri> addresses = AddressesOf(latest.Site);
         if (addresses.IsEmpty)
-            addresses = latest.Site == leadership.SiteId && address is not null
-                ? [address]
-                : leadership.Current.AnnouncedLeaderSiteAddresses;
+        {
+            bool isOwnEpoch = latest.Site == leadership.SiteId;
+            addresses = isOwnEpoch && address is not null ? [address] : leadership.Current.AnnouncedLeaderSiteAddresses;
+        }
+
         message.LeaderAddresses.AddRange(addresses.Select(FormatAddress));
-        (message.Witnesses, message.NeedsWitnesses) = latest != catalogue.Epoch ? (announcements.StoredAnnouncement?.Witnesses, false)
-            : lease.StoredWitnesses.Set is { Epoch: not null } set
-                ? (new WitnessSet { Epoch = set.Epoch, Version = set.Version }, lease.IsEnforced)
-            : default;
+        if (latest != catalogue.Epoch)
+        {
+            message.Witnesses = announcements.StoredAnnouncement?.Witnesses;
+        }
+        else if (lease.StoredWitnesses.Set is { Epoch: not null } set)
+        {
+            message.Witnesses = new WitnessSet { Epoch = set.Epoch, Version = set.Version };
+            message.NeedsWitnesses = lease.IsEnforced;
+        }
+
         if (shouldSign)
             rights.Sign(message);
         return message;

@@ -57,7 +57,10 @@ internal sealed partial class HistoryBreakProposer(
     /// <exception cref="ServerException">This node's clock is certainly wrong.</exception>
     public void ThrowIfClockIsWrong(ulong bump)
     {
-        if (bump == 0 && time.GetUtcNow() is var now && !RevisionClock.IsInRange(now))
+        if (bump != 0)
+            return;
+        DateTimeOffset now = time.GetUtcNow();
+        if (!RevisionClock.IsInRange(now))
         {
             throw ServerError.FailedPrecondition(
                 $"this node's clock shows the year {now.Year}, which must be wrong. "
@@ -75,8 +78,17 @@ internal sealed partial class HistoryBreakProposer(
     /// Whether a new break is allowed. False if the requesting site is untrusted, because a break ends all locks and watches of the table.
     /// </param>
     /// <exception cref="ServerException">The break was refused, or timed out.</exception>
-    public Task EnsureBreakAboveAsync(ServedTable table, ulong revision, bool mayBreak, CallDeadline deadline) =>
-        EnsureBreakAsync(table, revision, known => mayBreak ? GetBreakRevision(known, bump: 0) : throw RefuseUntrustedSite(), deadline);
+    public Task EnsureBreakAboveAsync(ServedTable table, ulong revision, bool mayBreak, CallDeadline deadline)
+    {
+        return EnsureBreakAsync(table, revision, ChooseTarget, deadline);
+
+        long ChooseTarget(long known)
+        {
+            if (!mayBreak)
+                throw RefuseUntrustedSite();
+            return GetBreakRevision(known, bump: 0);
+        }
+    }
 
     /// <summary>Ensures that a staged table has a history break past the highest revision of its rings.</summary>
     /// <exception cref="ServerException">The break was refused, or timed out.</exception>
@@ -102,8 +114,11 @@ internal sealed partial class HistoryBreakProposer(
         // into it.
         long next = (long)Math.Min(revision, long.MaxValue - 1) + 1;
         await table.Group.BarrierBeforeWriteAsync(deadline);
-        while (table.Group.Reader.Break.Revision is var lastBreak && lastBreak <= next)
+        while (true)
         {
+            long lastBreak = table.Group.Reader.Break.Revision;
+            if (lastBreak > next)
+                break;
             gate.ThrowUnlessWritable(table);
             long target = chooseTarget(Math.Max(next, table.Group.Reader.Revision));
             ProposalOutcome outcome = await ProposeAsync(

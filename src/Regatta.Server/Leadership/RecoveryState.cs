@@ -134,24 +134,10 @@ internal sealed record RecoveryState
     public RecoveryState Step(RecoveryEvent recoveryEvent) => recoveryEvent switch
     {
         RecoveryEvent.StartupChecked(var facts) => StartupBlock is null ? this : DecideStartup(facts),
-        RecoveryEvent.HandoverChecked(var epoch, var isReplayed) => this with
-        {
-            CheckedHandover = epoch,
-            StartupBlock = isReplayed ? StartupBlock ?? new AskingSites([]) : StartupBlock,
-        },
+        RecoveryEvent.HandoverChecked(var epoch, var isReplayed) => RecordHandoverCheck(epoch, isReplayed),
         RecoveryEvent.Requested(var cause) => Begin(cause),
-        RecoveryEvent.PhaseCompleted(var needsVotes) => this with
-        {
-            Phase = NextPhase(needsVotes),
-            // Once it is committed, the record blocks writes, on all nodes.
-            StartupBlock = Phase is RecoveryPhase.CommitEpoch or RecoveryPhase.CommitFloors ? null : StartupBlock,
-        },
-        // The block stays, so the next startup check begins an automatic recovery again.
-        RecoveryEvent.PhaseFailed(var error) => this with
-        {
-            Phase = RecoveryPhase.Idle,
-            StartupBlock = StartupBlock is Recovering block ? block with { LastError = error } : StartupBlock,
-        },
+        RecoveryEvent.PhaseCompleted(var needsVotes) => CompletePhase(needsVotes),
+        RecoveryEvent.PhaseFailed(var error) => FailPhase(error),
         _ => throw new ArgumentOutOfRangeException(nameof(recoveryEvent)),
     };
 
@@ -264,7 +250,11 @@ internal sealed record RecoveryState
     {
         if (!site.IsLeaderSite)
             return new NotLeaderSite();
-        return StartupBlock ?? (hasMissedWitnesses ? new MissedWitnessSetup() : hasLease ? null : new NoLease());
+        if (StartupBlock is not null)
+            return StartupBlock;
+        if (hasMissedWitnesses)
+            return new MissedWitnessSetup();
+        return hasLease ? null : new NoLease();
     }
 
     /// <summary>Why one table of the leader site accepts no writes, or null. It checks its epoch again when it applies a write.</summary>
@@ -276,4 +266,24 @@ internal sealed record RecoveryState
             return null;
         return new AwaitingBreak();
     }
+
+    private RecoveryState RecordHandoverCheck(SiteEpoch epoch, bool isReplayed) => this with
+    {
+        CheckedHandover = epoch,
+        StartupBlock = isReplayed ? StartupBlock ?? new AskingSites([]) : StartupBlock,
+    };
+
+    private RecoveryState CompletePhase(bool needsVotes) => this with
+    {
+        Phase = NextPhase(needsVotes),
+        // Once it is committed, the record blocks writes, on all nodes.
+        StartupBlock = Phase is RecoveryPhase.CommitEpoch or RecoveryPhase.CommitFloors ? null : StartupBlock,
+    };
+
+    /// <summary>The block stays, so the next startup check begins an automatic recovery again.</summary>
+    private RecoveryState FailPhase(string error) => this with
+    {
+        Phase = RecoveryPhase.Idle,
+        StartupBlock = StartupBlock is Recovering block ? block with { LastError = error } : StartupBlock,
+    };
 }

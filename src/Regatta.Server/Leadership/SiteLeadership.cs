@@ -33,7 +33,14 @@ internal sealed partial class SiteLeadership
     /// The current state. The getter first applies any new epoch from the catalogue, so a write is never admitted under an outdated role.
     /// Idle nodes stay up to date too, because the table reconciler reads this property.
     /// </summary>
-    public SiteState Current => _state is var state && state.AppliedEpoch == _catalogue.Epoch ? state : SyncWithCatalogue();
+    public SiteState Current
+    {
+        get
+        {
+            SiteState state = _state;
+            return state.AppliedEpoch == _catalogue.Epoch ? state : SyncWithCatalogue();
+        }
+    }
 
     /// <summary>
     /// Raised when the site's role, an epoch or the leader site's addresses change. Also raised when the witnesses grant a lease, and when
@@ -109,7 +116,8 @@ internal sealed partial class SiteLeadership
     {
         lock (_gate)
         {
-            if (_catalogue.Epoch is var applied && applied != _state.AppliedEpoch)
+            SiteEpoch applied = _catalogue.Epoch;
+            if (applied != _state.AppliedEpoch)
                 Step(_state.EventOf(applied));
             return _state;
         }

@@ -48,9 +48,12 @@ internal sealed class SitePlacements(
     public Func<string, Caller> CreateIdentityLookup()
     {
         ILookup<string, SiteNodeRecord> byName = GetIndex().ByName;
-        return name => name == options.ClusterName
-            ? LocalIdentity
-            : byName[name].Select(IdentityOf).FirstOrDefault() ?? Caller.FromSiteName(name);
+        return name =>
+        {
+            if (name == options.ClusterName)
+                return LocalIdentity;
+            return byName[name].Select(IdentityOf).FirstOrDefault() ?? Caller.FromSiteName(name);
+        };
     }
 
     public Func<string, bool> SitesAllowedToStore(string table)
@@ -84,8 +87,16 @@ internal sealed class SitePlacements(
         Placement? limit = policy.FindPlacement(caller);
         return (id, name) => index.BySiteId[id].Select(static node => node.SiteName).Append(name).All(MayReportFor);
 
-        bool MayReportFor(string site) => MayUseName(caller, site) || (isRelay && !IsPromotable(identityOf(site))
-            && (limit is null || (policy.FindPlacement(identityOf(site)) is { } siteLimit && limit.Includes(siteLimit))));
+        bool MayReportFor(string site)
+        {
+            if (MayUseName(caller, site))
+                return true;
+            if (!isRelay || IsPromotable(identityOf(site)))
+                return false;
+            if (limit is null)
+                return true;
+            return policy.FindPlacement(identityOf(site)) is { } siteLimit && limit.Includes(siteLimit);
+        }
     }
 
     /// <summary>Whether the caller is allowed to register as the node that it claims to be.</summary>
@@ -93,16 +104,25 @@ internal sealed class SitePlacements(
     public bool MayRegisterAs(Call call, SiteNode claimed)
     {
         (Guid id, string name) = (CommandProtoMapper.Id(claimed.Site), claimed.SiteName);
-        if (!UntrustedText.IsSafeName(name) || !UntrustedText.IsSafeName(claimed.Address)
-            || IsForgotten(id, name) || !call.ForwardingPath.Skip(1).All(MayVouch))
+        if (!UntrustedText.IsSafeName(name) || !UntrustedText.IsSafeName(claimed.Address))
+            return false;
+        if (IsForgotten(id, name) || !call.ForwardingPath.Skip(1).All(MayVouch))
             return false;
         if (call.ForwardingPath is not [var origin, ..] || IsPromotable(origin))
             return true;
+
         NodeIndex index = GetIndex();
-        return MayUseName(origin, name) && id != leadership.SiteId && index.BySiteId[id].All(BelongsToCaller)
-            && index.ByName[name].Count(node => IsOtherNode(node) && (origin.HasName(name) || node.Who == origin.Name)) < MaxNodesPerSite
-            && (!SiteAddress.TryParse(claimed.Address, out Uri? address)
-                || CertifiedNodesAt(address).Where(IsOtherNode).All(BelongsToCaller));
+        if (!MayUseName(origin, name))
+            return false;
+        bool isIdOfOtherSite = id == leadership.SiteId || !index.BySiteId[id].All(BelongsToCaller);
+        if (isIdOfOtherSite)
+            return false;
+        int otherNodeCount = index.ByName[name].Count(node => IsOtherNode(node) && (origin.HasName(name) || node.Who == origin.Name));
+        if (otherNodeCount >= MaxNodesPerSite)
+            return false;
+        bool isAddressOfOtherSite = SiteAddress.TryParse(claimed.Address, out Uri? address)
+            && !CertifiedNodesAt(address).Where(IsOtherNode).All(BelongsToCaller);
+        return !isAddressOfOtherSite;
 
         bool BelongsToCaller(SiteNodeRecord node) => MayUseName(origin, node.SiteName);
 
@@ -128,11 +148,20 @@ internal sealed class SitePlacements(
 
     public bool IsPromotable(Caller site) => rights.CheckPromoteRight(site) is null;
 
-    public bool IsRelay(Caller site) =>
-        control.Policy is var policy && (policy.IsUnrestricted || policy.Grants(site, AccessRights.Forward));
+    public bool IsRelay(Caller site)
+    {
+        AccessPolicy policy = control.Policy;
+        return policy.IsUnrestricted || policy.Grants(site, AccessRights.Forward);
+    }
 
-    private NodeIndex GetIndex() =>
-        gossip.RegisteredNodes() is var nodes && _nodeIndex is var index && index.Nodes == nodes ? index : _nodeIndex = new(nodes);
+    private NodeIndex GetIndex()
+    {
+        ImmutableArray<SiteNodeRecord> nodes = gossip.RegisteredNodes();
+        NodeIndex index = _nodeIndex;
+        if (index.Nodes != nodes)
+            _nodeIndex = index = new(nodes);
+        return index;
+    }
 
     private IEnumerable<SiteNodeRecord> CertifiedNodesAt(Uri address)
     {
@@ -141,8 +170,12 @@ internal sealed class SitePlacements(
     }
 
     /// <summary>Whether a relay is trusted to vouch for the identity of the site whose call it forwards.</summary>
-    private bool MayVouch(Caller relay) => control.Policy is var policy && policy.FindPlacement(relay) is null
-        && policy.CheckAccess(relay, RequiredAccess.OfCallingSite(AccessRights.Forward)) is null;
+    private bool MayVouch(Caller relay)
+    {
+        AccessPolicy policy = control.Policy;
+        bool hasAllTables = policy.FindPlacement(relay) is null;
+        return hasAllTables && policy.CheckAccess(relay, RequiredAccess.OfCallingSite(AccessRights.Forward)) is null;
+    }
 
     private sealed record NodeIndex(ImmutableArray<SiteNodeRecord> Nodes)
     {

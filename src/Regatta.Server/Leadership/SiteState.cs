@@ -102,10 +102,13 @@ internal sealed record SiteState(Guid SiteId, bool IsFirstLeaderSite, SiteEpoch?
             return false;
         if (AppliedEpoch.Number == 0)
             return IsLeaderSite;
+        if (table.Epoch > AppliedEpoch)
+            return false;
+        if (IsNewInEpoch(table))
+            return AppliedEpoch.Site == SiteId;
         // After a forced promotion, wait until the table is fully fetched. Otherwise a partial copy would be taken for the whole table.
-        return table.Epoch <= AppliedEpoch && (IsNewInEpoch(table)
-            ? AppliedEpoch.Site == SiteId
-            : AppliedEpoch.PromotedBy == SiteId && (table.IsInitialSyncDone || !AppliedEpoch.IsForced));
+        bool mayBePartial = AppliedEpoch.IsForced && !table.IsInitialSyncDone;
+        return AppliedEpoch.PromotedBy == SiteId && !mayBePartial;
     }
 
     public SiteEpoch NextHandoverEpoch(Guid successor) => new(AppliedEpoch.Number + 1, successor, SiteId);
@@ -142,13 +145,20 @@ internal sealed record SiteState(Guid SiteId, bool IsFirstLeaderSite, SiteEpoch?
     private (SiteState, SiteEffects) EnterEpoch(SiteEpoch applied)
     {
         SiteEpoch latest = LastAnnouncement.Epoch > applied ? LastAnnouncement.Epoch : applied;
-        SiteRole role =
-            latest == RecoveredFromEpoch ? SiteRole.Recovered
-            : latest != applied ? SiteRole.Follower
-            : (applied.Number == 0 ? IsFirstLeaderSite : applied.Site == SiteId) ? SiteRole.Leader
-            : applied.PromotedBy == SiteId ? SiteRole.HandedOver
-            : SiteRole.Follower;
+        SiteRole role = RoleIn(applied, latest);
         return (this with { Role = role, AppliedEpoch = applied, LatestEpoch = latest }, SiteEffects.Log | SiteEffects.NotifyChanged);
+    }
+
+    private SiteRole RoleIn(SiteEpoch applied, SiteEpoch latest)
+    {
+        if (latest == RecoveredFromEpoch)
+            return SiteRole.Recovered;
+        if (latest != applied)
+            return SiteRole.Follower;
+        bool leads = applied.Number == 0 ? IsFirstLeaderSite : applied.Site == SiteId;
+        if (leads)
+            return SiteRole.Leader;
+        return applied.PromotedBy == SiteId ? SiteRole.HandedOver : SiteRole.Follower;
     }
 
     private (SiteState, SiteEffects) OnEpochAnnounced(SiteEvent.EpochAnnounced announcement)

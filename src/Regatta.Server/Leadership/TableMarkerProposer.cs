@@ -71,11 +71,17 @@ internal sealed partial class TableMarkerProposer(
             // A recreated table starts above the revisions of the deleted one.
             _ => (table.IsInitialSyncDone ? 0 : table.FirstRevision, site.AppliedEpoch),
         };
-        ProposalOutcome outcome = revision > 0
-            ? await breaks.ProposeAsync(
-                table.Name, table.Group, new BreakCommand(revision, epoch, table.Incarnation) { PreviousBreakRevision = lastBreak },
-                cancellationToken)
-            : await table.Group.ProposeAsync(new EpochCommand(epoch, table.Incarnation), cancellationToken);
+        ProposalOutcome outcome;
+        if (revision > 0)
+        {
+            BreakCommand historyBreak = new(revision, epoch, table.Incarnation) { PreviousBreakRevision = lastBreak };
+            outcome = await breaks.ProposeAsync(table.Name, table.Group, historyBreak, cancellationToken);
+        }
+        else
+        {
+            outcome = await table.Group.ProposeAsync(new EpochCommand(epoch, table.Incarnation), cancellationToken);
+        }
+
         if (outcome.Result is ReplicatedResult { IsApplied: true } && epoch.Number > 0)
             LogBegun(epoch.Number, epoch.Site, table.Name, outcome.Result.Revision);
     }

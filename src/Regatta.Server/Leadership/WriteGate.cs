@@ -131,11 +131,13 @@ internal sealed class WriteGate(
         }
     }
 
-    private static ServerException ToException(WriteBlockReason reason, string subject) =>
-        (reason is WriteBlockReason.NotLeaderSite or WriteBlockReason.AwaitingEpoch
-            ? ServerError.NotLeaderSite
-            : ServerError.NotLeaderSite with { Message = $"{subject} is {reason.Describe()}; {RaftErrors.NotAppliedMessage}" })
-            .ToException();
+    private static ServerException ToException(WriteBlockReason reason, string subject)
+    {
+        if (reason is WriteBlockReason.NotLeaderSite or WriteBlockReason.AwaitingEpoch)
+            return ServerError.NotLeaderSite.ToException();
+        string message = $"{subject} is {reason.Describe()}; {RaftErrors.NotAppliedMessage}";
+        return (ServerError.NotLeaderSite with { Message = message }).ToException();
+    }
 
     private WriteBlockReason? FindBlock(ServedTable table)
     {

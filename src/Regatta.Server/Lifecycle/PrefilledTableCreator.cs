@@ -45,9 +45,18 @@ internal sealed partial class PrefilledTableCreator(
     /// Creates a table for an import or for staged releases (a draft or a ring). The caller must already be authorized. Cancels any
     /// unfinished attempt to create the same table, because the node that started it might be down.
     /// </summary>
-    public Task<long> CreateAsync(PrefilledTableSpec table, CancellationToken cancellationToken) => CreateAsync(
-        async () => await table.ValidateAsync(catalogue.Find(table.Name)) is { } error ? throw error.ToException() : table,
-        preemptedName: table.Name, cancellationToken);
+    public Task<long> CreateAsync(PrefilledTableSpec table, CancellationToken cancellationToken)
+    {
+        return CreateAsync(ValidateAsync, preemptedName: table.Name, cancellationToken);
+
+        async Task<PrefilledTableSpec?> ValidateAsync()
+        {
+            ServerError? error = await table.ValidateAsync(catalogue.Find(table.Name));
+            if (error is not null)
+                throw error.ToException();
+            return table;
+        }
+    }
 
     /// <summary>Creates and fills a table, and waits until it is usable on this node.</summary>
     /// <param name="plan">
@@ -143,10 +152,14 @@ internal sealed partial class PrefilledTableCreator(
     /// </param>
     private async Task AbortAbandonedAsync(string? preemptedName = null)
     {
-        foreach (PendingRestore restore in catalogue.Read().Restores.Where(
-            restore => restore.NodeId == options.RaftNodeId || groups.Membership.Nodes.All(node => node.Id != restore.NodeId)
-                || (restore.Name == preemptedName && (restore.Import is not null || StagedTableNames.IsDraftOrRing(restore.Name)))))
+        foreach (PendingRestore restore in catalogue.Read().Restores.Where(restore => IsAbandoned(restore) || IsPreempted(restore)))
             await AbortAsync(restore);
+
+        bool IsAbandoned(PendingRestore restore) =>
+            restore.NodeId == options.RaftNodeId || groups.Membership.Nodes.All(node => node.Id != restore.NodeId);
+
+        bool IsPreempted(PendingRestore restore) =>
+            restore.Name == preemptedName && (restore.Import is not null || StagedTableNames.IsDraftOrRing(restore.Name));
     }
 
     /// <summary>
@@ -220,10 +233,12 @@ internal sealed partial class PrefilledTableCreator(
                 firstRevision)
             { Import = import };
         long nodeId = catalogue.Read().Restores.FirstOrDefault(restore => restore.Name == name)?.NodeId ?? 0;
-        throw new ServerError(ErrorKind.AlreadyExists, nodeId == 0
-            ? $"another restore or import of table '{name}' was in progress; try again"
-            : $"table '{name}' is being restored by node {nodeId}; wait for it to finish, or use another table name. "
-                + $"If the restore was interrupted, restart node {nodeId}").ToException();
+        if (nodeId == 0)
+            throw new ServerException(ErrorKind.AlreadyExists, $"another restore or import of table '{name}' was in progress; try again");
+        throw new ServerException(
+            ErrorKind.AlreadyExists,
+            $"table '{name}' is being restored by node {nodeId}; wait for it to finish, or use another table name. "
+                + $"If the restore was interrupted, restart node {nodeId}");
     }
 
     private async Task CommitAsync(PendingRestore restore, PrefilledTableSpec table, CancellationToken cancellationToken)

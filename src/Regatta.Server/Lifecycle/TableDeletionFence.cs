@@ -40,9 +40,13 @@ internal sealed class TableDeletionFence(
         if (await TryMarkInLogAsync(table, isDryRun, limit.Token))
             return;
         // A repair can give the table a quorum at any moment. Its log would not tell a node of the mark, so every node must load it now.
-        long markedAt = isDryRun
-            ? table.ModRevision
-            : await catalogue.Retirements.MarkInCatalogueAsync(table.GroupId, limit.Token) ?? throw TooFewNodes(table).ToException();
+        long markedAt = table.ModRevision;
+        if (!isDryRun)
+        {
+            long? revision = await catalogue.Retirements.MarkInCatalogueAsync(table.GroupId, limit.Token);
+            markedAt = revision ?? throw TooFewNodes(table).ToException();
+        }
+
         NodeRequest request = Wrap(new() { GroupId = table.GroupId, ListedAt = markedAt, IsMarked = true }, isDryRun);
         NodeResponse?[] responses = await Task.WhenAll(rpc.NodeIds.Select(node => SendAsync(node, request, limit.Token)));
         if (!responses.All(static response => response is { Refusal: null }))
@@ -127,11 +131,15 @@ internal sealed class TableDeletionFence(
 
     private static NodeResponse DiskFull(string? reason) => new() { Refusal = new() { Code = (int)ErrorKind.DiskFull, Message = reason } };
 
-    private async Task<NodeResponse> CheckMarkAsync(ITableGroup group, CancellationToken cancellationToken) =>
-        group.Reader.IsPendingDeleteOrReplace ? new() { Retired = true }
-        : groups.GetDiskRefusal(group.GroupId, new MarkRetiringCommand()) is { } refusal ? DiskFull(refusal)
-        : (await group.ReadBarrierAsync(cancellationToken)).Succeeded ? new() { Retired = true }
-        : new();
+    private async Task<NodeResponse> CheckMarkAsync(ITableGroup group, CancellationToken cancellationToken)
+    {
+        if (group.Reader.IsPendingDeleteOrReplace)
+            return new() { Retired = true };
+        if (groups.GetDiskRefusal(group.GroupId, new MarkRetiringCommand()) is { } refusal)
+            return DiskFull(refusal);
+        bool hasQuorum = (await group.ReadBarrierAsync(cancellationToken)).Succeeded;
+        return hasQuorum ? new() { Retired = true } : new();
+    }
 
     private static async Task<NodeResponse> ProposeMarkAsync(ITableGroup group, CancellationToken cancellationToken)
     {

@@ -99,10 +99,15 @@ internal sealed class HandoverRequester(
     /// Such a table might hold writes that the leader site does not have. Discarding them requires a history break, which no site can make
     /// while leadership is being handed over.
     /// </remarks>
-    private bool IsUnreadyForHandover(FollowedTable table) =>
-        table.Following.State is not (Following.Types.State.Following or Following.Types.State.CatchingUp)
-            || table.Following.Reason.Length > 0 || catalogue.Epoch != leadership.LatestEpoch
-            || (served.Snapshot.Find(table.Name) is { Group.Reader.Revision: > 0 } local && !leadership.IsInLatestEpoch(local));
+    private bool IsUnreadyForHandover(FollowedTable table)
+    {
+        bool isReplicating = table.Following.State is Following.Types.State.Following or Following.Types.State.CatchingUp;
+        if (!isReplicating || table.Following.Reason.Length > 0)
+            return true;
+        if (catalogue.Epoch != leadership.LatestEpoch)
+            return true;
+        return served.Snapshot.Find(table.Name) is { Group.Reader.Revision: > 0 } local && !leadership.IsInLatestEpoch(local);
+    }
 
     private void ThrowIfLagging(FollowingResponse before)
     {

@@ -76,12 +76,13 @@ internal sealed partial class PromotionCatchUp(
     /// <exception cref="ServerException">This site is limited to a subset of the tables, so it cannot become the leader site.</exception>
     public void ThrowIfRestrictedByPlacement()
     {
-        if ((reconciler.ReadPlacement() ?? served.Snapshot.Placement) is { } limit)
-            throw ServerError.FailedPrecondition(limit.IsSiteForgotten
-                ? $"{NotPromotedMessage}, because it was removed with `regatta site forget`. Promote another site"
-                : $"{NotPromotedMessage}: a leader site needs all tables, but this site has a site-tables limit ({limit}). "
-                    + "Promote another site")
-                .ToException();
+        Placement? limit = reconciler.ReadPlacement() ?? served.Snapshot.Placement;
+        if (limit is null)
+            return;
+        string problem = limit.IsSiteForgotten
+            ? $"{NotPromotedMessage}, because it was removed with `regatta site forget`"
+            : $"{NotPromotedMessage}: a leader site needs all tables, but this site has a site-tables limit ({limit})";
+        throw ServerError.FailedPrecondition($"{problem}. Promote another site").ToException();
     }
 
     /// <summary>Waits until this node has applied everything that its site has committed, in the catalogue and in all tables.</summary>
@@ -185,9 +186,15 @@ internal sealed partial class PromotionCatchUp(
             from planned in result.Plan.Tables
             join table in catalogue.Read().Tables on planned.Name equals table.Name
             where planned.Missing.Length > 0 || planned.FallsBack
-            select planned.FallsBack
-                ? TableCatalogue.CreateUpdateCommand(table with { FallbackGroupId = CatalogueKeys.ToGroupId(result.Fallbacks[table.Name]) })
-                : catalogue.CreateRemoveKeepingDataCommand(table, (long)planned.FormerLeaderRevision);
+            select CreateChange(planned, table);
+
+        TableCommand CreateChange(PlannedTable planned, CatalogueTable table)
+        {
+            if (!planned.FallsBack)
+                return catalogue.CreateRemoveKeepingDataCommand(table, (long)planned.FormerLeaderRevision);
+            long fallbackGroupId = CatalogueKeys.ToGroupId(result.Fallbacks[table.Name]);
+            return TableCatalogue.CreateUpdateCommand(table with { FallbackGroupId = fallbackGroupId });
+        }
     }
 
     private static ServerException TableChangedError(string name) =>
@@ -242,7 +249,8 @@ internal sealed partial class PromotionCatchUp(
 
         if (state != PullState.Fenced)
             return;
-        string remedy = node.Response is { Leads: true } && table != LeaderSiteTables.CatalogueTableName
+        bool mayAdopt = node.Response is { Leads: true } && table != LeaderSiteTables.CatalogueTableName;
+        string remedy = mayAdopt
             ? $"run `regatta table adopt {UntrustedText.ShellArgument(table)}` here, or promote {node.Site} if that is refused"
             : $"promote {node.Site}";
         // The suggested --skip-sites also lists the other sites, because they usually have the same conflicting writes.
@@ -321,9 +329,9 @@ internal sealed partial class PromotionCatchUp(
                 if (status.State != PullState.LeaderUnreachable)
                     lastContactAt = time.GetTimestamp();
                 ThrowIfConflict(status.State, keepsLocalCatalogue, best, remotes);
-                if (status.State is PullState.LeaderBehind or PullState.Refused || pullTask.IsCompleted
-                    || puller.SnapshotAttempts > MaxSnapshotAttempts || time.GetElapsedTime(lastContactAt) > UnreachableTimeout
-                    || deadline.Token.IsCancellationRequested)
+                bool hasStopped = status.State is PullState.LeaderBehind or PullState.Refused || pullTask.IsCompleted;
+                bool isStuck = puller.SnapshotAttempts > MaxSnapshotAttempts || time.GetElapsedTime(lastContactAt) > UnreachableTimeout;
+                if (hasStopped || isStuck || deadline.Token.IsCancellationRequested)
                 {
                     throw ServerError.FailedPrecondition(
                         $"{NotPromotedMessage}: site {node.Site} has revision {best.Position.Revision} of table '{name}', "

@@ -48,9 +48,11 @@ internal sealed class PromotionChecks(
         // A wrong guess would either break all histories a second time, or leave a site stuck.
         while (!isFromGo && CauseIf(hasConflict: false) is null && HasConflict(requestedAt) is null)
             await Task.Delay(ReportPollInterval, time, deadline.Token);
-        RecoveryCause? cause = isFromGo
-            ? leadership.IsLeaderSite ? null : RecoveryCause.GoTakeover
-            : CauseIf(HasConflict(requestedAt) is true);
+        RecoveryCause? cause = null;
+        if (!isFromGo)
+            cause = CauseIf(HasConflict(requestedAt) is true);
+        else if (!leadership.IsLeaderSite)
+            cause = RecoveryCause.GoTakeover;
         if (cause is not null)
             ThrowUnlessEligible(cause);
         return cause;

@@ -70,9 +70,11 @@ internal sealed class SitePromoter(
         try
         {
             using SemaphoreScope held = await Mutex.EnterAsync(deadline.Token);
-            PromoteResponse statusBefore = request.Force || request.FromGoRegatta
-                ? await RecoverAsync(request, deadline)
-                : new PromoteResponse { Tables = { await handover.RequestAsync(request.SkipSites, deadline) } };
+            PromoteResponse statusBefore;
+            if (request.Force || request.FromGoRegatta)
+                statusBefore = await RecoverAsync(request, deadline);
+            else
+                statusBefore = new PromoteResponse { Tables = { await handover.RequestAsync(request.SkipSites, deadline) } };
             return new PromoteResponse
             {
                 Tables = { await checks.WaitForCompletionAsync(request.Force, statusBefore.Tables, deadline.Token) },
@@ -88,8 +90,9 @@ internal sealed class SitePromoter(
     private async Task<PromoteResponse> RecoverAsync(PromoteRequest request, CallDeadline deadline)
     {
         RecoveryCause? cause = await checks.FindCauseAsync(request.FromGoRegatta, request.BumpRevision, deadline);
-        PromoteResponse response =
-            cause is null ? new() : await recovery.RunAsync(() => new RecoveryEvent.Requested(cause.Value), request, deadline);
+        PromoteResponse response = new();
+        if (cause is not null)
+            response = await recovery.RunAsync(() => new RecoveryEvent.Requested(cause.Value), request, deadline);
         if (request.Force && cause != RecoveryCause.ForcedPromotion)
             response.UnconfirmedAddresses.AddRange(await rounds.ReannounceAsync(deadline.Token));
         return response;

@@ -33,8 +33,16 @@ internal sealed partial class StartupCheck(
     private IReadOnlyList<string> UnheardSites =>
         gate.HasPassedStartup && _facts is { HasTimedOut: true, PeerAcceptsWrites: false } facts ? facts.SilentSites : [];
 
-    private bool LacksOwnPromotion => gate.Recovery.StartupBlock is not null && _facts is { Site: var site }
-        && site.LatestEpoch is { IsForced: true } latest && latest.Site == site.SiteId && latest > catalogue.Epoch;
+    private bool LacksOwnPromotion
+    {
+        get
+        {
+            if (gate.Recovery.StartupBlock is null || _facts is not { Site: var site })
+                return false;
+            bool wasPromotedByForce = site.LatestEpoch.IsForced && site.LatestEpoch.Site == site.SiteId;
+            return wasPromotedByForce && site.LatestEpoch > catalogue.Epoch;
+        }
+    }
 
     /// <summary>Warns of each site that has neither answered at the start nor reported since. Thread-safe.</summary>
     public IEnumerable<string> UnheardSiteWarnings() => UnheardSites

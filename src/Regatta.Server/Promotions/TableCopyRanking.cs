@@ -85,11 +85,16 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
 
     private IEnumerable<TableCopyInfo> CopiesOf(InventoryTable table) => _copies[(table.Incarnation, table.Name)];
 
-    private string? GetReplacedWarning(InventoryResult node) =>
-        node.Response is { Leads: false } response && CommandProtoMapper.FromProto(response.Catalogue.Epoch) is var epoch
-        && epoch.Number > 0 && CommandProtoMapper.Id(epoch.Site) == response.Node.Site && epoch < Newest(local.Catalogue).Position.Epoch
-            ? "it has led until it was replaced without a handover"
-            : null;
+    private string? GetReplacedWarning(InventoryResult node)
+    {
+        if (node.Response is not { Leads: false } response)
+            return null;
+        SiteEpoch epoch = CommandProtoMapper.FromProto(response.Catalogue.Epoch);
+        bool hasLed = epoch.Number > 0 && CommandProtoMapper.Id(epoch.Site) == response.Node.Site;
+        if (hasLed && epoch < Newest(local.Catalogue).Position.Epoch)
+            return "it has led until it was replaced without a handover";
+        return null;
+    }
 
     /// <summary>
     /// Returns a warning for the operator if the node claims to have the newest data, but the promotion will not use that data because the
@@ -104,25 +109,32 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
         if (ahead.Length == 0)
             return null;
         string tables = $"'{Newest(ahead[0].State).State.Name}'{(ahead.Length > 1 ? $" and {ahead.Length - 1} more" : "")}";
-        return $"it is ahead in {tables}, but is not trusted, because it lacks the right 'promote'" + (
-            ahead.Any(copy => copy.Position.Epoch > Newest(local.Catalogue).Position.Epoch)
-                ? "; it claims a promotion that no trusted site knows, so its data may be forged"
-                : $" (if you are sure that nobody has tampered with it, add --trust-sites {UntrustedText.ShellArgument(node.Site)})");
+        string warning = $"it is ahead in {tables}, but is not trusted, because it lacks the right 'promote'";
+        if (ahead.Any(copy => copy.Position.Epoch > Newest(local.Catalogue).Position.Epoch))
+            return $"{warning}; it claims a promotion that no trusted site knows, so its data may be forged";
+        return $"{warning} (if you are sure that nobody has tampered with it, add --trust-sites {UntrustedText.ShellArgument(node.Site)})";
 
         bool IsAhead(TableCopyInfo copy) =>
             copy.Position.CompareTo(Newest(copy.State).Position) > 0 || (copy.State.HasArrived && MinCompleteRevision(copy.State) is null);
     }
 
     /// <summary>A promotion repairs no table, but another site's copy is better than none.</summary>
-    private string DescribeFault(InventoryTable table, ServerError fault) =>
-        $"{fault.Message}; another node of this site may have it" + (NewestRemote((long)table.Incarnation) is { Node.Site: var site } copy
-            ? $". Site {site} has revision {copy.State.Revision}; to keep that copy, run `regatta site promote --force` at site {site}"
-            : "");
+    private string DescribeFault(InventoryTable table, ServerError fault)
+    {
+        string problem = $"{fault.Message}; another node of this site may have it";
+        if (NewestRemote((long)table.Incarnation) is not { Node.Site: var site } copy)
+            return problem;
+        return $"{problem}. Site {site} has revision {copy.State.Revision}; "
+            + $"to keep that copy, run `regatta site promote --force` at site {site}";
+    }
 
-    private string DescribeAbsence(InventoryTable table) =>
-        "neither this site nor any reachable trusted site has a complete copy" + (FindRemoteFallback(table) is { Node.Site: var site }
-            ? $". Site {site} has the table from before the restore or replacement; to keep that, promote site {site}"
-            : "");
+    private string DescribeAbsence(InventoryTable table)
+    {
+        const string Problem = "neither this site nor any reachable trusted site has a complete copy";
+        if (FindRemoteFallback(table) is not { Node.Site: var site })
+            return Problem;
+        return $"{Problem}. Site {site} has the table from before the restore or replacement; to keep that, promote site {site}";
+    }
 
     private PlannedTable CreateRow(InventoryTable table, IReadOnlyDictionary<string, ServerError> faults)
     {
@@ -160,12 +172,17 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
             BestSite = best.Node?.Site ?? "",
             GivesUpOwn = localCopy is { State.Revision: > 0 } && localCopy.Position.Epoch < best.Position.Epoch,
             FormerLeaderRevision = sameEpoch.Max(static state => Math.Max(state.Revision, state.LeaderRevision)),
-            Missing = localCopy is not null && faults.TryGetValue(table.Name, out ServerError? fault)
-                ? DescribeFault(table, fault)
-                : MinCompleteRevision(table) is null ? DescribeAbsence(table) : "",
+            Missing = DescribeMissing(),
         };
         if (sameEpoch.Where(static state => state.HasStalenessMs).Min(static state => (ulong?)state.StalenessMs) is { } staleness)
             row.StalenessMs = staleness;
         return row;
+
+        string DescribeMissing()
+        {
+            if (localCopy is not null && faults.TryGetValue(table.Name, out ServerError? fault))
+                return DescribeFault(table, fault);
+            return MinCompleteRevision(table) is null ? DescribeAbsence(table) : "";
+        }
     }
 }

@@ -45,9 +45,11 @@ internal sealed class TableRevisionInventory(
     /// <param name="isAllowed">Returns whether the asking site may know about the named table. Other tables are left out.</param>
     public async Task<InventoryResponse> HandleAsync(InventoryRequest request, Func<string, bool> isAllowed, CancellationToken token)
     {
-        InventoryResponse reply = forwarder.IsForPeer(request.NodeId)
-            ? (await forwarder.ForwardAsync(request.NodeId, new() { Inventory = request }, token)).Inventory
-            : GetLocal();
+        InventoryResponse reply;
+        if (forwarder.IsForPeer(request.NodeId))
+            reply = (await forwarder.ForwardAsync(request.NodeId, new() { Inventory = request }, token)).Inventory;
+        else
+            reply = GetLocal();
         InventoryTable[] allowed = [.. reply.Tables.Where(table => isAllowed(table.Name))];
         reply.Tables.Clear();
         reply.Tables.AddRange(allowed);
@@ -111,12 +113,14 @@ internal sealed class TableRevisionInventory(
             from target in records.Select(record => SharedAddressForwarder.TargetNodeIdOf(record, records)).Distinct().DefaultIfEmpty()
             select QueryNodeAsync(node.Address, target, node.Site, trust, skipped, cancellationToken));
         Guid leader = leadership.LatestEpoch.Site;
-        return [.. results.Select(node => node with
+        return [.. results.Select(node => node with { IsInLeaderSite = IsInLeaderSite(node) })];
+
+        bool IsInLeaderSite(InventoryResult node)
         {
-            IsInLeaderSite = node.Response is { } response
-                ? response.Node.Site == CommandProtoMapper.Id(leader)
-                : byAddress[node.Address].Any(record => record.Site == leader),
-        })];
+            if (node.Response is { } response)
+                return response.Node.Site == CommandProtoMapper.Id(leader);
+            return byAddress[node.Address].Any(record => record.Site == leader);
+        }
     }
 
     /// <summary>
@@ -191,9 +195,8 @@ internal sealed class TableRevisionInventory(
         if (skipped.Contains(site))
             return new InventoryResult(address, site, null, Skipped);
         // A link can have become slow in the disaster itself. The connection to a lost node fails sooner than this.
-        TimeSpan timeout = trust.GetNameIfUntrusted(address) is null
-            ? RoundTripTracker.MaxTimeout
-            : trips.GetTimeout(address, UntrustedSiteTimeout, trips: 4);
+        bool isTrusted = trust.GetNameIfUntrusted(address) is null;
+        TimeSpan timeout = isTrusted ? RoundTripTracker.MaxTimeout : trips.GetTimeout(address, UntrustedSiteTimeout, trips: 4);
         SilenceTimer silence = new(time);
         using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         try

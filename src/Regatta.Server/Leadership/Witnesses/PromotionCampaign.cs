@@ -109,12 +109,15 @@ internal sealed partial class PromotionCampaign(WitnessLease lease, WitnessPollF
             + "Repeat the command, unless `regatta status` shows that another site was promoted");
     }
 
-    private static ServerError NoQuorumError(WitnessVotePoller poll) => ServerError.FailedPrecondition(
-        $"cannot reach a majority of the witnesses ({string.Join("; ", poll.Problems())}); {NotPromotedMessage}. "
-        + (poll.HasLostMajority
-            ? $"The cause is that {WitnessVotePoller.LostMajorityMessage}"
-            : "Restore the connection to the witnesses, or promote a site that reaches them. If they are lost for good, "
-                + "run `regatta site promote --force --without-witnesses`; two sites might then accept writes at the same time"));
+    private static ServerError NoQuorumError(WitnessVotePoller poll)
+    {
+        string problem = $"cannot reach a majority of the witnesses ({string.Join("; ", poll.Problems())}); {NotPromotedMessage}";
+        if (poll.HasLostMajority)
+            return ServerError.FailedPrecondition($"{problem}. The cause is that {WitnessVotePoller.LostMajorityMessage}");
+        return ServerError.FailedPrecondition(
+            $"{problem}. Restore the connection to the witnesses, or promote a site that reaches them. If they are lost for good, "
+                + "run `regatta site promote --force --without-witnesses`; two sites might then accept writes at the same time");
+    }
 
     [LoggerMessage(LogLevel.Warning, "Site lease reserved for a forced promotion: no other site accepts writes")]
     private partial void LogReserved();

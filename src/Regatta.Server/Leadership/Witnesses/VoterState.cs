@@ -80,9 +80,9 @@ internal sealed record VoterState(SiteEpoch PromisedEpoch, WitnessSet Witnesses)
         if (!IsFreeFor(site, now))
             return (next, LeaseHeldReason);
         bool isHandover = epoch.Number > 0 && epoch.Site != site;
-        return (isHandover
-            ? next with { LeaseHolder = (epoch.Site, now + LeaseDuration), FormerLeaseExpiresAt = LeaseHolder.Until }
-            : next with { LeaseHolder = (site, now + LeaseDuration) }, null);
+        if (isHandover)
+            return (next with { LeaseHolder = (epoch.Site, now + LeaseDuration), FormerLeaseExpiresAt = LeaseHolder.Until }, null);
+        return (next with { LeaseHolder = (site, now + LeaseDuration) }, null);
     }
 
     private bool IsFreeFor(Guid site, TimeSpan now) => now >= LeaseHolder.Until || LeaseHolder.Site == site;

@@ -41,30 +41,42 @@ internal sealed class WitnessAdmin(
 
         try
         {
-            WitnessesResponse reply = new() { Plan = { isChange ? await ChangeAsync(names, request, deadline) : [] } };
-            reply.Witnesses.AddRange(request.DryRun ? [] : await ListAsync(deadline.Token));
+            WitnessesResponse reply = new();
+            if (isChange)
+                reply.Plan.AddRange(await ChangeAsync(names, request, deadline));
+            if (!request.DryRun)
+                reply.Witnesses.AddRange(await ListAsync(deadline.Token));
             return reply;
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.ExpiredError(changes.PendingReason is { } reason
-                ? $"the change continues in the background, and waits for {reason}; check with `regatta status`"
-                : "not all witnesses have answered; repeat the command");
+            if (changes.PendingReason is { } reason)
+                throw deadline.ExpiredError($"the change continues in the background, and waits for {reason}; check with `regatta status`");
+            throw deadline.ExpiredError("not all witnesses have answered; repeat the command");
         }
     }
 
     private static ServerException RefusedError(string reason) =>
         ServerError.FailedPrecondition($"nothing was changed: {reason}").ToException();
 
-    private static string[] DescribePlan(string[] names) => names.Length == 0
-        ? ["there will be no witnesses: after a forced promotion, a leader site that is cut off will accept writes that are then lost"]
-        :
+    private static string[] DescribePlan(string[] names)
+    {
+        if (names.Length == 0)
+        {
+            return
+            [
+                "there will be no witnesses: after a forced promotion, a leader site that is cut off will accept writes that are then lost",
+            ];
+        }
+
+        return
         [
             $"the witnesses will be {string.Join(", ", names)}",
             $"the leader site will accept writes and global reads only while it reaches {(names.Length / 2) + 1} of them, itself included",
             "a forced promotion will need as many, and will stop the former leader site first",
             "forgotten or revoked sites, and earlier copies of disks, will not know of the witnesses: never promote them",
         ];
+    }
 
     private async Task<IEnumerable<WitnessStatus>> ListAsync(CancellationToken cancellationToken)
     {
@@ -79,11 +91,10 @@ internal sealed class WitnessAdmin(
     /// <returns>Lines of text that tell the operator what effects the change has.</returns>
     private async Task<string[]> ChangeAsync(string[] names, WitnessesRequest request, CallDeadline deadline)
     {
-        if (request.Off ? names.Length > 0 : names.Length is not (3 or 5))
-            throw ServerError.Invalid(request.Off
-                ? "--off cannot be combined with a list of sites"
-                : $"name three or five different sites as witnesses, not {names.Length}")
-                .ToException();
+        if (request.Off && names.Length > 0)
+            throw ServerError.Invalid("--off cannot be combined with a list of sites").ToException();
+        if (!request.Off && names.Length is not (3 or 5))
+            throw ServerError.Invalid($"name three or five different sites as witnesses, not {names.Length}").ToException();
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (!leadership.IsLeaderSite)
             throw RefusedError("this site cannot change the witnesses: run the command at the leader site");
@@ -92,9 +103,12 @@ internal sealed class WitnessAdmin(
         bool isNew = !current.Set.Sites.Names().SequenceEqual(names);
         // Allow only one change at a time. However, witnesses may be turned off while they are first being set up, because the setup could
         // wait forever for a site that is down.
-        if (isNew && current.Set.IsChanging && !(request.Off && current.Set.Former.Count == 0))
+        bool cancelsSetup = request.Off && current.Set.Former.Count == 0;
+        if (isNew && current.Set.IsChanging && !cancelsSetup)
             throw RefusedError($"another change of witnesses is under way, and waits for {changes.PendingReason}");
-        Witness[] sites = isNew && names.Length > 0 ? await WaitForVotersAsync(current.Set, names, deadline.Token) : [];
+        Witness[] sites = [];
+        if (isNew && names.Length > 0)
+            sites = await WaitForVotersAsync(current.Set, names, deadline.Token);
         if (request.DryRun)
             return DescribePlan(names);
         if (isNew)
@@ -110,10 +124,11 @@ internal sealed class WitnessAdmin(
             time, deadline.Token);
         if (lease.StoredWitnesses.Set is { IsChanging: false } final && final.Sites.Names().SequenceEqual(names))
             return DescribePlan(names);
-        throw new ServerException(ErrorKind.Unknown, leadership.IsLeaderSite
+        string message = leadership.IsLeaderSite
             ? "another change of witnesses may have replaced yours; check `regatta site witnesses`, and repeat the command if needed"
             : "this site stopped being the leader site, so your change of witnesses may not have taken effect; "
-                + "repeat the command at the leader site");
+                + "repeat the command at the leader site";
+        throw new ServerException(ErrorKind.Unknown, message);
     }
 
     private async Task BeginAsync((WitnessSet Set, long ModRevision) current, Witness[] sites, CallDeadline deadline)
@@ -163,9 +178,12 @@ internal sealed class WitnessAdmin(
         SiteNodeRecord[] nodes = polls.PromotableNodesOf(names);
         if (names.Except(nodes.Select(static node => node.Name)).FirstOrDefault() is { } ineligible)
         {
-            throw RefusedError(catalogue.AllSiteNodes().Any(node => node.Name == ineligible)
-                ? $"site '{ineligible}' cannot be a witness: a witness needs the right 'promote' and an address (replication.address)"
-                : $"there is no site '{ineligible}', or it is new and has not registered its address yet: check its name or ID in "
+            bool isKnown = catalogue.AllSiteNodes().Any(node => node.Name == ineligible);
+            if (isKnown)
+                throw RefusedError(
+                    $"site '{ineligible}' cannot be a witness: a witness needs the right 'promote' and an address (replication.address)");
+            throw RefusedError(
+                $"there is no site '{ineligible}', or it is new and has not registered its address yet: check its name or ID in "
                     + "`regatta site list`, and try again");
         }
 

@@ -47,15 +47,20 @@ internal sealed class WitnessNodeVoter(
         };
         lock (_gate)
         {
-            _state ??= _persistedRecord is null
-                ? new VoterState(PromisedEpoch: default, new WitnessSet())
-                : new VoterState(CommandProtoMapper.FromProto(_persistedRecord.Promised), _persistedRecord.Set).Restart();
+            _state ??= LoadState();
             (VoterState next, string? refusal) = _state.Step(request, leadership.LatestEpoch, time.GetElapsedTime(_startedAt));
             response.Voter = Store(next);
             response.Refusal = refusal ?? "";
             _state = next;
             return response;
         }
+    }
+
+    private VoterState LoadState()
+    {
+        if (_persistedRecord is null)
+            return new VoterState(PromisedEpoch: default, new WitnessSet());
+        return new VoterState(CommandProtoMapper.FromProto(_persistedRecord.Promised), _persistedRecord.Set).Restart();
     }
 
     private static VoterRecord? Read(string path)

@@ -35,10 +35,12 @@ internal sealed class WitnessPollFactory(
     public WitnessVotePoller Start(Kind kind, WitnessSet set, SiteEpoch? epoch = null) =>
         Start(CreateRequest(kind, set, epoch), PromotableNodesOf(set.AllNames()));
 
-    public WitnessVotePoller Start(VoteRequest request, SiteNodeRecord[] nodes) => new(
-        request, nodes,
-        (address, nodeRequest, token) => address == gossip.Self.Address
-            ? localVoter.HandleAsync(nodeRequest, token)
-            : sites.RequestVoteAsync(new Uri(address), nodeRequest, token),
-        time);
+    public WitnessVotePoller Start(VoteRequest request, SiteNodeRecord[] nodes) => new(request, nodes, RequestVoteAsync, time);
+
+    private Task<VoteResponse> RequestVoteAsync(string address, VoteRequest request, CancellationToken cancellationToken)
+    {
+        if (address == gossip.Self.Address)
+            return localVoter.HandleAsync(request, cancellationToken);
+        return sites.RequestVoteAsync(new Uri(address), request, cancellationToken);
+    }
 }

@@ -280,7 +280,8 @@ internal sealed class WitnessVotePoller : IAsyncDisposable
         lock (_gate)
         {
             _lastResults[target] = result;
-            if (CommandProtoMapper.FromProto(result.Response?.Voter.Promised) is var promised && promised > _promisedEpoch)
+            SiteEpoch promised = CommandProtoMapper.FromProto(result.Response?.Voter.Promised);
+            if (promised > _promisedEpoch)
                 _promisedEpoch = promised;
             if (result is not { Response.Voter.Id: var voter, Problem: "" })
                 return;

@@ -93,7 +93,11 @@ internal sealed class GossipScheduler(
         _leaderSiteAddresses = sites.LeaderSiteAddresses;
         bool isUrgent = Interlocked.Exchange(ref _isUrgentRoundRequested, false) || _roundNumber < _urgentUntilRound
             || _epoch != catalogue.Epoch;
-        Uri[] partners = isUrgent ? GetPartners(static _ => true).PickUrgent() : isDue ? GetPartners(static _ => true).PickRoutine() : [];
+        Uri[] partners = [];
+        if (isUrgent)
+            partners = GetPartners(static _ => true).PickUrgent();
+        else if (isDue)
+            partners = GetPartners(static _ => true).PickRoutine();
         return gossip.ExchangeAsync(leadership.IsLeaderSite ? partners.Union(PickSilentSiteNodes()) : partners, stopping);
     }
 

@@ -76,7 +76,8 @@ internal sealed class StandbyReachabilityMonitor(
     private async Task<ReachabilityFailure?> CheckAsync(Guid site, CancellationToken stopping)
     {
         TimeSpan since = _failures.FirstOrDefault(failure => failure.Site == site)?.Since ?? reports.Uptime;
-        return await probe.FindProblemAsync(site, gossip.AddressesOf(site), stopping) is { } reason ? new(site, since, reason) : null;
+        string? problem = await probe.FindProblemAsync(site, gossip.AddressesOf(site), stopping);
+        return problem is null ? null : new(site, since, problem);
     }
 
     private sealed record ReachabilityFailure(Guid Site, TimeSpan Since, string Reason);
