@@ -36,9 +36,9 @@ internal static class ReplicationFeedMessages
         };
         if (error is not null)
             throw error.ToException();
-        Incarnation? incarnation = request.HistoryId.IsEmpty
-            ? null
-            : new Incarnation(CommandProtoMapper.Id(request.HistoryId), (long)request.Incarnation);
+        Incarnation? incarnation = null;
+        if (!request.HistoryId.IsEmpty)
+            incarnation = new Incarnation(CommandProtoMapper.Id(request.HistoryId), (long)request.Incarnation);
         return new FeedPosition((long)request.LeaderIndex, incarnation, WireBytes.DecodeChainHash(request.ChainHash))
         {
             FollowedEpoch = ReadEpoch(request.FollowedEpoch),

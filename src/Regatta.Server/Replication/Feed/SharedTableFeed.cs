@@ -63,7 +63,8 @@ internal sealed partial class SharedTableFeed(ServedTable table, ChangeBatchCach
             ITableReader reader = table.Group.Reader;
             if (reader.Revision < _revisionWaiter?.LastSeenRevision)
                 FailAll();
-            if (reader.CompactRevision is var compacted && compacted != _compactedRevision)
+            long compacted = reader.CompactRevision;
+            if (compacted != _compactedRevision)
                 WakeAll();
             _compactedRevision = compacted;
         }

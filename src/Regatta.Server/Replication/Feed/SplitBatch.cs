@@ -8,8 +8,7 @@ namespace Regatta.Server.Replication.Feed;
 /// <param name="receivedPrefix">What the follower kept from a broken stream. It is skipped if the batch begins with the same bytes.</param>
 internal sealed class SplitBatch(EncodedChanges batch, BatchPrefix? receivedPrefix)
 {
-    private int _sentBytes = receivedPrefix is not null && receivedPrefix.Length < batch.Commands.Length
-        && receivedPrefix.Equals(FingerprintPrefix(batch.Commands.Span[..(int)receivedPrefix.Length])) ? (int)receivedPrefix.Length : 0;
+    private int _sentBytes = CountBytesToSkip(batch, receivedPrefix);
 
     public EncodedChanges Batch => batch;
 
@@ -24,5 +23,13 @@ internal sealed class SplitBatch(EncodedChanges batch, BatchPrefix? receivedPref
         BatchPart part = new() { Offset = (uint)_sentBytes, TotalBytes = (uint)batch.Commands.Length, Data = WireBytes.Wrap(data) };
         _sentBytes += data.Length;
         return part;
+    }
+
+    private static int CountBytesToSkip(EncodedChanges batch, BatchPrefix? prefix)
+    {
+        if (prefix is null || prefix.Length >= batch.Commands.Length)
+            return 0;
+        int length = (int)prefix.Length;
+        return prefix.Equals(FingerprintPrefix(batch.Commands.Span[..length])) ? length : 0;
     }
 }

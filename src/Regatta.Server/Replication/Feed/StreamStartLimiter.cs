@@ -33,9 +33,10 @@ internal sealed class StreamStartLimiter(TimeProvider time) : IDisposable
     /// <param name="admit">Called when the stream may start.</param>
     public async Task RunAsync(string? identity, Action admit, Func<bool> hasBacklog, CancellationToken cancellationToken)
     {
-        await (identity is null
-            ? QueueAsync()
-            : WithSlotAsync(_slotsBySite.GetOrAdd(identity, static _ => new(MaxStartingStreams / 2)), QueueAsync, cancellationToken));
+        if (identity is null)
+            await QueueAsync();
+        else
+            await WithSlotAsync(_slotsBySite.GetOrAdd(identity, static _ => new(MaxStartingStreams / 2)), QueueAsync, cancellationToken);
 
         Task QueueAsync() => WithSlotAsync(_slots, HoldSlotAsync, cancellationToken);
 

@@ -88,10 +88,11 @@ internal sealed record WatermarkRound(ByteString HistoryId)
 
     private readonly record struct WatermarkValue(long Incarnation, long Revision, ChainHash Chain, long? OutlierTimeUs)
     {
-        public static WatermarkValue Of(CollectedWatermark watermark, long median) =>
-            new(watermark.Incarnation, watermark.Revision, watermark.Chain, Math.Abs(watermark.FreshAsOfUs - median) > MaxSharedTimeSpreadUs
-                ? watermark.FreshAsOfUs
-                : null);
+        public static WatermarkValue Of(CollectedWatermark watermark, long median)
+        {
+            bool isOutlier = Math.Abs(watermark.FreshAsOfUs - median) > MaxSharedTimeSpreadUs;
+            return new(watermark.Incarnation, watermark.Revision, watermark.Chain, isOutlier ? watermark.FreshAsOfUs : null);
+        }
 
         public TableWatermark ToMessage()
         {

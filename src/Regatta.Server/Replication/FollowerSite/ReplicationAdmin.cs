@@ -152,25 +152,31 @@ internal sealed class ReplicationAdmin(
 
     private Following Describe(ITableGroup group, PullStatus? status, TimeSpan? staleness)
     {
-        Following following = status is null
-            ? new Following
-            {
-                State = Following.Types.State.Elsewhere,
-                NodeId = group.LeaderNodeId == options.RaftNodeId ? 0 : (ulong)group.LeaderNodeId,
-            }
-            : new Following
-            {
-                State = StateOf(status.State),
-                Reason = status.Reason.Length > 0 && leadership.Upstream.Relay is { } relay
-                    ? $"{status.Reason} (through the relay '{relay.Name}')"
-                    : status.Reason,
-                LeaderRevision = (ulong)status.LeaderSiteRevision,
-                BehindBytes = (ulong)status.BehindBytes,
-                NodeId = (ulong)options.RaftNodeId,
-            };
+        Following following = status is null ? DescribeRemotePuller(group) : DescribeLocalPuller(status);
         if (staleness is { } age)
             following.StalenessMs = (ulong)ReadFreshnessGate.CeilingMs(age);
         return following;
+    }
+
+    private Following DescribeRemotePuller(ITableGroup group) => new()
+    {
+        State = Following.Types.State.Elsewhere,
+        NodeId = group.LeaderNodeId == options.RaftNodeId ? 0 : (ulong)group.LeaderNodeId,
+    };
+
+    private Following DescribeLocalPuller(PullStatus status)
+    {
+        string reason = status.Reason;
+        if (reason.Length > 0 && leadership.Upstream.Relay is { } relay)
+            reason += $" (through the relay '{relay.Name}')";
+        return new Following
+        {
+            State = StateOf(status.State),
+            Reason = reason,
+            LeaderRevision = (ulong)status.LeaderSiteRevision,
+            BehindBytes = (ulong)status.BehindBytes,
+            NodeId = (ulong)options.RaftNodeId,
+        };
     }
 
     private static Following.Types.State StateOf(PullState state) => state switch

@@ -96,9 +96,11 @@ internal sealed class ReplicationPauseGate(
         }
 
         long puller = catalogue.Group.LeaderNodeId;
-        CatalogueVerdict? verdict = puller == 0 || puller == options.RaftNodeId
-            ? GetPauseVerdict()
-            : (await rpc.TryCallAsync(puller, new NodeRequest { Catalogue = new() }, PollInterval, stopping))?.Catalogue;
+        CatalogueVerdict? verdict;
+        if (puller == 0 || puller == options.RaftNodeId)
+            verdict = GetPauseVerdict();
+        else
+            verdict = (await rpc.TryCallAsync(puller, new NodeRequest { Catalogue = new() }, PollInterval, stopping))?.Catalogue;
         if (verdict is not null)
             Publish(new CataloguePullCheck(verdict.HasHold ? verdict.Hold : null, startedAt));
 

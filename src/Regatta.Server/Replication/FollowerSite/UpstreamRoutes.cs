@@ -80,10 +80,14 @@ internal sealed class UpstreamRoutes(
     /// <returns>An empty list if there is no need to ask, or if no configured address belongs to a known site.</returns>
     public IEnumerable<Uri> PickDiscoveryNodes()
     {
-        if (FirstLeaderSite is null && leadership.LatestEpoch.Number == 0 && MayUseRelays
-            && (RelayRoutes().Length > 0 || gossip.AddressableNodes().Any(node => _configuredAddresses.Contains(new Uri(node.Address)))))
-            return gossip.PromotableSiteAddresses().Except(_configuredAddresses).Shuffle().Take(MaxDiscoveryNodes);
-        return [];
+        bool needsFirstLeaderSite = FirstLeaderSite is null && leadership.LatestEpoch.Number == 0 && MayUseRelays;
+        if (!needsFirstLeaderSite)
+            return [];
+        bool hasKnownUpstream = RelayRoutes().Length > 0
+            || gossip.AddressableNodes().Any(node => _configuredAddresses.Contains(new Uri(node.Address)));
+        if (!hasKnownUpstream)
+            return [];
+        return gossip.PromotableSiteAddresses().Except(_configuredAddresses).Shuffle().Take(MaxDiscoveryNodes);
     }
 
     /// <summary>

@@ -65,9 +65,9 @@ internal sealed class UpstreamSnapshotFetcher(IGroupHost groups, IRemoteSiteClie
         {
             try
             {
-                return await (mustShrink
-                    ? groups.StageRemoteSnapshotIfSmallerAsync(groupId, CallAndCountAsync, minRevision, cancellationToken)
-                    : groups.StageRemoteSnapshotAsync(groupId, CallAndCountAsync, minRevision, sourceTable: null, cancellationToken));
+                if (mustShrink)
+                    return await groups.StageRemoteSnapshotIfSmallerAsync(groupId, CallAndCountAsync, minRevision, cancellationToken);
+                return await groups.StageRemoteSnapshotAsync(groupId, CallAndCountAsync, minRevision, sourceTable: null, cancellationToken);
             }
             catch (IOException e)
                 when (e.InnerException is LeaderSiteException { Failure: LeaderSiteFailure.Unreachable }

@@ -60,9 +60,13 @@ internal sealed class ReplicationServeGate(
     /// The relay's copy might have diverged before a restart, and the calling site cannot detect that in a snapshot. So after a restart,
     /// the copy counts as unverified until it matches a freshness watermark from the leader site.
     /// </remarks>
-    public bool IsUnverifiedSnapshot(ServedTable table, FeedItem item, FeedPosition position) =>
-        item is FeedItem.UseSnapshot && position.NextRevision > 1 && table != Catalogue && leadership.Role != SiteRole.HandedOver
-        && !table.Freshness.IsHistoryVerified;
+    public bool IsUnverifiedSnapshot(ServedTable table, FeedItem item, FeedPosition position)
+    {
+        bool replacesTable = item is FeedItem.UseSnapshot && position.NextRevision > 1;
+        if (!replacesTable || table == Catalogue)
+            return false;
+        return leadership.Role != SiteRole.HandedOver && !table.Freshness.IsHistoryVerified;
+    }
 
     public ServerError ToError(RelayRefusal refusal, string table) => refusal switch
     {

@@ -72,15 +72,9 @@ internal sealed partial class UpstreamSelector(
         if (cycles.IsRecheckDue && leadership.Upstream.Relay is not null && upstream.Outage is null && !_switchPolicy.IsSwitchPending)
             await LeaveCycleAsync(sites.UpstreamNode, cancellationToken);
         UpstreamRoute[] allRoutes = [.. relays, new UpstreamRoute(Relay: null, Addresses: [], routes.LeaderSiteRank)];
-        int current = routes.NeedsUpstream ? -1
-            : leadership.Upstream.Relay is null ? relays.Length
-            : Array.FindIndex(relays, route => route.Addresses[0] == sites.UpstreamNode);
+        int current = FindCurrentRoute(relays);
         UpstreamOffer local = offers.GetLocalStalenessOffer();
-        // The upstream counts as healthy only if there is a table besides the catalogue (Count > 1). The catalogue's staleness is not
-        // tracked, so the catalogue alone cannot show whether the upstream works. Nor can fresh tables, because peers may supply them.
-        bool isHealthy = current >= 0 && local.StalenessByGroup.Count > 1
-            && WorstStaleness(local, local) <= _queryOffersStaleness + probes.ExtraIdleStaleness && !offers.IsInterrupted()
-            && upstream.Outage is null;
+        bool isHealthy = current >= 0 && IsUpstreamHealthy(local);
         if (isHealthy && allRoutes.All(route => route.PreferenceRank >= allRoutes[current].PreferenceRank))
             return ResetSelection(CheckInterval);
 
@@ -94,6 +88,27 @@ internal sealed partial class UpstreamSelector(
             || (!isHealthy && local.StalenessByGroup.Count > 1 && WorstStaleness(local, local) < 2 * offers.StalenessMargin);
         // Add jitter, so that two sites that tried to choose each other as upstream do not retry at the same time.
         return (isUrgent ? OfferQueryInterval / 2 : OfferQueryInterval) * (1 - (Random.Shared.NextDouble() / 2));
+    }
+
+    /// <returns>The index of the current relay, <c>relays.Length</c> for the leader site, or -1 if the upstream is neither.</returns>
+    private int FindCurrentRoute(UpstreamRoute[] relays)
+    {
+        if (routes.NeedsUpstream)
+            return -1;
+        if (leadership.Upstream.Relay is null)
+            return relays.Length;
+        return Array.FindIndex(relays, route => route.Addresses[0] == sites.UpstreamNode);
+    }
+
+    private bool IsUpstreamHealthy(UpstreamOffer local)
+    {
+        // The catalogue's staleness is not tracked, so the catalogue alone cannot show whether the upstream works.
+        bool hasTableBesidesCatalogue = local.StalenessByGroup.Count > 1;
+        if (!hasTableBesidesCatalogue)
+            return false;
+        // Fresh tables are not enough either, because peers may supply them.
+        bool isFresh = WorstStaleness(local, local) <= _queryOffersStaleness + probes.ExtraIdleStaleness;
+        return isFresh && !offers.IsInterrupted() && upstream.Outage is null;
     }
 
     /// <summary>
@@ -125,13 +140,13 @@ internal sealed partial class UpstreamSelector(
         // During an outage, ask all upstreams at once: a distant node that is silent takes seconds to time out.
         Task<UpstreamOffer>[]? queries =
             upstream.Outage is null ? null : [.. allRoutes.Select(route => offers.GetBestOfferAsync(route, cancellationToken))];
-        UpstreamOffer currentOffer = isHealthy ? local : current < 0 ? UpstreamOffer.None : await GetOfferAsync(current);
+        UpstreamOffer currentOffer = UpstreamOffer.None;
+        if (isHealthy)
+            currentOffer = local;
+        else if (current >= 0)
+            currentOffer = await GetOfferAsync(current);
         bool isFreshEnough = isHealthy || WorstStaleness(currentOffer, local) <= _queryOffersStaleness;
-        UpstreamCandidate[] candidates = await Task.WhenAll(allRoutes.Select(async (route, index) => new UpstreamCandidate(
-            route.PreferenceRank,
-            index == current ? currentOffer
-            : isFreshEnough && route.PreferenceRank >= allRoutes[current].PreferenceRank ? UpstreamOffer.None
-            : await GetOfferAsync(index))));
+        UpstreamCandidate[] candidates = await Task.WhenAll(allRoutes.Select(GetCandidateAsync));
         cancellationToken.ThrowIfCancellationRequested();
         // Start over if the current upstream was dropped while we were querying the candidates. That happens when a different site answers
         // at the upstream's address.
@@ -148,13 +163,28 @@ internal sealed partial class UpstreamSelector(
             candidates[next] = candidates[next] with { Offer = UpstreamOffer.None };
         }
 
-        // A trace of a silent relay would only delay the next choice.
-        bool hasAnswered = currentOffer.NodeUrl is not null;
         if (current < 0)
+        {
             routes.SetUpstream(route: null);
-        else if (!_switchPolicy.IsSwitchPending && WorstStaleness(local, local) > 2 * offers.StalenessMargin
-            && allRoutes[current] is { Relay: not null } relay && !isFreshEnough && hasAnswered)
-            await LeaveCycleAsync(relay.Addresses[0], cancellationToken);
+            return;
+        }
+
+        if (_switchPolicy.IsSwitchPending || isFreshEnough)
+            return;
+        bool isStale = WorstStaleness(local, local) > 2 * offers.StalenessMargin;
+        // A trace of a silent relay would only delay the next choice.
+        bool isAnsweringRelay = allRoutes[current].Relay is not null && currentOffer.NodeUrl is not null;
+        if (isStale && isAnsweringRelay)
+            await LeaveCycleAsync(allRoutes[current].Addresses[0], cancellationToken);
+
+        async Task<UpstreamCandidate> GetCandidateAsync(UpstreamRoute route, int index)
+        {
+            if (index == current)
+                return new(route.PreferenceRank, currentOffer);
+            if (isFreshEnough && route.PreferenceRank >= allRoutes[current].PreferenceRank)
+                return new(route.PreferenceRank, UpstreamOffer.None);
+            return new(route.PreferenceRank, await GetOfferAsync(index));
+        }
 
         Task<UpstreamOffer> GetOfferAsync(int index) => queries?[index] ?? offers.GetBestOfferAsync(allRoutes[index], cancellationToken);
     }

@@ -88,7 +88,8 @@ internal sealed class ClientHistoryCheck(
                 return leadership.IsLeaderSite;
             ServedTable table = tables.Find(name) ?? served[0];
             await freshness.WaitAsync(AllEarlierWrites, table, deadline);
-            if (alias.GetReadSource(table) is var ring && ring != table)
+            ServedTable ring = alias.GetReadSource(table);
+            if (ring != table)
                 await freshness.WaitAsync(AllEarlierWrites, ring, deadline);
             return table.IsInitialSyncDone && catalogue.Epoch == leadership.LatestEpoch;
         }

@@ -24,8 +24,14 @@ internal sealed class LeaderSiteRouter(
     /// <exception cref="ServerException">
     /// Another site forwarded the call here, but this is not the leader site. The sender must look for the right one.
     /// </exception>
-    public bool MustForward(Call call) =>
-        !leadership.IsLeaderSite && (call.IsFromSite ? throw ServerError.NotLeaderSite.ToException() : true);
+    public bool MustForward(Call call)
+    {
+        if (leadership.IsLeaderSite)
+            return false;
+        if (call.IsFromSite)
+            throw ServerError.NotLeaderSite.ToException();
+        return true;
+    }
 
     /// <param name="table">The table that must be ready before the call runs locally. Empty if the call only changes the catalogue.</param>
     public async ValueTask<T> RunAsync<T>(
@@ -94,7 +100,12 @@ internal sealed class LeaderSiteRouter(
         if (leadership.IsLeaderSite)
             throw ServerError.NotLeaderSite.ToException();
         if (comparesHistory && upstream.ComparesHistory && tables.Find(table) is { } local)
-            state = leadership.IsInLatestEpoch(local) ? FollowerPositionOf(local) : throw OldEpochError(local).ToException();
+        {
+            if (!leadership.IsInLatestEpoch(local))
+                throw OldEpochError(local).ToException();
+            state = FollowerPositionOf(local);
+        }
+
         Caller caller = call.PreauthorizedCaller ?? access.GetCaller(call);
         return new ForwardedCall(call, table, catalogue.HistoryId, caller, state) { UpstreamKind = upstream };
     }

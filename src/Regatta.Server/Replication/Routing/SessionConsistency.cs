@@ -201,9 +201,14 @@ internal sealed class SessionConsistency(
         return session;
     }
 
-    private static bool IsHistoryUnbroken(ITableReader table, long lowest, long highest) =>
-        table.Revision >= highest && table.Break is var latest
-        && lowest >= (highest < latest.Revision ? latest.EarlierBreakRevision : latest.Revision);
+    private static bool IsHistoryUnbroken(ITableReader table, long lowest, long highest)
+    {
+        if (table.Revision < highest)
+            return false;
+        HistoryBreak latest = table.Break;
+        long precedingBreak = highest < latest.Revision ? latest.EarlierBreakRevision : latest.Revision;
+        return lowest >= precedingBreak;
+    }
 
     private bool IsInHistory(in SeenTable seen, ServedTable table)
     {
@@ -315,19 +320,26 @@ internal sealed class SessionConsistency(
         // The follower site has checked the epoch of a forwarded call. If it runs 1.0.0-rc.2, it does not send one.
         bool isOutranked = isSessionRevision && !call.IsFromSite && IsFromOutrankedHistory(seen!.Value, source);
         bool isFromLostTable = isSessionRevision && choice is null && IsFromLostTable(seen!.Value, table);
-        string? reason = isOutranked || isFromLostTable || reader.MayHaveDiscarded(revision)
-            ? $"revision {revision} may have been discarded in a history break (for example, a forced promotion): "
-                + $"the table continues at revision {reader.Break.Revision}"
-            : choice?.IsFromOtherRing(revision) == true ? $"revision {revision} is from another ring, and "
-                + "this site may serve a different release"
-            : null;
-        if (reason is null)
+        string reason;
+        if (isOutranked || isFromLostTable || reader.MayHaveDiscarded(revision))
+        {
+            reason = $"revision {revision} may have been discarded in a history break (for example, a forced promotion): "
+                + $"the table continues at revision {reader.Break.Revision}";
+        }
+        else if (choice?.IsFromOtherRing(revision) == true)
+        {
+            reason = $"revision {revision} is from another ring, and this site may serve a different release";
+        }
+        else
+        {
             return;
+        }
+
         // The rejected revision came either from the session token or from the request's min_revision. Reset the session only in the first
         // case.
-        throw isSessionRevision
-            ? ResetAndRefuse(call, name, table, reason)
-            : ServerError.FailedPrecondition($"{reason}; repeat the read without min_revision").ToException();
+        if (isSessionRevision)
+            throw ResetAndRefuse(call, name, table, reason);
+        throw ServerError.FailedPrecondition($"{reason}; repeat the read without min_revision").ToException();
     }
 
     private ServerException ResetAndRefuse(Call call, ByteString name, ServedTable table, string reason)

@@ -154,10 +154,14 @@ internal sealed class NodeStallDetector(
     /// Like <see cref="GetStallError(ITableGroup)"/>, but also refuses a table that is stale here while a peer does better.
     /// </summary>
     /// <param name="table">Null for the catalogue.</param>
-    public ServerError? GetStallError(ServedTable? table) => GetStallError(table?.Group ?? catalogue.Group)
-        ?? (HasHealthierPeer && table is not null && IsStale(table)
-            ? CreateError(ErrorKind.Unavailable, $"table '{table.Name}' is stale")
-            : null);
+    public ServerError? GetStallError(ServedTable? table)
+    {
+        if (GetStallError(table?.Group ?? catalogue.Group) is { } error)
+            return error;
+        if (HasHealthierPeer && table is not null && IsStale(table))
+            return CreateError(ErrorKind.Unavailable, $"table '{table.Name}' is stale");
+        return null;
+    }
 
     /// <summary>Refuses a call that has to wait for a table's latest changes, if they do not arrive at this node.</summary>
     /// <param name="table">Null for the catalogue.</param>

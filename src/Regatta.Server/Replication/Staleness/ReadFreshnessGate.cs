@@ -185,13 +185,18 @@ internal sealed class ReadFreshnessGate(
             ? $"the table is up to {Math.Ceiling(staleness.TotalMilliseconds)} ms stale on this node, "
                 + $"but max_staleness_ms is {maxStalenessMs}"
             : $"the staleness of the table on this node is unknown, but max_staleness_ms is {maxStalenessMs}";
-        string advice = cause is null ? "read at another site, and check `regatta status`"
-            : Staleness(table) is null ? "try again later, or read without max_staleness_ms"
-            : "try again later, or allow more staleness";
-        cause ??= "this node's copy of the table has diverged from the leader site's";
-        throw deadline.IsCancelledByCaller
-            ? deadline.ExpiredError(message)
-            : new ServerException(ErrorKind.Unavailable, $"{message} (cause: {cause}); {advice}");
+        if (deadline.IsCancelledByCaller)
+            throw deadline.ExpiredError(message);
+        if (cause is null)
+        {
+            throw new ServerException(
+                ErrorKind.Unavailable,
+                $"{message} (cause: this node's copy of the table has diverged from the leader site's); "
+                    + "read at another site, and check `regatta status`");
+        }
+
+        string remedy = Staleness(table) is null ? "read without max_staleness_ms" : "allow more staleness";
+        throw new ServerException(ErrorKind.Unavailable, $"{message} (cause: {cause}); try again later, or {remedy}");
     }
 
     /// <exception cref="ServerException">The revision belongs to another ring of a staged table, or the deadline has passed.</exception>

@@ -139,9 +139,11 @@ internal sealed class UpstreamWatermarkProbe(
             TimeSpan elapsed = time.GetElapsedTime(sentAt);
             IsSlow = elapsed > _baselineRoundTrip + ProbeTimeout;
             if (failure is null)
-                _baselineRoundTrip = elapsed < _baselineRoundTrip + BaselineDriftPerProbe
-                    ? elapsed
-                    : _baselineRoundTrip + BaselineDriftPerProbe;
+            {
+                TimeSpan maxBaseline = _baselineRoundTrip + BaselineDriftPerProbe;
+                _baselineRoundTrip = elapsed < maxBaseline ? elapsed : maxBaseline;
+            }
+
             long startedAt = Outage?.StartedAt ?? time.GetTimestamp();
             _outage = failure is null ? null : new UpstreamOutage(upstream, startedAt, time.GetElapsedTime(startedAt), failure);
         }

@@ -58,7 +58,7 @@ internal sealed class WatermarkCollector(ServedTables tables, WriteGate writeGat
     }
 
     private bool MightBeLeader(long node) =>
-        tables.Snapshot.Tables.Any(table => table.Group.LeaderNodeId is var id && (id == node || id == 0));
+        tables.Snapshot.Tables.Select(static table => table.Group.LeaderNodeId).Any(leader => leader == node || leader == 0);
 
     private async Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>> CollectLocalAsync()
     {

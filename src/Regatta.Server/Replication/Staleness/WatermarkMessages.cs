@@ -69,8 +69,13 @@ internal sealed class WatermarkMessages(ServedTables tables, Guid history, TimeP
         Incarnation = (ulong)table.Incarnation.Number,
         Revision = (ulong)watermark.Revision,
         ChainHash = WireBytes.EncodeHash(watermark.Chain.Value),
-        AgeUs = watermark.Timestamp >= receivedAt
-            ? 0
-            : (ulong)(time.GetElapsedTime(watermark.Timestamp, receivedAt).Ticks / TimeSpan.TicksPerMicrosecond) + 1,
+        AgeUs = AgeUsAt(receivedAt, watermark),
     };
+
+    private ulong AgeUsAt(long timestamp, in FreshnessWatermark watermark)
+    {
+        if (watermark.Timestamp >= timestamp)
+            return 0;
+        return (ulong)(time.GetElapsedTime(watermark.Timestamp, timestamp).Ticks / TimeSpan.TicksPerMicrosecond) + 1;
+    }
 }
