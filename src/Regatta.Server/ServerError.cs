@@ -64,11 +64,19 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
             $"revision {revision} does not belong to this site's ring: in a staged table, each ring has its own revision numbers; "
             + "use a revision that you read at this site, or the latest one");
 
-    public static ServerError RevisionDiscarded(long revision, HistoryBreak historyBreak) => FailedPrecondition(historyBreak.Skips(revision)
-        ? $"a recovery has discarded or skipped revision {revision}: revisions jumped to {historyBreak.Revision}, "
-            + $"and the last one before the jump is {historyBreak.RevisionBeforeBreak}"
-        : $"an earlier recovery (such as a restore or forced promotion) may have discarded revision {revision}; choose a time, or a "
-            + $"revision from {historyBreak.EarlierBreakRevision} on");
+    public static ServerError RevisionDiscarded(long revision, HistoryBreak historyBreak)
+    {
+        if (historyBreak.Skips(revision))
+        {
+            return FailedPrecondition(
+                $"a recovery has discarded or skipped revision {revision}: revisions jumped to {historyBreak.Revision}, "
+                    + $"and the last one before the jump is {historyBreak.RevisionBeforeBreak}");
+        }
+
+        return FailedPrecondition(
+            $"an earlier recovery (such as a restore or forced promotion) may have discarded revision {revision}; choose a time, or a "
+                + $"revision from {historyBreak.EarlierBreakRevision} on");
+    }
 
     public static ServerError FailedPrecondition(string message) => new(ErrorKind.FailedPrecondition, message);
 

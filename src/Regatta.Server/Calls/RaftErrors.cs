@@ -25,10 +25,9 @@ internal static class RaftErrors
         { Result: NotLeaderSiteResult } => ServerError.NotLeaderSite.ToException(),
         { Result: TxnRefusedResult refused } => FromRefusal(refused.Reason).ToException(),
         { Failure: GroupFailure.Unknown } when deadline.Token.IsCancellationRequested => deadline.ExpiredError(UnknownOutcomeMessage),
-        { Failure: GroupFailure.Unknown } =>
-            new(ErrorKind.ProposalLost, outcome.Reason is { } reason
-                ? $"{reason.TrimEnd('.')}; {UnknownOutcomeMessage}"
-                : UnknownOutcomeMessage),
+        { Failure: GroupFailure.Unknown, Reason: { } reason } =>
+            new(ErrorKind.ProposalLost, $"{reason.TrimEnd('.')}; {UnknownOutcomeMessage}"),
+        { Failure: GroupFailure.Unknown } => new(ErrorKind.ProposalLost, UnknownOutcomeMessage),
         { Failure: GroupFailure.Cancelled } => ExpiredBeforeWrite(deadline),
         _ => FromGroupFailure(outcome.Failure, outcome.Reason),
     };
@@ -47,12 +46,17 @@ internal static class RaftErrors
     public static async ValueTask ReadBarrierOrThrowAsync(this ITableGroup group, CallDeadline deadline)
     {
         deadline.ThrowIfStalled(group);
-        if (await group.ReadBarrierAsync(deadline.Token) is not { Succeeded: false } failed)
+        BarrierOutcome outcome = await group.ReadBarrierAsync(deadline.Token);
+        if (outcome.Succeeded)
             return;
-        throw failed.Failure is GroupFailure.Cancelled or GroupFailure.Unknown && deadline.Token.IsCancellationRequested
-            ? deadline.ExpiredError(
-                "the node could not confirm in time that its data is current; try again, or use a serializable (local) read")
-            : FromGroupFailure(failed.Failure, failed.Reason);
+        bool mayHaveTimedOut = outcome.Failure is GroupFailure.Cancelled or GroupFailure.Unknown;
+        if (mayHaveTimedOut && deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.ExpiredError(
+                "the node could not confirm in time that its data is current; try again, or use a serializable (local) read");
+        }
+
+        throw FromGroupFailure(outcome.Failure, outcome.Reason);
     }
 
     /// <summary>

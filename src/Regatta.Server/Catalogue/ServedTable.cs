@@ -83,10 +83,16 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     /// <summary>The <see cref="Predecessor"/>, if this node can read all of it.</summary>
     public ServedTable? ReadablePredecessor => Predecessor is { IsInitialSyncDone: true, Group.UnavailableReason: null } old ? old : null;
 
-    public string StillSyncingMessage =>
-        $"table '{Name}' has not been replicated to this node yet: " + (InitialSyncRevision < InitialSyncTarget.ReusedGroupRevision
-            ? $"the node is at revision {Group.Reader.Revision} of {InitialSyncRevision}"
-            : "the node is waiting for the leader site to answer");
+    public string StillSyncingMessage
+    {
+        get
+        {
+            string progress = InitialSyncRevision < InitialSyncTarget.ReusedGroupRevision
+                ? $"the node is at revision {Group.Reader.Revision} of {InitialSyncRevision}"
+                : "the node is waiting for the leader site to answer";
+            return $"table '{Name}' has not been replicated to this node yet: {progress}";
+        }
+    }
 
     private long InitialSyncRevision => Math.Max(FirstRevision, InitialSync.TargetRevision);
 

@@ -70,7 +70,8 @@ internal sealed class ServedTables
     /// </exception>
     public ServedTable Get(ByteString name)
     {
-        if (GetEvenIfSyncing(name) is var table && table.IsInitialSyncDone)
+        ServedTable table = GetEvenIfSyncing(name);
+        if (table.IsInitialSyncDone)
             return table;
         throw ServerError.Unavailable($"{table.StillSyncingMessage}; {RetryHint}").ToException();
     }
@@ -80,13 +81,24 @@ internal sealed class ServedTables
     /// </summary>
     public ServedTable GetEvenIfSyncing(ByteString name)
     {
-        if (_snapshot.TryGet(name.Span, out ServedTable? table) && _closeError is null)
-            return table.Group.UnavailableReason is { } reason
-                ? throw new ServerError(ErrorKind.Unavailable,
-                    $"table '{table.Name}' is temporarily unavailable on this node: {reason}; try again, or use another node").ToException()
-                : table;
-        throw (_closeError ?? (name.IsEmpty ? ServerError.TableMustBeSet : null) ?? _snapshot.FindFault(name.Span)
-            ?? ServerError.TableNotFound(name.DecodeName())).ToException();
+        if (!_snapshot.TryGet(name.Span, out ServedTable? table) || _closeError is not null)
+            throw ExplainMissing(name).ToException();
+        if (table.Group.UnavailableReason is { } reason)
+        {
+            throw ServerError.Unavailable(
+                $"table '{table.Name}' is temporarily unavailable on this node: {reason}; try again, or use another node").ToException();
+        }
+
+        return table;
+    }
+
+    private ServerError ExplainMissing(ByteString name)
+    {
+        if (_closeError is { } closeError)
+            return closeError;
+        if (name.IsEmpty)
+            return ServerError.TableMustBeSet;
+        return _snapshot.FindFault(name.Span) ?? ServerError.TableNotFound(name.DecodeName());
     }
 
     /// <summary>

@@ -29,9 +29,13 @@ internal sealed record StagedReadSource(
     /// Whether the revision belongs to this site's ring, but the ring's content has not been replicated to this node yet. Each ring uses
     /// its own revision numbers, so the number identifies the ring.
     /// </summary>
-    public bool IsAwaitingRing(long revision) =>
-        RingTable is null && Table.Group.Reader.RevisionScheme is var staging && !staging.OwnsRevision(revision)
-        && (staging with { RingSlot = RevisionSlot }).OwnsRevision(revision);
+    public bool IsAwaitingRing(long revision)
+    {
+        if (RingTable is not null)
+            return false;
+        StagedRevisionScheme staging = Table.Group.Reader.RevisionScheme;
+        return !staging.OwnsRevision(revision) && (staging with { RingSlot = RevisionSlot }).OwnsRevision(revision);
+    }
 
     public bool IsFromOtherRing(long revision) => !Source.Group.Reader.RevisionScheme.OwnsRevision(revision) && !IsAwaitingRing(revision);
 

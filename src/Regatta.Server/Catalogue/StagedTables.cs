@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using Regatta.Core;
 using Regatta.Protocol.Peer;
 
 namespace Regatta.Server.Catalogue;
@@ -15,9 +16,13 @@ internal sealed class StagedTables(ServedTables served)
 
     public static StagedView OpenView(ServedTable table) => new(table.Group.Reader, table.Incarnation);
 
-    public static ServerError NotStagedError(string name) => new(ErrorKind.TableNotStaged, StagedTableNames.IsDraftOrRing(name)
-        ? $"'{name}' is a draft or a ring of a table with staged releases; use the name '{StagedTableNames.TableOf(name)}'"
-        : $"table '{name}' does not use staged releases; set them up with `regatta release init {name} --plan FILE`");
+    public static ServerError NotStagedError(string name)
+    {
+        string message = StagedTableNames.IsDraftOrRing(name)
+            ? $"'{name}' is a draft or a ring of a table with staged releases; use the name '{StagedTableNames.TableOf(name)}'"
+            : $"table '{name}' does not use staged releases; set them up with `regatta release init {name} --plan FILE`";
+        return new(ErrorKind.TableNotStaged, message);
+    }
 
     /// <param name="ring">The ring's table. It must have finished its initial sync on this node.</param>
     public static RingState ReadRingState(ServedTable ring)
@@ -61,10 +66,15 @@ internal sealed class StagedTables(ServedTables served)
     /// Whether <c>ring</c>, a copy of the staged table, can serve reads for the ring that <c>target</c> describes. The copy must have
     /// finished its initial sync, and must not be left over from an earlier release plan or from before a restore.
     /// </summary>
-    public static bool CanServe(ServedTable ring, ServedTable table, RingTarget target) =>
-        ring.IsInitialSyncDone && ring.Group.Reader.RevisionScheme is var staging && staging.RingSlot == target.Slot
-            && staging.StagedSinceRevision == table.Group.Reader.RevisionScheme.StagedSinceRevision
-            && staging.RingForkRevision >= table.FirstRevision;
+    public static bool CanServe(ServedTable ring, ServedTable table, RingTarget target)
+    {
+        if (!ring.IsInitialSyncDone)
+            return false;
+        StagedRevisionScheme staging = ring.Group.Reader.RevisionScheme;
+        bool isOfCurrentPlan = staging.RingSlot == target.Slot
+            && staging.StagedSinceRevision == table.Group.Reader.RevisionScheme.StagedSinceRevision;
+        return isOfCurrentPlan && staging.RingForkRevision >= table.FirstRevision;
+    }
 
     public ServedTable? FindRing(ServedTable table, RingTarget target) =>
         served.Snapshot.Find(StagedTableNames.RingOf(table.Name, target.Name)) is { } ring && CanServe(ring, table, target) ? ring : null;

@@ -179,7 +179,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     public long FindForcedEpoch(long epochNumber)
     {
         CachedPromotions parsed = _promotionCache;
-        if (Epoch is var epoch && parsed.CatalogueEpoch != epoch)
+        SiteEpoch epoch = Epoch;
+        if (parsed.CatalogueEpoch != epoch)
             _promotionCache = parsed = new CachedPromotions(epoch, Recovery.Promotions ?? []);
         for (int i = parsed.Promotions.Length - 1; i >= 0; i--)
         {
@@ -197,9 +198,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     public long? FindBreakFloor(Incarnation table)
     {
         CatalogueVersion version = Version;
-        CachedBreakFloors parsed = _breakFloorCache is { } cached && cached.Version == version
-            ? cached
-            : _breakFloorCache = new CachedBreakFloors(version, Recovery.Floors, RecoveryRevision);
+        CachedBreakFloors? parsed = _breakFloorCache;
+        if (parsed is null || parsed.Version != version)
+            _breakFloorCache = parsed = new CachedBreakFloors(version, Recovery.Floors, RecoveryRevision);
         if (CatalogueKeys.CreateRevisionOf(table.Number) < parsed.RecoveryRevision)
             return parsed.Floors?.Tables.GetValueOrDefault(table.Number, parsed.Floors.Default) ?? 0;
         return null;
@@ -412,9 +413,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     {
         // Read the cache key before the node list, so that a concurrent change causes at worst an extra reload. The key includes the hash
         // of the catalogue's history, because installing a snapshot can change the content without changing the revision.
-        (long Revision, ChainHash) state = Group.Reader.Revision is var revision && revision > 0
-            ? (revision, Group.Reader.ReadChainHash(revision).Chain)
-            : default;
+        long revision = Group.Reader.Revision;
+        (long Revision, ChainHash) state = revision > 0 ? (revision, Group.Reader.ReadChainHash(revision).Chain) : default;
         if (_siteNodeCache is { } cached && cached.CataloguePosition == state)
             return cached;
         return _siteNodeCache = new CachedSiteNodes(state, Read(AllSiteNodes));

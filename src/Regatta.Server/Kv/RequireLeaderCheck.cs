@@ -59,9 +59,13 @@ internal sealed class RequireLeaderCheck(
         }
     }
 
-    private bool HasUsableLeader(ServedTable table) => table.Group.LeaderNodeId != 0 && progress.GetStallError(table) is null
-        && (!options.Etcd.RequireLeaderIncludesLeaderSite || leadership.IsLeaderSite || !freshness.IsStalenessMeasurable
-            || freshness.Staleness(table) <= MaxStaleness);
+    private bool HasUsableLeader(ServedTable table)
+    {
+        if (table.Group.LeaderNodeId == 0 || progress.GetStallError(table) is not null)
+            return false;
+        bool needsLeaderSite = options.Etcd.RequireLeaderIncludesLeaderSite && !leadership.IsLeaderSite && freshness.IsStalenessMeasurable;
+        return !needsLeaderSite || freshness.Staleness(table) <= MaxStaleness;
+    }
 
     private async Task WaitForLeaderLossAsync(ByteString table, CancellationToken cancellationToken)
     {

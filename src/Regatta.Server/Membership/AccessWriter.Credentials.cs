@@ -28,14 +28,11 @@ internal sealed partial class AccessWriter
         // ID token, but the job that has one from a named issuer may never run again.
         StoredToken? callerToken = before.TokensByHash.GetValueOrDefault(AccessRecords.HashToken(bearer));
         bool isRenewable = IdTokenVerifier.IsJwt(bearer) && !OidcIdentityNames.IsFromNamedIssuer(access.GetCaller(call).Name);
-        if (callerToken is null ? isRenewable || (before.IsUnrestricted && !IdTokenVerifier.IsJwt(bearer)) : callerToken.ExpiresAt is null)
+        bool mayBeTablesToken = before.IsUnrestricted && !IdTokenVerifier.IsJwt(bearer);
+        bool lasts = callerToken is null ? isRenewable || mayBeTablesToken : callerToken.ExpiresAt is null;
+        if (lasts)
             return;
-        bool mayRemoveAdministrator = before.IsUnrestricted || after.RevokedKeyHashes.Count > before.RevokedKeyHashes.Count
-            || before.Rules.Any(rule => rule.IsFullAdmin && !after.Rules.Any(kept => kept.IsFullAdmin && kept.Principal == rule.Principal))
-            || before.PermanentAdminTokens().Any(IsDeleted)
-            || after.PlacementsBySitePattern.Keys.Select(Caller.FromSiteName)
-                .Concat(catalogue.AllSiteNodes().Select(SitePlacements.IdentityOf)).Any(IsLimitedAdministrator);
-        if (mayRemoveAdministrator && after.PermanentAdminTokens().All(IsDeleted))
+        if (MayRemoveAdministrator() && after.PermanentAdminTokens().All(IsDeleted))
             throw ServerError.FailedPrecondition(
                 "this change could lock all administrators out once your token has expired; "
                     + "use a client certificate or a permanent token").ToException();
@@ -43,7 +40,22 @@ internal sealed partial class AccessWriter
         bool IsLimitedAdministrator(Caller site) => before.FindPlacement(site) is null && after.FindPlacement(site) is not null
             && after.IsFullAdmin(site);
 
-        bool IsDeleted(StoredToken token) => AccessRecords.TokenKey(token.Id) is var key
-            && changes.Any(change => change is TxnOp.DeleteRange && change.Keys().Start.Span.SequenceEqual(key));
+        bool IsDeleted(StoredToken token)
+        {
+            byte[] key = AccessRecords.TokenKey(token.Id);
+            return changes.Any(change => change is TxnOp.DeleteRange && change.Keys().Start.Span.SequenceEqual(key));
+        }
+
+        bool MayRemoveAdministrator()
+        {
+            if (before.IsUnrestricted || after.RevokedKeyHashes.Count > before.RevokedKeyHashes.Count)
+                return true;
+            bool removesAdminRule = before.Rules.Any(
+                rule => rule.IsFullAdmin && !after.Rules.Any(kept => kept.IsFullAdmin && kept.Principal == rule.Principal));
+            if (removesAdminRule || before.PermanentAdminTokens().Any(IsDeleted))
+                return true;
+            return after.PlacementsBySitePattern.Keys.Select(Caller.FromSiteName)
+                .Concat(catalogue.AllSiteNodes().Select(SitePlacements.IdentityOf)).Any(IsLimitedAdministrator);
+        }
     }
 }

@@ -1,5 +1,6 @@
 using Regatta.Core;
 using Regatta.Server.Access;
+using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
 using Regatta.Server.Leadership.Witnesses;
@@ -37,10 +38,18 @@ internal sealed partial class AccessWriter
         bool LeaderMayVote(AccessPolicy policy) =>
             catalogue.ReadNodesOfAllSites().Where(node => node.Site == leadership.SiteId).All(node => MayVote(policy, node));
 
-        static bool MayVote(AccessPolicy policy, SiteNodeRecord node) =>
-            !policy.IsSiteForgotten(node.Name) && !policy.IsSiteForgotten(node.Site.ToString("N")) && (node.Who is null
-                || (SitePlacements.IdentityOf(node) is var site && policy.FindPlacement(site) is null
-                    && (policy.IsUnrestricted
-                        || (policy.Grants(site, AccessRights.Follow) && policy.Grants(node.ProvenIdentity, AccessRights.Promote)))));
+        static bool MayVote(AccessPolicy policy, SiteNodeRecord node)
+        {
+            if (policy.IsSiteForgotten(node.Name) || policy.IsSiteForgotten(node.Site.ToString("N")))
+                return false;
+            if (node.Who is null)
+                return true;
+            Caller site = SitePlacements.IdentityOf(node);
+            if (policy.FindPlacement(site) is not null)
+                return false;
+            if (policy.IsUnrestricted)
+                return true;
+            return policy.Grants(site, AccessRights.Follow) && policy.Grants(node.ProvenIdentity, AccessRights.Promote);
+        }
     }
 }

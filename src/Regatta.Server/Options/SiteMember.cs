@@ -10,8 +10,8 @@ public sealed record SiteMember(long NodeId, string Address)
     {
         if (!HostPort.TrySplit(Address, out string? host, out int port) || port == 0)
             return $"node {NodeId} has the address {Address}; it must have a port from 1 to 65535, so that the other nodes can connect";
-        return IPAddress.TryParse(host, out IPAddress? ip) && HostPort.IsWildcard(ip)
-            ? $"node {NodeId} has the address {Address}, which means all interfaces; use an address that the other nodes can connect to"
-            : null;
+        if (!IPAddress.TryParse(host, out IPAddress? ip) || !HostPort.IsWildcard(ip))
+            return null;
+        return $"node {NodeId} has the address {Address}, which means all interfaces; use an address that the other nodes can connect to";
     }
 }

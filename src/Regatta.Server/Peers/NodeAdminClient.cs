@@ -81,7 +81,8 @@ internal sealed class NodeAdminClient(
         Member member = await DescribeAsync(nodeId, deadline);
         (string name, string url) = _etcdMemberCache.GetValueOrDefault((nodeId, table), (FormatId(nodeId), ""));
         name = member.Name.Length > 0 ? member.Name : name;
-        url = await urlTask is { Length: > 0 } currentUrl ? currentUrl : url;
+        string currentUrl = await urlTask;
+        url = currentUrl.Length > 0 ? currentUrl : url;
         _etcdMemberCache[(nodeId, table)] = (name, url);
         string[] urls = url.Length > 0 ? [url] : [];
         // etcd's tools parse these as URLs, and accept only etcd's own schemes.

@@ -30,8 +30,9 @@ internal sealed class SharedAddressForwarder(PeerRpcClient rpc, ServerOptions op
     public async Task<NodeResponse> ForwardAsync(ulong nodeId, NodeRequest request, CancellationToken cancellationToken)
     {
         TimeSpan timeout = request.Vote is { Kind: Kind.Query } ? VoterQueryTimeout : PeerTimeout;
-        NodeResponse? response =
-            rpc.PeerIds.Contains((long)nodeId) ? await rpc.TryCallAsync((long)nodeId, request, timeout, cancellationToken) : null;
+        NodeResponse? response = null;
+        if (rpc.PeerIds.Contains((long)nodeId))
+            response = await rpc.TryCallAsync((long)nodeId, request, timeout, cancellationToken);
         if (response is not { Refusal: null })
         {
             throw ServerError.Unavailable(response?.Refusal.Message ?? $"node {options.RaftNodeId} cannot reach node {nodeId}")

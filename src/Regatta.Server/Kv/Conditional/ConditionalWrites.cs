@@ -29,9 +29,11 @@ internal sealed class ConditionalWrites(Authorizer access, ReadPipeline reads, W
             compare = compare with { Operator = CompareOperator.Equal, Number = revision };
         }
 
-        WriteResult result = await (ttl > 0
-            ? leases.PutWithTtlAsync(call, table, (TxnOp.Put)operation, ttl, compare)
-            : writes.ExecuteAsync(call, table, CommandForms.ConditionalTxn(compare, operation)));
+        WriteResult result;
+        if (ttl > 0)
+            result = await leases.PutWithTtlAsync(call, table, (TxnOp.Put)operation, ttl, compare);
+        else
+            result = await writes.ExecuteAsync(call, table, CommandForms.ConditionalTxn(compare, operation));
         if (result.Result is not TxnResult { Succeeded: true })
             throw ConditionFailedError(condition);
         return result;

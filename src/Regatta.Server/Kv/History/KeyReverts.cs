@@ -65,10 +65,10 @@ internal sealed class KeyReverts(
         KeyDifference difference = new(key, current, earlier.Record);
         if (difference is { Differs: true, IsLeased: true })
         {
-            throw new ServerException(ErrorKind.KeyLeased, difference.Current is { Header.LeaseId: not 0 }
-                ? "cannot revert: the key has a lease, so it belongs to a running program; use `regatta kv put --lease` to change it"
-                : $"cannot revert: the key had a lease at revision {earlier.Revision}, and restoring it would make it permanent; "
-                    + $"{ChooseRevisionHint}");
+            string problem = difference.Current is { Header.LeaseId: not 0 }
+                ? "the key has a lease, so it belongs to a running program; use `regatta kv put --lease` to change it"
+                : $"the key had a lease at revision {earlier.Revision}, and restoring it would make it permanent; {ChooseRevisionHint}";
+            throw new ServerException(ErrorKind.KeyLeased, $"cannot revert: {problem}");
         }
 
         return (read.Header, new TableDifference(

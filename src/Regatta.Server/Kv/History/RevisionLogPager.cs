@@ -79,17 +79,22 @@ internal sealed class RevisionLogPager(TableCatalogue catalogue, ReadScheduler s
     private TableLogEntry ToLogEntry(RevisionSummary summary, IReadOnlyList<RevisionTime> times) => new()
     {
         Revision = (ulong)summary.Revision,
-        // If the revision has no timestamp, estimate it from the next time that the node recorded for the table. Do not do so for a restore
-        // or promotion: nodes often restart then, so the next recorded time can be much later.
-        TimeMs = summary.Origin?.UnixTimeMs ?? (DescribeSystemEvents(summary).Any()
-            ? 0
-            : RevisionTimes.TimeOf(summary.Revision, times, oldestRevision: 0)?.ToUnixTimeMilliseconds() ?? 0),
+        TimeMs = summary.Origin?.UnixTimeMs ?? EstimateTimeMs(summary, times),
         Author = summary.Origin?.Author ?? "",
         Message = summary.Origin?.Message ?? string.Join("; ", DescribeSystemEvents(summary)),
         Keys = { summary.FirstKeyChanges.Select(
             static key => new ChangedKey { Key = ByteString.CopyFrom(key.Key.Span), IsDeleted = key.IsDeleted }) },
         Changes = (ulong)summary.ChangeCount,
     };
+
+    /// <summary>Estimates the time of a revision that has no timestamp, from the next time that the node recorded for the table.</summary>
+    private long EstimateTimeMs(RevisionSummary summary, IReadOnlyList<RevisionTime> times)
+    {
+        // Nodes often restart at a restore or promotion, so the next recorded time can be much later.
+        if (DescribeSystemEvents(summary).Any())
+            return 0;
+        return RevisionTimes.TimeOf(summary.Revision, times, oldestRevision: 0)?.ToUnixTimeMilliseconds() ?? 0;
+    }
 
     private IEnumerable<string> DescribeSystemEvents(RevisionSummary summary)
     {

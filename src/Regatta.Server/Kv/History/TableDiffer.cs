@@ -82,9 +82,10 @@ internal sealed class TableDiffer(ReadScheduler scheduler, ServerOptions options
                         },
                         isLarge: true, token);
                     foreach ((ReadOnlyMemory<byte> key, KeyRecord? earlier) in past.Records)
-                        differences.Add(key, view.TryGet(key.Span, out RecordHeader header, out ReadOnlyMemory<byte> value)
-                            ? new KeyRecord(key, header, value)
-                            : null, earlier);
+                    {
+                        bool exists = view.TryGet(key.Span, out RecordHeader header, out ReadOnlyMemory<byte> value);
+                        differences.Add(key, exists ? new KeyRecord(key, header, value) : null, earlier);
+                    }
                 }
                 catch (RevisionCompactedException)
                     when (table.Break is { RevisionBeforeBreak: > 0 } historyBreak && historyBreak.Skips(revision))
@@ -127,9 +128,13 @@ internal sealed class TableDiffer(ReadScheduler scheduler, ServerOptions options
 
     private ServerException LimitExceededError(long keyCount, long? maxBytes)
     {
-        string excess = keyCount > MaxDifferingKeys ? $"more than {MaxDifferingKeys} keys have changed"
-            : maxBytes is null ? $"the changed keys exceed {MaxTotalKeyBytes >> 20} MiB"
-            : $"the changes exceed {maxBytes} bytes (this limit depends on limits.max-request-bytes)";
+        string excess;
+        if (keyCount > MaxDifferingKeys)
+            excess = $"more than {MaxDifferingKeys} keys have changed";
+        else if (maxBytes is null)
+            excess = $"the changed keys exceed {MaxTotalKeyBytes >> 20} MiB";
+        else
+            excess = $"the changes exceed {maxBytes} bytes (this limit depends on limits.max-request-bytes)";
         return ServerError.FailedPrecondition(
             "there are too many differences to compare or revert: "
                 + $"{excess}; to get the earlier contents back, restore a backup").ToException();

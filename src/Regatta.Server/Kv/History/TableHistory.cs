@@ -197,10 +197,15 @@ internal sealed class TableHistory(
         [.. keys.Select(static entry => new Compare(
             KeyRange.Single(entry.Key), CompareOperator.Equal, CompareTarget.ModRevision, default,
             entry.Current?.Header.ModRevision ?? 0))],
-        [.. keys.Select(static TxnOp (entry) => entry.Earlier is { } earlier
-            ? new TxnOp.Put(entry.Key, earlier.Value, WantPrevious: false)
-            : new TxnOp.DeleteRange(KeyRange.Single(entry.Key), WantPrevious: false, WantCount: false))],
+        [.. keys.Select(CreateRevertOp)],
         []);
+
+    private static TxnOp CreateRevertOp(KeyDifference entry)
+    {
+        if (entry.Earlier is { } earlier)
+            return new TxnOp.Put(entry.Key, earlier.Value, WantPrevious: false);
+        return new TxnOp.DeleteRange(KeyRange.Single(entry.Key), WantPrevious: false, WantCount: false);
+    }
 
     private static long ModRevision(ITableReader table, ReadOnlyMemory<byte> key) =>
         table.Get(key.Span, withValue: false) is { Found: true } read ? read.Header.ModRevision : 0;
@@ -272,11 +277,12 @@ internal sealed class TableHistory(
             await RefineRevisionAsync(table.Group.Reader, Math.Min(estimates.Max(), table.Group.Reader.Revision), unixTimeMs, token);
         if (revision > 0)
             return revision;
+        if (table.Group.Reader.RevisionTimes is not [var first, ..])
+            throw ServerError.FailedPrecondition(
+                "the changelog has no timestamp that old; name a revision instead of a time").ToException();
         throw ServerError.FailedPrecondition(
-            table.Group.Reader.RevisionTimes is [var first, ..]
-                ? $"that time is too far back: the changelog begins at {first.Time.UtcDateTime:yyyy-MM-dd'T'HH:mm:ss'Z'}; "
-                    + "restore a backup under another name, and pass that name to `regatta table revert --like`"
-                : "the changelog has no timestamp that old; name a revision instead of a time").ToException();
+            $"that time is too far back: the changelog begins at {first.Time.UtcDateTime:yyyy-MM-dd'T'HH:mm:ss'Z'}; "
+                + "restore a backup under another name, and pass that name to `regatta table revert --like`").ToException();
     }
 
     /// <summary>

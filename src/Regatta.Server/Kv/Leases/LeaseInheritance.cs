@@ -9,9 +9,16 @@ namespace Regatta.Server.Kv.Leases;
 internal sealed record LeaseInheritance(AppliedState Before, AppliedState After)
 {
     /// <summary>The scope in which the former leader site has stored its times.</summary>
-    public long FormerScope => Before.Epoch.Number == After.Epoch.Number - 1
-        ? Before.GetLeaseScope()
-        : LeaseClock.ScopeOf(After.Incarnation, new SiteEpoch(After.Epoch.Number - 1, After.Epoch.PromotedBy, default), After.Break);
+    public long FormerScope
+    {
+        get
+        {
+            long formerEpoch = After.Epoch.Number - 1;
+            if (Before.Epoch.Number == formerEpoch)
+                return Before.GetLeaseScope();
+            return LeaseClock.ScopeOf(After.Incarnation, new SiteEpoch(formerEpoch, After.Epoch.PromotedBy, default), After.Break);
+        }
+    }
 
     /// <param name="before">A state that this node saw as the Raft leader. Short epochs might have passed unseen since.</param>
     /// <returns>Null unless a planned promotion, and no election or history break, lies between the two states.</returns>

@@ -80,9 +80,12 @@ internal sealed partial class SiteAdmin(
     {
         AccessRights granted = policy.Rules.Where(rule => rule.AppliesTo(site))
             .Aggregate(AccessRights.None, static (all, rule) => all | (rule.Rights & AccessRights.OfSites));
-        return (policy.FindPlacement(site) is { } limit ? $"the tables {string.Join(',', limit.TablePatterns)}" : "all tables") + " and "
-            + (policy.IsUnrestricted ? "all rights"
-                : granted == AccessRights.None ? "no rights" : $"the rights {Access.AccessRule.FormatRights(granted)}");
+        string tables = policy.FindPlacement(site) is { } limit ? $"the tables {string.Join(',', limit.TablePatterns)}" : "all tables";
+        if (policy.IsUnrestricted)
+            return $"{tables} and all rights";
+        if (granted == AccessRights.None)
+            return $"{tables} and no rights";
+        return $"{tables} and the rights {Access.AccessRule.FormatRights(granted)}";
     }
 
     private static void ThrowIfCallerWouldBeRestricted(Call call, AccessPolicy after)

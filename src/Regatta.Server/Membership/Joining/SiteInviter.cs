@@ -64,12 +64,17 @@ internal sealed class SiteInviter(
         template.Issuers.AddRange([.. upstream.Except(template.Issuers).Where(IsLocalLoadBalancer)]);
         bool hasReported = (await reports.ListAsync(deadline.Token)).Sites.Any(site => site.Name == request.Site);
         JoinToken[] tokens = [.. request.Nodes.Select(_ => new JoinToken(template) { Secret = NewSecret() })];
-        await rules.ChangeAsync(
-            policy => ValidateName(request, policy, hasReported) is { } error
-                ? throw error.ToException()
-                : [.. request.Add ? [] : CreateSiteOps(request, policy), .. CreateInvitationOps(request, upstream, tokens)],
-            call);
+        await rules.ChangeAsync(CreateOps, call);
         return [.. tokens.Select(JoinTokenText.Format)];
+
+        TxnOp[] CreateOps(AccessPolicy policy)
+        {
+            if (ValidateName(request, policy, hasReported) is { } error)
+                throw error.ToException();
+            if (request.Add)
+                return [.. CreateInvitationOps(request, upstream, tokens)];
+            return [.. CreateSiteOps(request, policy), .. CreateInvitationOps(request, upstream, tokens)];
+        }
     }
 
     private string UrlScheme => authority.UsesTls ? Uri.UriSchemeHttps : Uri.UriSchemeHttp;
@@ -78,14 +83,21 @@ internal sealed class SiteInviter(
 
     private bool IsSiteAddress(string text) => SiteAddress.TryParse(text, out Uri? address) && address.Scheme == UrlScheme;
 
-    private string[]? FindPreviousUpstream(InviteRequest request) => request.Add
-        ? catalogue.Read(AccessRecords.Read).Invitations.ForSite(request.Site).MaxBy(static invitation => invitation.Expires)?.Upstream
-        : null;
+    private string[]? FindPreviousUpstream(InviteRequest request)
+    {
+        if (!request.Add)
+            return null;
+        SiteInvitations invitations = catalogue.Read(AccessRecords.Read).Invitations;
+        return invitations.ForSite(request.Site).MaxBy(static invitation => invitation.Expires)?.Upstream;
+    }
 
     /// <summary>Whether an upstream is another way to this site. A relay must not see the secret of an unused token.</summary>
-    private bool IsLocalLoadBalancer(string upstream) =>
-        new Uri(upstream) is var address && authority.CertificateMatchesHost(address.IdnHost)
-        && !catalogue.ReadNodesOfAllSites().Any(node => new Uri(node.Address) == address);
+    private bool IsLocalLoadBalancer(string upstream)
+    {
+        Uri address = new(upstream);
+        return authority.CertificateMatchesHost(address.IdnHost)
+            && !catalogue.ReadNodesOfAllSites().Any(node => new Uri(node.Address) == address);
+    }
 
     private string? Validate(InviteRequest request)
     {

@@ -65,9 +65,10 @@ internal sealed partial class SiteJoinClient(RedeemCall redeem, ServerOptions op
         if (isNew || (files.UsesTls && !files.ReadValidity().Contains(time.GetUtcNow())))
         {
             Uri[] issuers = isNew ? [] : [.. options.ReplicationLeaderAddress.Union(files.RenewalAddresses)];
-            await (hasPeers && !isNew
-                ? RedeemOrRetryLaterAsync(files, issuers, cancellationToken)
-                : RedeemWithRetriesAsync(files, issuers, cancellationToken));
+            if (hasPeers && !isNew)
+                await RedeemOrRetryLaterAsync(files, issuers, cancellationToken);
+            else
+                await RedeemWithRetriesAsync(files, issuers, cancellationToken);
         }
 
         return _files = files;
@@ -99,7 +100,8 @@ internal sealed partial class SiteJoinClient(RedeemCall redeem, ServerOptions op
         // open its catalogue to look them up.
         Task<TimeSpan> SaveIssuersAsync(CancellationToken cancellationToken)
         {
-            if (getIssuers().Take(MaxRenewalAddresses).ToArray() is var urls && !urls.SequenceEqual(files.RenewalAddresses))
+            Uri[] urls = [.. getIssuers().Take(MaxRenewalAddresses)];
+            if (!urls.SequenceEqual(files.RenewalAddresses))
                 files.RenewalAddresses = urls;
             return Task.FromResult(CertificateRenewalInterval);
         }
@@ -233,12 +235,8 @@ internal sealed partial class SiteJoinClient(RedeemCall redeem, ServerOptions op
             try
             {
                 RedeemResponse reply = await redeem(node, files.CreateRequest(), trustStore, cancellationToken);
-                if (files.UsesTls && ValidityPeriod.FromPem(reply.Certificate) is var validity && !validity.Contains(time.GetUtcNow()))
-                {
-                    throw ServerError.Unavailable(
-                        $"the certificate just issued by {node.Authority} is valid from {validity.NotBefore:u} to {validity.NotAfter:u}, "
-                            + $"but this node's clock shows {time.GetUtcNow():u}; check the clocks of both nodes").ToException();
-                }
+                if (files.UsesTls)
+                    ThrowUnlessValidNow(reply.Certificate, node);
 
                 files.Store(reply);
                 _redeemedAt = time.GetTimestamp();
@@ -250,12 +248,22 @@ internal sealed partial class SiteJoinClient(RedeemCall redeem, ServerOptions op
             }
         }
 
-        throw failures.Find(static failure => failure.Kind == ErrorKind.PermissionDenied) is { } refusal
-            ? new JoinException(refusal.Message)
-            : new JoinException(string.Join("; ", failures.Select(static failure => failure.Message)))
-            {
-                IsTransient = failures.Exists(static failure => failure.Kind != ErrorKind.FailedPrecondition),
-            };
+        if (failures.Find(static failure => failure.Kind == ErrorKind.PermissionDenied) is { } refusal)
+            throw new JoinException(refusal.Message);
+        throw new JoinException(string.Join("; ", failures.Select(static failure => failure.Message)))
+        {
+            IsTransient = failures.Exists(static failure => failure.Kind != ErrorKind.FailedPrecondition),
+        };
+    }
+
+    private void ThrowUnlessValidNow(string certificatePem, Uri issuer)
+    {
+        ValidityPeriod validity = ValidityPeriod.FromPem(certificatePem);
+        if (validity.Contains(time.GetUtcNow()))
+            return;
+        throw ServerError.Unavailable(
+            $"the certificate just issued by {issuer.Authority} is valid from {validity.NotBefore:u} to {validity.NotAfter:u}, "
+                + $"but this node's clock shows {time.GetUtcNow():u}; check the clocks of both nodes").ToException();
     }
 
     [LoggerMessage(LogLevel.Information, "Join token accepted: this node belongs to the site {Site}")]

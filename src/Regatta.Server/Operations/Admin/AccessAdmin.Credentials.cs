@@ -58,11 +58,16 @@ internal sealed partial class AccessAdmin
     public Task<long> DeleteTokensAsync(Call call, string identity)
     {
         access.AuthorizeAccessChange(call, identity);
-        return writer.ChangeAsync(
-            policy => DeleteTokenOps(policy, owner => owner == identity, call) is { Length: > 0 } deletions
-                ? deletions
-                : throw (policy.OwnersByTokenId.Any(token => token.Value == identity) ? OnlyTokenInUseError : NoTokensError).ToException(),
-            call);
+        return writer.ChangeAsync(CreateOps, call);
+
+        TxnOp[] CreateOps(AccessPolicy policy)
+        {
+            TxnOp[] deletions = DeleteTokenOps(policy, owner => owner == identity, call);
+            if (deletions.Length > 0)
+                return deletions;
+            bool hasToken = policy.OwnersByTokenId.Any(token => token.Value == identity);
+            throw (hasToken ? OnlyTokenInUseError : NoTokensError).ToException();
+        }
     }
 
     /// <summary>Revokes every certificate with the given public key, for good. Idempotent.</summary>
@@ -72,12 +77,15 @@ internal sealed partial class AccessAdmin
         access.AuthorizeAccessChange(call, RevokedKeyStore.IsHash(hash) ? $"the key {hash}" : "a malformed key");
         if (!RevokedKeyStore.IsHash(hash))
             throw ServerError.Invalid("key_hash must be the SHA-256 of a public key, as 64 hexadecimal digits").ToException();
-        return writer.ChangeAsync(
-            policy => policy.IsUnrestricted
-                ? throw ServerError.FailedPrecondition(
-                    "revoking a key needs access rules: run `regatta access grant YOU '*' admin` first").ToException()
-                : policy.RevokedKeyHashes.Contains(hash) ? [] : [AccessRecords.RevokeKeyOp(hash)],
-            call);
+        return writer.ChangeAsync(CreateOps, call);
+
+        TxnOp[] CreateOps(AccessPolicy policy)
+        {
+            if (policy.IsUnrestricted)
+                throw ServerError.FailedPrecondition(
+                    "revoking a key needs access rules: run `regatta access grant YOU '*' admin` first").ToException();
+            return policy.RevokedKeyHashes.Contains(hash) ? [] : [AccessRecords.RevokeKeyOp(hash)];
+        }
     }
 
     /// <summary>Spares the token that the caller is using, so that an administrator can delete old tokens with a new one.</summary>

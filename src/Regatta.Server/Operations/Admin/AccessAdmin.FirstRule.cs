@@ -27,21 +27,27 @@ internal sealed partial class AccessAdmin
 
     private AccessRule[] RulesForFollowers(AccessPolicy before, TxnOp[] changes)
     {
-        if (!before.IsUnrestricted || catalogue.AllSiteNodes().IsEmpty
-            || AccessRecords.Apply(before, changes) is not { IsUnrestricted: false } after)
+        if (!before.IsUnrestricted || catalogue.AllSiteNodes().IsEmpty)
+            return [];
+        AccessPolicy after = AccessRecords.Apply(before, changes);
+        if (after.IsUnrestricted)
             return [];
         return
         [
-            .. catalogue.AllSiteNodes()
-                .Where(node => node.Site != leadership.SiteId && node.Who is { Length: > 0 }
-                    && !after.Grants(SitePlacements.IdentityOf(node), AccessRights.Follow))
-                .Select(RuleSubjectOf).Distinct()
+            .. catalogue.AllSiteNodes().Where(WouldLoseFollowRight).Select(RuleSubjectOf).Distinct()
                 .Select(static identity => new AccessRule(identity, AccessRule.AllTables, ByteString.Empty, AccessRights.Follow))
                 .Where(static rule => rule is { Principal: not AccessRule.Everybody } && rule.Validate() is null)
-                .Select(rule => after.Rules.FirstOrDefault(other => HasSameScope(other, rule)) is { } existing
-                    ? existing with { Rights = existing.Rights | rule.Rights }
-                    : rule),
+                .Select(MergeWithExisting),
         ];
+
+        bool WouldLoseFollowRight(SiteNodeRecord node) => node.Site != leadership.SiteId && node.Who is { Length: > 0 }
+            && !after.Grants(SitePlacements.IdentityOf(node), AccessRights.Follow);
+
+        AccessRule MergeWithExisting(AccessRule rule)
+        {
+            AccessRule? existing = after.Rules.FirstOrDefault(other => HasSameScope(other, rule));
+            return existing is null ? rule : existing with { Rights = existing.Rights | rule.Rights };
+        }
 
         static string RuleSubjectOf(SiteNodeRecord node) =>
             node.Groups?.Contains(node.SiteName) == true ? AccessRule.GroupPrefix + node.SiteName : node.Who!;

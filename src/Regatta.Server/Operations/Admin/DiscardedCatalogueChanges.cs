@@ -22,9 +22,13 @@ internal static class DiscardedCatalogueChanges
         PreviousValueLookup past = new(catalogue.OpenChanges);
         foreach (WatchEvent change in changes)
         {
-            if (change.Key.Span.StartsWith(CatalogueKeys.TablePrefix.Span) && CatalogueKeys.ParseTableName(change.Key.Span) is var name
-                && (table.Length == 0 || table == name))
-                yield return WithText(change, $"the table {name}", "");
+            if (change.Key.Span.StartsWith(CatalogueKeys.TablePrefix.Span))
+            {
+                string name = CatalogueKeys.ParseTableName(change.Key.Span);
+                if (table.Length == 0 || table == name)
+                    yield return WithText(change, $"the table {name}", "");
+            }
+
             if (table.Length == 0 && AccessRecords.ParseSitePattern(change.Key.Span) is { } sites)
             {
                 string placement = change.IsDelete ? "" : AccessRecords.DecodePlacement(change.Value.Span).ToString();

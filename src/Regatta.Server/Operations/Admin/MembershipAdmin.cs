@@ -59,9 +59,11 @@ internal sealed class MembershipAdmin(
         try
         {
             int id = (int)request.NodeId;
-            string? error = request.Address.Length > 0
-                ? await membership.AddAsync(id, request.Address, deadline.Token)
-                : await membership.RemoveAsync(id, deadline.Token);
+            string? error;
+            if (request.Address.Length > 0)
+                error = await membership.AddAsync(id, request.Address, deadline.Token);
+            else
+                error = await membership.RemoveAsync(id, deadline.Token);
             if (error is not null)
                 throw ServerError.FailedPrecondition(error).ToException();
             // When this node removes itself, wait for the removal to finish. The node then shuts down, so the caller could not ask for the

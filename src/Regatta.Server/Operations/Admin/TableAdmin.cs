@@ -30,10 +30,13 @@ internal sealed class TableAdmin(
             throw ServerError.Invalid(problem).ToException();
         return await router.RunAsync(call, ByteString.Empty, RunLocallyAsync, deadline => forwarded.CreateAsync(call, name, deadline));
 
-        // Skip the table limit check if the table exists, so that the error is "already exists" rather than "too many tables".
-        async ValueTask<long> RunLocallyAsync(CallDeadline deadline) => CatalogueKeys.ToGroupId(served.Snapshot.Find(name) is null
-            ? await admission.RunAsync(() => CreateAsync(name, deadline), deadline.Token)
-            : await CreateAsync(name, deadline));
+        async ValueTask<long> RunLocallyAsync(CallDeadline deadline)
+        {
+            // Skip the table limit check if the table exists, so that the error is "already exists" rather than "too many tables".
+            if (served.Snapshot.Find(name) is not null)
+                return CatalogueKeys.ToGroupId(await CreateAsync(name, deadline));
+            return CatalogueKeys.ToGroupId(await admission.RunAsync(() => CreateAsync(name, deadline), deadline.Token));
+        }
     }
 
     public async Task DeleteAsync(Call call, string name)

@@ -86,9 +86,11 @@ internal sealed class TableMaintenance(
             throw ServerError.Invalid("revision must be at most 2^63-1").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         using CallDeadline? waitDeadline = deadlines.IsLongCall(call) ? deadlines.StartWait(call) : null;
-        ReplicaHashes[] nodes = revision == 0
-            ? await comparison.CompareLatestAsync(table, waitDeadline, deadline)
-            : await comparison.CompareAtAsync(table, (long)revision, waitDeadline, deadline.Token);
+        ReplicaHashes[] nodes;
+        if (revision == 0)
+            nodes = await comparison.CompareLatestAsync(table, waitDeadline, deadline);
+        else
+            nodes = await comparison.CompareAtAsync(table, (long)revision, waitDeadline, deadline.Token);
         if (deadline.IsCancelledByCaller)
             throw deadline.ExpiredError("the table could not be hashed completely in time");
         // If no node answered, there is nothing to compare: report the first node's reason.

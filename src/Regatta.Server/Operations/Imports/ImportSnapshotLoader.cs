@@ -90,11 +90,18 @@ internal sealed partial class ImportSnapshotLoader(
     {
         SiteEpoch epoch = catalogue.Epoch;
         Incarnation incarnation = new(catalogue.HistoryId, restore.IncarnationNumber);
-        // If the source was never compacted, the import can start with an empty table at revision 1 and replay the whole history. Reach
-        // revision 1 by applying a command rather than installing a snapshot, so that watches can start from that revision.
-        TableCommand fill = restore.FirstRevision == 1
-            ? new ReplicatedBatch(incarnation, 0, [epoch == default ? new DummyCommand() : new EpochCommand(epoch, incarnation)])
-            : await StageAsync();
+        TableCommand fill;
+        if (restore.FirstRevision == 1)
+        {
+            // The source was never compacted, so the import can start with an empty table at revision 1 and replay the whole history. Reach
+            // revision 1 by applying a command rather than installing a snapshot, so that watches can start from that revision.
+            fill = new ReplicatedBatch(incarnation, 0, [epoch == default ? new DummyCommand() : new EpochCommand(epoch, incarnation)]);
+        }
+        else
+        {
+            fill = await StageAsync();
+        }
+
         await PrefilledTableCreator.ProposeUntilRevisionAsync(
             group, restore.FirstRevision, () => group.ProposeAsync(fill, cancellationToken).AsTask(), cancellationToken);
 

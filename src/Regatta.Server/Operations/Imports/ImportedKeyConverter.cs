@@ -40,13 +40,17 @@ internal static class ImportedKeyConverter
             else if (kv.ModRevision != first + revisions.Count - 1)
                 throw Invalid(
                     $"revisions must be consecutive, but revision {kv.ModRevision} follows revision {first + revisions.Count - 1}");
-            revisions[^1].Add(kv.Version == 0
-                ? new TxnOp.DeleteRange(KeyRange.Single(kv.Key.Memory), WantPrevious: false, WantCount: false)
-                : new TxnOp.Put(kv.Key.Memory, kv.Value.Memory, WantPrevious: false)
-                { LeaseId = kv.Lease, LeaseTtl = change.LeaseTtlSeconds });
+            revisions[^1].Add(ToOp(kv, change.LeaseTtlSeconds));
         }
 
         return new ReplicatedBatch(incarnation, first - 1, [.. revisions.Select(static ops => new TxnCommand([], ops.ToImmutable(), []))]);
+    }
+
+    private static TxnOp ToOp(KeyValue kv, long leaseTtlSeconds)
+    {
+        if (kv.Version == 0)
+            return new TxnOp.DeleteRange(KeyRange.Single(kv.Key.Memory), WantPrevious: false, WantCount: false);
+        return new TxnOp.Put(kv.Key.Memory, kv.Value.Memory, WantPrevious: false) { LeaseId = kv.Lease, LeaseTtl = leaseTtlSeconds };
     }
 
     public static bool IsValidTtl(long seconds) => seconds is > 0 and <= LeaseOperations.MaxTtlSeconds;

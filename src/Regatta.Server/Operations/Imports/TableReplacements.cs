@@ -39,7 +39,9 @@ internal sealed class TableReplacements(
     {
         ReplaceTable table = first.Table;
         CatalogueTable? old = await CheckAndFindTargetAsync(call, table, cancellationToken);
-        MissingKeyCounter? missing = old is null || table.MaxDeletePercent >= 100 ? null : await CreateMissingKeyCounterAsync(call, old);
+        MissingKeyCounter? missing = null;
+        if (old is not null && table.MaxDeletePercent < 100)
+            missing = await CreateMissingKeyCounterAsync(call, old);
         Limits limits = options.LimitsOf(table.Name);
         ReplacementRecordValidator records = new(limits, breaks.GetBreakRevision(installer.HighestKnownRevision(table.Name), bump: 0));
         ReplaceResponse reply =
@@ -94,7 +96,8 @@ internal sealed class TableReplacements(
     /// <returns>The table to replace, or null if there is none.</returns>
     private async Task<CatalogueTable?> CheckAndFindTargetAsync(Call call, ReplaceTable table, CancellationToken cancellationToken)
     {
-        call.AuditDetail = table.DryRun ? "dry run" : call.CommitMessage is { Length: > 0 } message ? $"message: {message}" : null;
+        string? messageDetail = call.CommitMessage is { Length: > 0 } message ? $"message: {message}" : null;
+        call.AuditDetail = table.DryRun ? "dry run" : messageDetail;
         if (StagedTableNames.IsDraftOrRing(table.Name) && TableName.Validate(StagedTableNames.TableOf(table.Name)) is null)
             throw StagedError(StagedTableNames.TableOf(table.Name));
         imports.Admit(call, table.Name, isAudited: true);

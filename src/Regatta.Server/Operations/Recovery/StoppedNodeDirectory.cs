@@ -153,8 +153,8 @@ public sealed class StoppedNodeDirectory : IDisposable
             if (await groups.ApplyAndDropLogAsync(group) is { } state)
             {
                 bool isErased = groups.Read(group, static store => ((ITableReader)store).IsErased);
-                return new OfflineTableSummary(group.Name, state.Revision, isErased ? "it was erased, "
-                    + "because the site is no longer allowed to store it" : null)
+                string? erasure = isErased ? "it was erased, because the site is no longer allowed to store it" : null;
+                return new OfflineTableSummary(group.Name, state.Revision, erasure)
                 {
                     HasDiverged = groups.HasDiverged(group.GroupId),
                     Epoch = groups.Read(group, static store => store.Epoch.Number),

@@ -84,9 +84,17 @@ internal sealed partial class TableRepairs(
 
             // Ever more rarely, because the advice asks every site.
             int attempts = (previous?.Attempts ?? 0) + 1;
+            string advice;
             if (int.IsPow2(attempts))
+            {
                 LogNotRepaired(spec.Name, spec.GroupId, error);
-            string advice = int.IsPow2(attempts) ? await sources.GetAdviceAsync(spec, stopping) : previous!.Advice;
+                advice = await sources.GetAdviceAsync(spec, stopping);
+            }
+            else
+            {
+                advice = previous!.Advice;
+            }
+
             _failedRepairs[spec.GroupId] = new FailedRepair(attempts, error, advice);
         }
 
