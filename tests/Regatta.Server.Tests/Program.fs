@@ -8,6 +8,7 @@ open Regatta.Server.Tests
 let private tests =
     [ AccessTests.tests
       AccessCostTests.tests
+      AccessChangeTests.tests
       testList "authorizer" [ AuthorizerTests.tests; AuthorizerAuditTests.tests ]
       SiteStateTests.tests
       RecoveryStateTests.tests

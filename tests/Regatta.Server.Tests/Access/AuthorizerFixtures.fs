@@ -114,19 +114,23 @@ type AuthorizingNode(records: TxnOp.Put list, ?options: ServerOptions, ?audit: A
     let authorizer = Authorizer(policies, Option.toObj audit, defaultArg options (ServerOptions(NodeName = "node-a")), time)
     let mutable index = 0L
 
-    let commit (records: TxnOp.Put list) =
+    let apply (changes: TxnOp list) =
         let writer = Codecs.EntryWriter()
-        let puts = ImmutableArray.CreateRange [ for record in records -> record :> TxnOp ]
-        writer.Append(TxnCommand(ImmutableArray.Empty, puts, ImmutableArray.Empty))
+        writer.Append(TxnCommand(ImmutableArray.Empty, ImmutableArray.CreateRange changes, ImmutableArray.Empty))
         index <- index + 1L
         TableStateMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(index, 1L, writer.ToPayload(), null) |])
         policies.Load()
+
+    let commit (records: TxnOp.Put list) = apply [ for record in records -> record :> TxnOp ]
 
     do commit records
 
     member _.Access = authorizer
     member _.Time = time
+    member _.Policies = policies
+    member _.Catalogue: ITableReader = store
     member _.Commit records = commit records
+    member _.Delete(record: TxnOp.Put) = apply [ TxnOp.DeleteRange(KeyRange.Single record.Key, false, false) ]
 
 let authorizerOf records = AuthorizingNode(records).Access
 

@@ -205,6 +205,13 @@ let private sites =
               expectAnswer expected (fun () -> access.Authorize(forwarded "root" path, [ write "t" ]))
               Expect.equal (access.Allows(forwarded "root" path, write "t")) (expected = "allowed") "allowed")
 
+      testCase "a relay can forward an administrator's call only if a lesser right allows that same call" (fun () ->
+          let access = authorizerOf (rule "root" "u" Right.Write :: rules ())
+          let refusal = "which is not trusted to forward administrators' calls"
+
+          for required, expected in [ write "u", "allowed"; write "t", refusal; RequiredAccess.Admin "u", refusal ] do
+              expectAnswer expected (fun () -> access.Authorize(forwarded "root" [ "relay" ], [ required ])))
+
       testCase "a site's placement limits every call that passes through it, with and without rules" (fun () ->
           for records in [ []; rules () ] do
               let access = authorizerOf (placement "relay" [ "t" ] :: records)

@@ -31,4 +31,10 @@ let tests =
           testCase "warns of a site that has led in an epoch that has lost, but not of one that has followed it" (fun () ->
               let problemOf site = (plan (inventory winner winner "a" 5UL) (inventory site loser "b" 9UL)).Sites[0].Problem
               Expect.stringContains (problemOf loser) "it has led" "the replaced leader site"
-              Expect.equal (problemOf Guid.Empty) "" "its follower site") ]
+              Expect.equal (problemOf Guid.Empty) "" "its follower site")
+          testCase "does not call a site replaced if it still leads, or has led in the newest epoch" (fun () ->
+              let stillLeading = inventory loser loser "b" 9UL
+              stillLeading.Leads <- true
+
+              for remote in [ stillLeading; inventory winner winner "a" 5UL ] do
+                  Expect.equal ((plan (inventory Guid.Empty winner "a" 5UL) remote).Sites[0].Problem) "" "the warning") ]
