@@ -7,8 +7,8 @@ using Regatta.Protocol.Etcd;
 using Regatta.Server;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
+using Regatta.Server.Features.Backups;
 using Regatta.Server.Operations.Admin;
-using Regatta.Server.Operations.Backups;
 using Regatta.Server.Peers;
 
 namespace Regatta.Api.Etcd;

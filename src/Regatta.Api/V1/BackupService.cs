@@ -4,8 +4,8 @@ using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server;
+using Regatta.Server.Features.Backups;
 using Regatta.Server.Operations.Admin;
-using Regatta.Server.Operations.Backups;
 using Regatta.Server.Operations.Imports;
 
 namespace Regatta.Api.V1;

@@ -3,8 +3,8 @@ using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
+using Regatta.Server.Features.Purges;
 using Regatta.Server.Kv.History;
-using Regatta.Server.Operations;
 
 namespace Regatta.Api.V1;
 

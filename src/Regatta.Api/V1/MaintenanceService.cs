@@ -5,7 +5,7 @@ using Regatta.Api.Transport;
 using Regatta.Protocol.Maintenance;
 using Regatta.Protocol.Replication;
 using Regatta.Server;
-using Regatta.Server.Operations.Backups;
+using Regatta.Server.Features.Backups;
 using Regatta.Server.Replication.Feed;
 
 namespace Regatta.Api.V1;

@@ -2,7 +2,7 @@ using Google.Protobuf.Reflection;
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Kv.Quotas;
+using Regatta.Server.Features.Quotas;
 
 namespace Regatta.Api.V1;
 

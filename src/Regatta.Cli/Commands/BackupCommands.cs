@@ -2,6 +2,7 @@ using System.CommandLine;
 using Regatta.Backups;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
+using Regatta.Server.Features.Backups;
 using Regatta.Server.Operations.Recovery;
 
 namespace Regatta.Cli.Commands;
@@ -40,7 +41,7 @@ internal static class BackupCommands
             using StoppedNodeDirectory? node = run.Get(directory) is { } path
                 ? await StoppedNodeDirectory.OpenAsync(path, run.Context.Clock, token)
                 : null;
-            IBackupSource source = node?.OpenTables() ?? new SiteBackupSource(run.Client);
+            IBackupSource source = node is not null ? new OfflineBackupSource(node) : new SiteBackupSource(run.Client);
             CreatedBackup result = await BackupProgressDisplay.ShowAsync(
                 run.Context, progress => new BackupRepository(storage, run.Context.Clock)
                     .CreateAsync(source, CommaList.Split(run.Get(tables)), progress, token));

@@ -5,6 +5,9 @@ using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Security.Connections;
 using Regatta.Server.Composition;
+using Regatta.Server.Features.Backups;
+using Regatta.Server.Features.Purges;
+using Regatta.Server.Features.Quotas;
 using Regatta.Server.Releases.Judging;
 using Regatta.Server.Releases.Webhooks;
 
@@ -16,9 +19,12 @@ internal static class FeatureRegistration
     public static IServiceCollection AddFeatures(this IServiceCollection services, NodeOptions options, NodeEnvironment environment)
     {
         services
+            .AddBackups(options.Backup)
             .AddSingleton<IFeatureService, BackupService>()
             .AddSingleton<IFeatureService, MaintenanceService>();
+        services.AddPurges();
         services
+            .AddQuotas()
             .AddSingleton<IFeatureService, QuotaService>()
             .Add<QuotaMetrics>();
         services

@@ -16,7 +16,6 @@ using Regatta.Server.Kv;
 using Regatta.Server.Kv.Conditional;
 using Regatta.Server.Kv.History;
 using Regatta.Server.Kv.Leases;
-using Regatta.Server.Kv.Quotas;
 using Regatta.Server.Kv.Readers;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Kv.Watches;
@@ -26,12 +25,9 @@ using Regatta.Server.Leadership.Witnesses;
 using Regatta.Server.Lifecycle;
 using Regatta.Server.Membership;
 using Regatta.Server.Membership.Joining;
-using Regatta.Server.Operations;
 using Regatta.Server.Operations.Admin;
-using Regatta.Server.Operations.Backups;
 using Regatta.Server.Operations.Diagnostics;
 using Regatta.Server.Operations.Imports;
-using Regatta.Server.Operations.Purges;
 using Regatta.Server.Operations.Repairs;
 using Regatta.Server.Options;
 using Regatta.Server.Peers;
@@ -310,13 +306,6 @@ internal static class ServerServiceRegistration
         .Add<TableInstaller>()
         .AddDefault<IRestoreGuard, NoRestoreGuard>()
         .Add<ReplacedTableReads>()
-        .AddAs<IWriteLimiter, QuotaCheck>()
-        .Add<QuotaCache>()
-        .Add<QuotaAdmin>()
-        .Add<TableSizeMonitor>()
-        .Add<QuotaFindings>()
-        .AddSiteFindings<QuotaFindings>()
-        .Add<WriteRateLimiter>()
         .Add<ReadPipeline>()
         .Add<LocalReads>()
         .Add<SortedReads>()
@@ -343,7 +332,6 @@ internal static class ServerServiceRegistration
         .Add<OpenWatchStreams>()
         .AddLoop<OpenWatchStreams>(static streams => streams.RunAsync)
         .AddLoop<RingAlias>(static alias => alias.MonitorRedirectsAsync)
-        .AddLoop<TableSizeMonitor>(static sizes => sizes.RunAsync)
         .Add<LeaseHandover>()
         .AddSingleton<ILeaseTimeSaver>(static provider => provider.GetRequiredService<Lessor>())
         .Add<LeaseFormatCheck>()
@@ -377,7 +365,7 @@ internal static class ServerServiceRegistration
 
     private static IServiceCollection AddAdministration(this IServiceCollection services, NodeOptions options)
     {
-        services
+        return services
             .Add<ForwardedTableChanges>()
             .Add<TableAdmin>()
             .Add<TableMaintenance>()
@@ -386,13 +374,6 @@ internal static class ServerServiceRegistration
             .Add<NodeStatusHandler>()
             .AddAs<IPeerRequestHandler, HealthPeerHandler>()
             .Add<SiteHealthQueries>()
-            .Add<LiveBackupSource>()
-            .Add<BackupStreamer>()
-            .Add<BackupHealth>()
-            .AddNodeFindings<BackupHealth>()
-            .AddSiteFindings<BackupHealth>()
-            .AddReportPart<BackupHealth>()
-            .Add<TableRestores>()
             .AddAs<IRestoreGuard, StagedTableRestoreGuard>()
             .Add<PrefilledTableCreator>()
             .AddAs<IPeerRequestHandler, TableDeletionFence>()
@@ -409,11 +390,6 @@ internal static class ServerServiceRegistration
             .Add<PeerReportSync>()
             .Add<UpstreamReportFetcher>()
             .Add<DownstreamReportHandler>()
-            .Add<HistoryPurgeAdmin>()
-            .Add<TablePurger>()
-            .Add<PurgeRemnantFinder>()
-            .Add<PurgeReportPart>()
-            .AddReportPart<PurgeReportPart>()
             .Add<SiteWideHealthCheck>()
             .AddSingleton(static provider => provider.Create<LoadReporter>(
                 (int count) => provider.Get<PortFactory>().GetLargestClients(count)))
@@ -431,15 +407,10 @@ internal static class ServerServiceRegistration
             .AddLoop<TableRepairs>(static repairs => repairs.RunAsync)
             .Add<StoredLeaderAddresses>()
             .AddLoop<StoredLeaderAddresses>(static addresses => addresses.RunAsync)
-            .AddLoop<TablePurger>(static purger => purger.RunAsync)
-            .AddLoop<PurgeRemnantFinder>(static remnants => remnants.RunBackupListingLoopAsync)
             .AddLoop<NodeStallMonitor>(static monitor => monitor.RunAsync)
             .AddLoop<SiteHealthReporter>(static reporter => reporter.RunAsync)
             .AddLoop<PeerReportSync>(static reports => reports.RunAsync)
             .AddLoop<ElectionLog>(static elections => elections.RunAsync)
             .AddLoop<RecentMetrics>(static metrics => metrics.RunAsync);
-        if (options.Backup.Storage.Length == 0)
-            return services;
-        return services.Add<BackupScheduler>().AddLoop<BackupScheduler>(static backups => backups.RunAsync);
     }
 }

@@ -2,9 +2,9 @@ using System.Diagnostics.Metrics;
 using System.Text.Json;
 using Regatta.Node.Startup;
 using Regatta.Server.Access;
+using Regatta.Server.Features.Backups;
 using Regatta.Server.Health;
 using Regatta.Server.Leadership;
-using Regatta.Server.Operations.Backups;
 using Regatta.Server.Releases;
 using Regatta.Server.Replication.Staleness;
 

@@ -1,6 +1,6 @@
 using System.Diagnostics.Metrics;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Kv.Quotas;
+using Regatta.Server.Features.Quotas;
 
 namespace Regatta.Node.Metrics;
 

@@ -1,13 +1,11 @@
 using System.Collections.Immutable;
-using Regatta.Backups;
 using Regatta.Core;
-using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Operations.Backups;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
+using Regatta.Tables.Snapshots;
 using SiteEpoch = Regatta.Core.SiteEpoch;
 
 namespace Regatta.Server.Operations.Recovery;
@@ -37,6 +35,9 @@ public sealed class StoppedNodeDirectory : IDisposable
     private NodeIdentity Identity => _directory.Identity;
 
     private GroupSpec CatalogueSpec => TableCatalogue.CreateGroupSpec(Identity.HistoryId);
+
+    private OfflineGroups ClonedGroups =>
+        _clonedGroups ?? throw new InvalidOperationException("The tables cannot be read after a recovery.");
 
     /// <exception cref="StorageException">
     /// The path is not a data directory, the node is still running, or the catalogue is damaged.
@@ -85,25 +86,27 @@ public sealed class StoppedNodeDirectory : IDisposable
         _directory.CompleteSiteRecover(predecessorEpoch: Contents.WasLeaderSite ? _epoch : Identity.PredecessorEpoch, _time.GetUtcNow());
     }
 
-    /// <summary>The source is valid until this object is disposed or a recovery begins.</summary>
+    /// <param name="read">Gets the catalogue's state, its epoch number, and a view that is valid during the call.</param>
     /// <exception cref="StorageRefusedException">The node had not finished fetching the catalogue.</exception>
-    public IBackupSource OpenTables()
+    internal T ReadCatalogue<T>(Func<CatalogueState, long, ITableView, T> read)
     {
-        OfflineGroups groups = _clonedGroups ?? throw new InvalidOperationException("The tables cannot be read after a recovery.");
+        OfflineGroups groups = ClonedGroups;
         if (_catalogue.Revision < _initialSyncStore.Get(CatalogueKeys.CatalogueGroupId).TargetRevision)
             throw new StorageRefusedException($"the list of tables had not been replicated to the node of {_directory.Root}: "
                 + "use another node");
         if (!_catalogue.Tables.IsEmpty && _initialSyncStore.HasLostTargets(_epoch))
             throw new StorageRefusedException(
                 $"{_directory.InitialSyncTargetsPath} is lost, so the tables may be incomplete: start the node once, or use another node");
-        CatalogueCopy catalogue = groups.Read(CatalogueSpec, store =>
+        return groups.Read(CatalogueSpec, store =>
         {
             using ITableView view = store.OpenView();
-            return LiveBackupSource.ToCatalogueCopy(_catalogue, _epoch.Number, view);
+            return read(_catalogue, _epoch.Number, view);
         });
-        return new OfflineBackupSource(Contents, catalogue, (name, token) =>
-            groups.Checkpoint(SpecOf(_catalogue.Tables.First(table => table.Name == name).GroupId, name), token));
     }
+
+    /// <summary>Copies a table's files to a directory, which exists until this object is disposed or a recovery begins.</summary>
+    internal (string Directory, SnapshotManifest Manifest) CheckpointTable(string name, CancellationToken cancellationToken) =>
+        ClonedGroups.Checkpoint(SpecOf(_catalogue.Tables.First(table => table.Name == name).GroupId, name), cancellationToken);
 
     public void Dispose()
     {

@@ -3,7 +3,6 @@ using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
-using Regatta.Server.Operations.Backups;
 using Regatta.Server.Promotions;
 using Regatta.Server.Replication.FollowerSite;
 using Regatta.Tables;
@@ -13,10 +12,9 @@ using Regatta.Tables.Repairs;
 namespace Regatta.Server.Operations.Repairs;
 
 /// <summary>Finds good copies of a damaged table outside this site. Thread-safe.</summary>
-/// <param name="backups">Null if this node has no scheduled backups.</param>
 internal sealed class RepairSources(
     TableCatalogue catalogue, SiteLeadership leadership, SiteFollower follower, IRemoteSiteClient sites, TableRevisionInventory inventory,
-    IGroupHost groups, TimeProvider time, BackupScheduler? backups = null)
+    IGroupHost groups, IEnumerable<ITableCopySource> copySources, TimeProvider time)
 {
     private const string RebuildAdvice = "; if it stays damaged on every node of this site although the upstream is reachable, "
         + "stop all nodes and start them with empty data directories (keep join/)";
@@ -45,8 +43,7 @@ internal sealed class RepairSources(
         List<string> copies = [];
         if (await FindBestSiteAsync(spec, cancellationToken) is { } best)
             copies.Add($"site {best.Node!.Site} has revision {best.State.Revision}");
-        if (backups?.NewestBackup is { } backup && backup.Manifest.Tables.FirstOrDefault(table => table.Name == spec.Name) is { } backedUp)
-            copies.Add($"backup {backup.Id} has revision {backedUp.Revision}");
+        copies.AddRange(copySources.Select(source => source.DescribeCopyOf(spec.Name)).OfType<string>());
         return "; nothing was discarded, and "
             + (copies.Count > 0 ? string.Join(", and ", copies) : "no trusted site or scheduled backup is known to have it");
     }

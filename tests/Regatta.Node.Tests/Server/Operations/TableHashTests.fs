@@ -10,7 +10,6 @@ open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Regatta.Server
-open Regatta.Server.Operations
 open Regatta.Server.Options
 open Regatta.Server.Peers
 open Regatta.Node.Options

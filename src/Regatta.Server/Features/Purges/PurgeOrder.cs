@@ -4,7 +4,7 @@ using System.Text.Json.Serialization;
 using Regatta.Core;
 using Regatta.Server.Catalogue;
 
-namespace Regatta.Server.Operations.Purges;
+namespace Regatta.Server.Features.Purges;
 
 /// <summary>
 /// A request for all nodes to purge a table's history, stored in the catalogue at <c>purge/TABLE</c>. The request is never deleted, so that

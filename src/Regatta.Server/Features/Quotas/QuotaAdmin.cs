@@ -3,11 +3,12 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Kv;
 using Regatta.Server.Leadership;
 using Regatta.Tables;
 using AccessRule = Regatta.Server.Access.AccessRule;
 
-namespace Regatta.Server.Kv.Quotas;
+namespace Regatta.Server.Features.Quotas;
 
 /// <summary>
 /// Changing a quota requires the admin right on all tables. A table's quota protects the other tables, so the administrator of just that

@@ -2,7 +2,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Health;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
-namespace Regatta.Server.Kv.Quotas;
+namespace Regatta.Server.Features.Quotas;
 
 /// <summary>Finds the tables that are about to refuse writes because of their size quota. Thread-safe.</summary>
 internal sealed class QuotaFindings(TableSizeMonitor sizes) : ISiteFindingSource

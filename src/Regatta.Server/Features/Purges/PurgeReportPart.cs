@@ -3,7 +3,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Health;
 using Regatta.Server.Peers;
 
-namespace Regatta.Server.Operations.Purges;
+namespace Regatta.Server.Features.Purges;
 
 /// <summary>Reports where this node and its site might still hold purged history. Thread-safe.</summary>
 internal sealed class PurgeReportPart(PurgeRemnantFinder remnants, PeerRpcClient rpc) : IReportPart

@@ -1,10 +1,11 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Backups;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Operations.Repairs;
 using Regatta.Server.Options;
 using Regatta.Server.Peers;
 
-namespace Regatta.Server.Operations.Backups;
+namespace Regatta.Server.Features.Backups;
 
 /// <summary>Backs up all tables at the configured interval.</summary>
 /// <remarks>
@@ -22,7 +23,7 @@ namespace Regatta.Server.Operations.Backups;
 /// </remarks>
 internal sealed partial class BackupScheduler(
     ServerOptions server, LiveBackupSource tables, TableCatalogue catalogue, PeerRpcClient site, TimeProvider time,
-    ILogger<BackupScheduler> logger)
+    ILogger<BackupScheduler> logger) : ITableCopySource
 {
     private static readonly TimeSpan MaxCheckInterval = TimeSpan.FromDays(1);
     private static readonly TimeSpan MinRetryDelay = TimeSpan.FromSeconds(1);
@@ -57,6 +58,15 @@ internal sealed partial class BackupScheduler(
     } = [];
 
     private TimeSpan Uptime => time.GetElapsedTime(_startedAt);
+
+    public string? DescribeCopyOf(string table)
+    {
+        if (NewestBackup is not { } backup)
+            return null;
+        if (backup.Manifest.Tables.FirstOrDefault(entry => entry.Name == table) is not { } backedUp)
+            return null;
+        return $"backup {backup.Id} has revision {backedUp.Revision}";
+    }
 
     /// <summary>Makes scheduled backups until cancelled. Throws immediately if the backup storage cannot be opened.</summary>
     public Task RunAsync(CancellationToken cancellationToken) =>

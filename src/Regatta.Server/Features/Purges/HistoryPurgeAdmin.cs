@@ -9,11 +9,10 @@ using Regatta.Server.Health;
 using Regatta.Server.Health.Checks;
 using Regatta.Server.Leadership;
 using Regatta.Server.Lifecycle;
-using Regatta.Server.Operations.Purges;
 using Regatta.Tables;
 using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
 
-namespace Regatta.Server.Operations;
+namespace Regatta.Server.Features.Purges;
 
 /// <summary>
 /// Starts the purge of a table's history from all sites, and lists the places that might still hold that history. See decision 0064.

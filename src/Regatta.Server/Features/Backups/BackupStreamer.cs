@@ -9,7 +9,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Tables.Snapshots;
 
-namespace Regatta.Server.Operations.Backups;
+namespace Regatta.Server.Features.Backups;
 
 /// <summary>Serves snapshots of tables to clients that make backups, file by file or as a tar archive. Thread-safe.</summary>
 internal sealed class BackupStreamer(

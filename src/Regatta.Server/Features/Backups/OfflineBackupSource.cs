@@ -1,37 +1,44 @@
 using Regatta.Backups;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Operations.Backups;
+using Regatta.Server.Operations.Recovery;
 using Regatta.Tables.Snapshots;
 
-namespace Regatta.Server.Operations.Recovery;
+namespace Regatta.Server.Features.Backups;
 
 /// <summary>Lets a backup read tables from a stopped node's data directory. Reports their staleness as unknown.</summary>
-/// <param name="checkpoint">Copies a table's files to a directory, which must exist until the backup has finished.</param>
-internal sealed class OfflineBackupSource(
-    DataDirectorySummary disk, CatalogueCopy catalogue,
-    Func<string, CancellationToken, (string Directory, SnapshotManifest Manifest)> checkpoint)
-    : IBackupSource
+public sealed class OfflineBackupSource : IBackupSource
 {
+    private readonly StoppedNodeDirectory _node;
+    private readonly CatalogueCopy _catalogue;
+
+    /// <summary>The source is valid until the directory is disposed or a recovery begins.</summary>
+    /// <exception cref="Storage.StorageRefusedException">The node had not finished fetching the catalogue.</exception>
+    public OfflineBackupSource(StoppedNodeDirectory node)
+    {
+        _node = node;
+        _catalogue = node.ReadCatalogue(LiveBackupSource.ToCatalogueCopy);
+    }
+
     public string? NodeName => null;
 
     public Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken)
     {
-        if (disk.Tables.FirstOrDefault(static table => table.HasDiverged) is { } diverged)
+        if (_node.Contents.Tables.FirstOrDefault(static table => table.HasDiverged) is { } diverged)
         {
             throw new IOException(
                 $"table '{diverged.Name}' has diverged from the other nodes on this disk: use another disk, or name tables with --tables");
         }
 
-        return Task.FromResult(catalogue);
+        return Task.FromResult(_catalogue);
     }
 
     public Task<IBackupSnapshot?> OpenSnapshotAsync(string table, CancellationToken cancellationToken)
     {
-        if (disk.Tables.FirstOrDefault(entry => entry.Name == table) is not { } diskTable)
+        if (_node.Contents.Tables.FirstOrDefault(entry => entry.Name == table) is not { } diskTable)
             return Task.FromResult<IBackupSnapshot?>(null);
         if (diskTable.Problem is { } problem)
             throw new IOException($"table '{table}' is missing on this disk: {problem.TrimEnd('.')}. Name the others with --tables");
-        (string directory, SnapshotManifest manifest) = checkpoint(table, cancellationToken);
+        (string directory, SnapshotManifest manifest) = _node.CheckpointTable(table, cancellationToken);
         TableFiles files = SnapshotManifestMessages.ToMessage(manifest, diskTable.Epoch);
         files.StalenessMs = BackedUpTable.UnknownStaleness;
         return Task.FromResult<IBackupSnapshot?>(new CheckpointFileSource(directory, files));

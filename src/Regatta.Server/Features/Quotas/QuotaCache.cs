@@ -1,6 +1,6 @@
 using Regatta.Server.Catalogue;
 
-namespace Regatta.Server.Kv.Quotas;
+namespace Regatta.Server.Features.Quotas;
 
 /// <summary>Caches the quotas stored in the catalogue, and reloads them on first use after it changes. Thread-safe.</summary>
 internal sealed class QuotaCache(TableCatalogue catalogue)

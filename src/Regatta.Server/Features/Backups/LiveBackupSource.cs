@@ -4,14 +4,13 @@ using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Kv.Quotas;
 using Regatta.Server.Options;
 using Regatta.Server.Replication.Staleness;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
 using Regatta.Tables.Snapshots;
 
-namespace Regatta.Server.Operations.Backups;
+namespace Regatta.Server.Features.Backups;
 
 internal sealed class LiveBackupSource(
     ServerOptions options, ServedTables served, TableCatalogue catalogue, IGroupHost groups, ReadFreshnessGate freshness) : IBackupSource

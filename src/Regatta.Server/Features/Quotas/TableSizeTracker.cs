@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Server.Kv.Quotas;
+namespace Regatta.Server.Features.Quotas;
 
 /// <summary>Tracks one table's size on this node, and how much of its quota is reserved for writes in flight. Thread-safe.</summary>
 /// <param name="scan">

@@ -5,7 +5,7 @@ using Regatta.Server.Options;
 using Regatta.Server.Replication.Staleness;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
-namespace Regatta.Server.Operations.Backups;
+namespace Regatta.Server.Features.Backups;
 
 /// <summary>Reports on scheduled backups. Thread-safe.</summary>
 /// <param name="backups">Null if this node has no scheduled backups. Other nodes of the site can still have them.</param>

@@ -7,7 +7,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Leadership;
 
-namespace Regatta.Server.Kv.Quotas;
+namespace Regatta.Server.Features.Quotas;
 
 /// <summary>At the leader site: measures the tables that have a size quota. Thread-safe.</summary>
 internal sealed partial class TableSizeMonitor(

@@ -6,7 +6,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Tables.Hosting;
 
-namespace Regatta.Server.Operations.Purges;
+namespace Regatta.Server.Features.Purges;
 
 /// <summary>Finds purged history in this node's tables, quarantine directory and backup storage. Thread-safe.</summary>
 internal sealed partial class PurgeRemnantFinder(

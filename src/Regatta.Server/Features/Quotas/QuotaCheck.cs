@@ -3,8 +3,9 @@ using Regatta.Protocol.Channels;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Kv;
 
-namespace Regatta.Server.Kv.Quotas;
+namespace Regatta.Server.Features.Quotas;
 
 /// <summary>
 /// At the leader site: refuses a client's write that exceeds the client's write rate or the table's size quota. Only puts and lease grants

@@ -10,7 +10,7 @@ using Regatta.Storage.DataDirectory;
 using Regatta.Tables.Hosting;
 using Regatta.Tables.Snapshots;
 
-namespace Regatta.Server.Operations.Backups;
+namespace Regatta.Server.Features.Backups;
 
 /// <summary>Restores tables at the leader site. Clients do not see a table until it is fully restored. Thread-safe.</summary>
 internal sealed class TableRestores(

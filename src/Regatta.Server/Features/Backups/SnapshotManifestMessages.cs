@@ -6,7 +6,7 @@ using Regatta.Replication;
 using Regatta.Server.Catalogue;
 using Regatta.Tables.Snapshots;
 
-namespace Regatta.Server.Operations.Backups;
+namespace Regatta.Server.Features.Backups;
 
 internal static class SnapshotManifestMessages
 {

@@ -1,7 +1,7 @@
 using System.Collections.Immutable;
 using Regatta.Core;
 
-namespace Regatta.Server.Kv.Quotas;
+namespace Regatta.Server.Features.Quotas;
 
 /// <summary>Upper bounds, which hold for both branches of a transaction. <c>NetBytes &lt;= AddedBytes</c>.</summary>
 /// <param name="AddedBytes">The bytes added by creating keys and by making values longer.</param>

@@ -1,4 +1,4 @@
-namespace Regatta.Server.Operations.Backups;
+namespace Regatta.Server.Features.Backups;
 
 /// <summary>
 /// Limits the table snapshots that clients hold open for backups, in total and per client, so that a slow client cannot block the others.

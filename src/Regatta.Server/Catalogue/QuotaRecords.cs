@@ -6,7 +6,7 @@ using System.Text.Json.Serialization.Metadata;
 using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 
-namespace Regatta.Server.Kv.Quotas;
+namespace Regatta.Server.Catalogue;
 
 /// <summary>The size quota of a table, at the catalogue's key <c>quota/size/TABLE</c>.</summary>
 internal sealed record SizeRecord(long MaxBytes);

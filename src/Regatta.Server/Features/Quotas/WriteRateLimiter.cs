@@ -1,4 +1,6 @@
-namespace Regatta.Server.Kv.Quotas;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Features.Quotas;
 
 /// <summary>Limits write rates on this node, with one leaky bucket per identity. Thread-safe.</summary>
 /// <remarks>

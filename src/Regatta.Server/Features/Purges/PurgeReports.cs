@@ -2,7 +2,7 @@ using Google.Protobuf;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Health;
 
-namespace Regatta.Server.Operations.Purges;
+namespace Regatta.Server.Features.Purges;
 
 /// <summary>A node or site that has not confirmed the latest purge is assumed to still have the data. No side effects.</summary>
 internal static class PurgeReports

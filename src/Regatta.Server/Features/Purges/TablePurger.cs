@@ -5,7 +5,7 @@ using Regatta.Server.Leadership;
 using Regatta.Server.Lifecycle;
 using Regatta.Tables.Hosting;
 
-namespace Regatta.Server.Operations.Purges;
+namespace Regatta.Server.Features.Purges;
 
 /// <summary>
 /// Erases data that must not stay on this node's disk: purged history, deleted tables, and tables that this site is no longer allowed to

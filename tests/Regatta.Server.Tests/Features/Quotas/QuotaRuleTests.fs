@@ -9,7 +9,8 @@ open Regatta.Core
 open Regatta.Core.Apply
 open Regatta.Core.Codecs
 open Regatta.Core.Queries
-open Regatta.Server.Kv.Quotas
+open Regatta.Server.Catalogue
+open Regatta.Server.Features.Quotas
 open Regatta.Storage
 open Regatta.Storage.Rocks
 open Regatta.Storage.Stores
