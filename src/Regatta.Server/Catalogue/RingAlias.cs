@@ -3,7 +3,6 @@ using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Calls;
 using Regatta.Server.Options;
 
 namespace Regatta.Server.Catalogue;
@@ -17,37 +16,38 @@ namespace Regatta.Server.Catalogue;
 /// docs/design/decisions/0051-appendix.md.
 /// </remarks>
 internal sealed class RingAlias(
-    ServedTables served, StagedTables staged, ServerOptions options, TimeProvider time, ILogger<RingAlias> logger)
+    ServedTables served, StagedTables staged, ServerOptions options, TimeProvider time, ILogger<RingAlias> logger) : IReadSources
 {
     private (ServedTable Source, long Planned)[] _lastReadSources = [];
 
-    /// <summary>Raised shortly after a different table starts to serve the reads of a staged table.</summary>
-    public WakeAllSignal ReadSourceChanged { get; } = new();
-
-    /// <summary>Returns this site's ring table if the table is staged and this node has that copy, or else the given table.</summary>
-    public ServedTable GetReadSource(ServedTable table) => Resolve(table)?.RingTable ?? table;
-
-    /// <summary>Whether the table's reads could still be redirected to a ring table. False once it has been deleted or replaced.</summary>
-    public bool MayRedirectToRing(ServedTable table) => served.Snapshot.Find(table.Name) == table;
+    public WakeAllSignal Changed { get; } = new();
 
     public bool IsRemovingStaging(ServedTable table) => staged.GetDecision(table)?.Phase == ReleasePhase.Removing;
 
-    /// <summary>Returns a reply header with the newest revision that readers of the table can see on this node.</summary>
-    public ReplyHeader LatestHeader(ServedTable table) =>
-        Resolve(table) is { } choice ? table.Header(choice.ToClientRevision(choice.Source.Group.Reader.Revision)) : table.Header();
+    public ReadRedirect? FindRedirect(ServedTable? table) => Resolve(table);
+
+    public bool ShouldWatchAwaitTarget(ServedTable table, long startRevision)
+    {
+        bool isDeletedOrReplaced = served.Snapshot.Find(table.Name) != table;
+        if (isDeletedOrReplaced || Resolve(table) is not { } redirect)
+            return false;
+        return redirect.Target is not null || redirect.IsAwaitingTarget(startRevision) || redirect.IsAwaitingTarget(startRevision - 1);
+    }
 
     /// <returns>Null if the table is not staged, or if this node has not finished its initial sync of the table.</returns>
-    public StagedReadSource? Resolve(ServedTable? table)
+    public RingRedirect? Resolve(ServedTable? table)
     {
         if (table?.Group.Reader.RevisionScheme is not { IsStaged: true, IsRingCopy: false })
             return null;
         (ServedTableSet, long) version = (served.Snapshot, table.Group.Reader.Revision);
-        StagedReadSource? cached = table.CachedRingChoice;
-        if (cached is { RingTable.IsInitialSyncDone: true } && cached.CacheKey == version)
+        RingRedirect? cached = table.CachedRedirect as RingRedirect;
+        if (cached is { Target.IsInitialSyncDone: true } && cached.CacheKey == version)
             return cached;
         try
         {
-            return table.CachedRingChoice = table.IsInitialSyncDone ? ChooseReadSource(table, version) : null;
+            RingRedirect? redirect = table.IsInitialSyncDone ? ChooseReadSource(table, version) : null;
+            table.CachedRedirect = redirect;
+            return redirect;
         }
         catch (TableClosedException)
         {
@@ -56,11 +56,11 @@ internal sealed class RingAlias(
         }
     }
 
-    /// <summary>Raises <c>ReadSourceChanged</c> until cancelled.</summary>
+    /// <summary>Raises <c>Changed</c> until cancelled.</summary>
     public Task MonitorRedirectsAsync(CancellationToken stopping) =>
         WorkLoop.RunAsync(NotifyIfChangedAsync, [served.TablesPublished], time, logger, stopping);
 
-    private StagedReadSource? ChooseReadSource(ServedTable table, (ServedTableSet Tables, long Revision) version)
+    private RingRedirect? ChooseReadSource(ServedTable table, (ServedTableSet Tables, long Revision) version)
     {
         // A staged table that was restored from a backup under another name has no ring tables.
         if (staged.GetDecision(table) is not { } decision || decision.Table != table.Name)
@@ -68,16 +68,16 @@ internal sealed class RingAlias(
         string name = decision.Plan.RingOf(options.ClusterName).Name;
         RingTarget target = decision.Rings.First(candidate => candidate.Name == name);
         ServedTable? ring = staged.FindRing(table, target);
-        StagedReadSource choice =
+        RingRedirect redirect =
             new(table, ring, ByteString.CopyFromUtf8(StagedTableNames.RingOf(table.Name, name)), target.Slot, decision.Planned);
         ServedTable? current = version.Tables.Find(table.Name);
         if (current == table)
-            return choice with { CacheKey = version };
+            return redirect with { CacheKey = version };
         // A restore has replaced this table. Until this node has synced the new table, keep serving the old table's copy for this site's
         // ring.
         if (current is { IsInitialSyncDone: false } && ring?.Group.Reader.RevisionScheme.RingForkRevision < current.FirstRevision)
-            return choice;
-        return choice with { RingTable = null };
+            return redirect;
+        return redirect with { Target = null };
     }
 
     private Task<TimeSpan> NotifyIfChangedAsync(ChangeWaiter waiter, CancellationToken stopping)
@@ -93,9 +93,9 @@ internal sealed class RingAlias(
                 : names.Contains(table.Name) || table.Group.Reader.RevisionScheme.IsStaged)];
         Array.ForEach(watched, table => table.SubscribeToInitialSync(waiter));
         (ServedTable, long)[] sources =
-            [.. tables.Select(Resolve).OfType<StagedReadSource>().Select(static choice => (choice.Source, choice.PlanRevision))];
+            [.. tables.Select(Resolve).OfType<RingRedirect>().Select(static redirect => (redirect.Source, redirect.PlanRevision))];
         if (!sources.SequenceEqual(_lastReadSources))
-            ReadSourceChanged.Raise();
+            Changed.Raise();
         _lastReadSources = sources;
         return Task.FromResult(watched.Length > 0 ? ChangeWaiter.FallbackPollInterval : Timeout.InfiniteTimeSpan);
     }

@@ -31,8 +31,8 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     /// </summary>
     public bool IsReadOnlyForImport { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
-    /// <summary>For a staged table, caches which ring's copy serves its reads on this node. Set by <see cref="RingAlias"/>.</summary>
-    public StagedReadSource? CachedRingChoice { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+    /// <summary>Only <see cref="IReadSources"/> uses this, so that a read needs no lookup to find the table's redirect.</summary>
+    public ReadRedirect? CachedRedirect { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     public TableFreshness Freshness { get; } = new(group);
 

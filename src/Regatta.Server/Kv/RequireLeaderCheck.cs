@@ -14,7 +14,7 @@ namespace Regatta.Server.Kv;
 /// </summary>
 /// <param name="electionTimeout">The shortest time after which a node starts an election.</param>
 internal sealed class RequireLeaderCheck(
-    ServedTables tables, RingAlias alias, SiteLeadership leadership, ReadFreshnessGate freshness, ServerOptions options,
+    ServedTables tables, IReadSources sources, SiteLeadership leadership, ReadFreshnessGate freshness, ServerOptions options,
     TimeSpan electionTimeout, NodeStallDetector progress, TimeProvider time)
 {
     /// <summary>After this many, streams that require a leader are cancelled, as in etcd.</summary>
@@ -26,7 +26,7 @@ internal sealed class RequireLeaderCheck(
 
     /// <summary>Also true for an unknown table, so that the client hears of the missing table rather than "no leader".</summary>
     public bool HasLeader(ByteString name) =>
-        tables.Find(name) is not { } table || (HasUsableLeader(table) && HasUsableLeader(alias.GetReadSource(table)));
+        tables.Find(name) is not { } table || (HasUsableLeader(table) && HasUsableLeader(sources.GetReadSource(table)));
 
     /// <summary>Lease renewals at a follower site are exempt, because that site only forwards them.</summary>
     /// <exception cref="ServerException">The call requires a leader, and there is none.</exception>

@@ -19,7 +19,7 @@ namespace Regatta.Server.Health.Checks;
 /// </summary>
 internal sealed class HealthRequestHandler(
     Authorizer access, SiteWideHealthCheck check, SiteHealthQueries reports, HealthReportCache latest, AccessFindings accessFindings,
-    ServedTables served, SiteLeadership leadership, NodeStallDetector progress, RingAlias alias, IEnumerable<IReportPart> parts,
+    ServedTables served, SiteLeadership leadership, NodeStallDetector progress, IReadSources sources, IEnumerable<IReportPart> parts,
     SessionConsistency sessions)
 {
     /// <param name="sites">Name patterns that select the other sites to include in the verdict. If empty, all sites are included.</param>
@@ -66,7 +66,7 @@ internal sealed class HealthRequestHandler(
         if (served.Snapshot.Find(table) is { } servedTable && access.AllowsListing(call))
         {
             return progress.GetLagScore(
-                alias.GetReadSource(servedTable),
+                sources.GetReadSource(servedTable),
                 isBehindClient: sessions.IsAheadOfNode(call, ByteString.CopyFromUtf8(table), servedTable));
         }
 

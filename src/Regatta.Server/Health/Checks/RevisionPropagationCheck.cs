@@ -19,7 +19,7 @@ namespace Regatta.Server.Health.Checks;
 /// </remarks>
 internal sealed class RevisionPropagationCheck(
     Authorizer access, ServedTables served, SiteHealthQueries reports, TablePositionTracker positions, SiteLeadership leadership,
-    RingAlias alias, IEnumerable<IRevisionVisibility> visibility, AccessPolicyCache policies, EpochGossip gossip, WitnessLease lease,
+    IReadSources sources, IEnumerable<IRevisionVisibility> visibility, AccessPolicyCache policies, EpochGossip gossip, WitnessLease lease,
     ReadFreshnessGate freshness, CallDeadlinePool deadlines, ServerOptions options, TimeProvider time)
 {
     private const uint MaxWaitMs = 60_000;
@@ -32,7 +32,7 @@ internal sealed class RevisionPropagationCheck(
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.OnAnyKey(AccessRights.Read, request.Table.DecodeName()));
         long startedAt = time.GetTimestamp();
-        ulong revision = request.Revision == 0 ? (ulong)alias.LatestHeader(served.Get(request.Table)).Revision : request.Revision;
+        ulong revision = request.Revision == 0 ? (ulong)sources.LatestHeader(served.Get(request.Table)).Revision : request.Revision;
         while (true)
         {
             RevisionSitesResponse reply = await CheckSitesAsync(request, revision, call.Cancellation);
@@ -109,7 +109,7 @@ internal sealed class RevisionPropagationCheck(
         ServedTable requested = served.Get(request.Table);
         // A ring table starts as a copy of the staged table at RingForkRevision. Only later revisions are looked up in it.
         ServedTable table =
-            alias.GetReadSource(requested) is var ring && revision > (ulong)ring.Group.Reader.RevisionScheme.RingForkRevision
+            sources.GetReadSource(requested) is var ring && revision > (ulong)ring.Group.Reader.RevisionScheme.RingForkRevision
                 ? ring
                 : requested;
         positions.Track(table.Name);

@@ -31,7 +31,7 @@ internal abstract record DiffTarget
 /// <summary>Compares a table with an earlier state, reverts it, and lists its history. Thread-safe.</summary>
 internal sealed class TableHistory(
     Authorizer access, ServedTables tables, INodeAdminClient site, WriteGate gate, TableDiffer comparison, ReadScheduler scheduler,
-    WriteOriginStamper origins, ReadOnlyCheck readOnly, IWriteLimiter limiter, RingAlias alias, CallDeadlinePool deadlines,
+    WriteOriginStamper origins, ReadOnlyCheck readOnly, IWriteLimiter limiter, IReadSources sources, CallDeadlinePool deadlines,
     TimeProvider time, SessionConsistency sessions, RevisionLogPager log, DryRunProposals dryRuns)
 {
     private const int PageBytes = 1 << 20;
@@ -222,7 +222,7 @@ internal sealed class TableHistory(
     {
         using CallDeadline deadline = deadlines.Start(call);
         await table.Group.ReadBarrierOrThrowAsync(deadline);
-        ServedTable source = alias.GetReadSource(table);
+        ServedTable source = sources.GetReadSource(table);
         if (source != table)
             await source.Group.ReadBarrierOrThrowAsync(deadline);
         return source;

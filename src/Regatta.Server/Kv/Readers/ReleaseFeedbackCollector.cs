@@ -18,7 +18,7 @@ namespace Regatta.Server.Kv.Readers;
 /// they watch it.
 /// </remarks>
 internal sealed class ReleaseFeedbackCollector(
-    ServedTables served, StagedTables staged, RingAlias alias, ServerOptions options, TimeProvider time)
+    ServedTables served, StagedTables staged, RingAlias alias, ServerOptions options, TimeProvider time) : IReadObserver
 {
     // While no release is in progress, track at most this many reads per second on each connection. Tracking every read would cost a busy
     // client about a fifth of its throughput.
@@ -28,34 +28,15 @@ internal sealed class ReleaseFeedbackCollector(
 
     private TimeSpan Now => time.GetElapsedTime(0);
 
-    /// <param name="table">The table name as given in the client's request.</param>
-    /// <param name="hasContent">Whether the client has the table's current content. False if it receives only future changes.</param>
-    /// <returns>The id to pass to <see cref="OnWatchClosed"/>, or null if the watch is not tracked.</returns>
-    public ReaderId? OnWatchOpened(Call call, string table, KeyRange keys, bool hasContent)
+    public WatchClosedHandler? OnWatchOpened(Call call, string table, KeyRange keys, bool hasContent)
     {
-        if (call.IsMonitoringTool)
+        if (call.IsMonitoringTool || TrackWatch(call, table, keys, hasContent) is not { } reader)
             return null;
-        ReaderId reader = GetReaderId(call, keys);
-        using (LockReaders(table, out TableFeedbackTracker readers))
-        {
-            if (call.IsLongPoll)
-                return readers.Liveness.OnLongPollOpened(reader, Now, call.Disconnected);
-            readers.Liveness.OnWatchOpened(reader, hasContent, Now);
-            return reader;
-        }
-    }
-
-    public void OnWatchClosed(Call call, string table, ReaderId reader, bool byServer)
-    {
-        WatchCloseReason reason =
-            byServer ? WatchCloseReason.ByServer
-            : call.Cancellation.IsCancellationRequested ? WatchCloseReason.Abandoned : WatchCloseReason.Completed;
-        using (LockReaders(table, out TableFeedbackTracker readers))
-            readers.Liveness.OnWatchClosed(reader, reason, Now);
+        return byServer => OnWatchClosed(call, table, reader, byServer);
     }
 
     /// <summary>Records which key ranges a client has read from a staged table, and whether it saw the current release.</summary>
-    public void RecordRead(Call call, string table, Query query, in ReadResult result)
+    public void OnRedirectedRead(Call call, string table, Query query, in ReadResult result)
     {
         // Record at most MaxTrackedIdleReadsPerSecond per second, unless a release is in progress. We check that flag without the lock, so
         // we might miss a read just as a release begins. This is harmless, because recording resumes within a second.
@@ -97,6 +78,33 @@ internal sealed class ReleaseFeedbackCollector(
         }
 
         return report;
+    }
+
+    /// <returns>Null if the watch is not tracked.</returns>
+    private ReaderId? TrackWatch(Call call, string table, KeyRange keys, bool hasContent)
+    {
+        ReaderId reader = GetReaderId(call, keys);
+        using (LockReaders(table, out TableFeedbackTracker readers))
+        {
+            if (call.IsLongPoll)
+                return readers.Liveness.OnLongPollOpened(reader, Now, call.Disconnected);
+            readers.Liveness.OnWatchOpened(reader, hasContent, Now);
+            return reader;
+        }
+    }
+
+    private void OnWatchClosed(Call call, string table, ReaderId reader, bool byServer)
+    {
+        WatchCloseReason reason = GetCloseReason(call, byServer);
+        using (LockReaders(table, out TableFeedbackTracker readers))
+            readers.Liveness.OnWatchClosed(reader, reason, Now);
+    }
+
+    private static WatchCloseReason GetCloseReason(Call call, bool byServer)
+    {
+        if (byServer)
+            return WatchCloseReason.ByServer;
+        return call.Cancellation.IsCancellationRequested ? WatchCloseReason.Abandoned : WatchCloseReason.Completed;
     }
 
     private static ReaderId GetReaderId(Call call, KeyRange keys) =>
@@ -169,7 +177,7 @@ internal sealed class ReleaseFeedbackCollector(
             Decision? decision = table is { IsInitialSyncDone: true, Group.Reader.RevisionScheme.IsStaged: true }
                 ? staged.GetDecision(table)
                 : null;
-            ServedTable? ring = decision is null ? null : alias.Resolve(table)?.RingTable;
+            ServedTable? ring = decision is null ? null : alias.Resolve(table)?.Target;
             (long?, long?, long?) version = (decision?.Mark, ring?.Group.GroupId, ring?.Group.Reader.Revision);
             if (entry.LastAppliedVersion != version)
                 entry.Tracker.SetServedRelease(decision, ring?.Name ?? name, ring is null ? null : StagedTables.ReadRingState(ring), Now);

@@ -20,7 +20,7 @@ internal sealed record ListCursor(WatchResumePoint WatchOrigin, ReadOnlyMemory<b
 /// than the first page, but never from an older one. A watch that starts just after the first page's revision therefore misses no change.
 /// Thread-safe.
 /// </summary>
-internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency sessions, RingAlias alias, ServerOptions options)
+internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency sessions, IReadSources sources, ServerOptions options)
 {
     private static readonly ServerError HistoryChangedError =
         new(ErrorKind.Compacted,
@@ -37,12 +37,12 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
             throw ServerError.Invalid(
                 "the cursor does not match the requested prefix; send the same prefix with every page").ToException();
         if ((tables.FindReplaced(table) ?? tables.Find(table)) is { } served
-            && MustRestart(alias.GetReadSource(served), cursor.WatchOrigin))
+            && MustRestart(sources.GetReadSource(served), cursor.WatchOrigin))
             throw HistoryChangedError.ToException();
-        if (alias.Resolve(tables.Find(table))?.IsFromOtherRing(cursor.WatchOrigin.Start.Revision - 1) == true)
+        ReadRedirect? redirect = sources.FindRedirect(tables.Find(table));
+        if (redirect is not null && redirect.IsForeignRevision(cursor.WatchOrigin.Start.Revision - 1))
             throw new ServerException(ErrorKind.Compacted,
-                "the listing cannot continue: its earlier pages came from another ring, "
-                + "and this site may serve a different release; start again at the first page");
+                $"the listing cannot continue: its earlier pages came from {redirect.ForeignOrigin}; start again at the first page");
         // The next key is normally LastKey plus a zero byte. If that would exceed the key size limit, increment LastKey instead.
         ReadOnlyMemory<byte> successor = cursor.LastKey.Length == options.LimitsOf(table.DecodeName()).MaxKeyBytes
             ? KeyRange.WithPrefix(cursor.LastKey).End
@@ -74,7 +74,7 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
     {
         if (tables.Find(table) is not { } served || served.Incarnation != origin.Incarnation || served.ForcedEpoch != origin.Epoch)
             return false;
-        ITableReader source = alias.GetReadSource(served).Group.Reader;
+        ITableReader source = sources.GetReadSource(served).Group.Reader;
         long listedRevision = origin.Start.Revision - 1;
         return listedRevision >= Math.Max(source.Break.Revision, source.CompactRevision)
             && source.RevisionScheme.OwnsRevision(listedRevision)

@@ -3,7 +3,6 @@ using Regatta.Core;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Kv.Readers;
 using Regatta.Server.Leadership;
 using Regatta.Server.Replication.Routing;
 using Regatta.Server.Replication.Staleness;
@@ -17,8 +16,8 @@ namespace Regatta.Server.Kv.Reads;
 internal sealed class ReadPipeline(
     Authorizer access, HotKeyTracker hotKeys, SessionConsistency sessions, LeaderSiteRouter router, LocalReads local,
     ILeaderSiteForwarder leaderSite, ServedTables tables, WriteGate gate, ReadFreshnessGate freshness, ReplicationWaiter catchUp,
-    TrafficCounters traffic, RingReadRouter rings, CallDeadlinePool deadlines, ReleaseFeedbackCollector feedback,
-    ReplacedTableReads replacedReads, IEnumerable<IUpstreamReadBarrier> upstreamBarriers, TimeProvider time)
+    TrafficCounters traffic, ReadSourceSelector sources, IRedirectCheck redirects, IEnumerable<IReadObserver> observers,
+    CallDeadlinePool deadlines, TimeProvider time)
 {
     // How long a read waits for its revision to be replicated before it is forwarded to the leader site. If the revision is already on its
     // way, waiting is faster than forwarding.
@@ -30,7 +29,7 @@ internal sealed class ReadPipeline(
     private static readonly ServerError NotStreamableError =
         new(ErrorKind.Unimplemented, "a streamed range cannot be sorted, or filtered by revision; use Range instead");
 
-    private readonly IUpstreamReadBarrier[] _upstreamBarriers = [.. upstreamBarriers];
+    private readonly IReadObserver[] _observers = [.. observers];
 
     /// <summary>For a paged query, returns the first page. A local read of one key completes on the caller's thread.</summary>
     /// <exception cref="ServerException">The read was refused, or could not be answered before the deadline.</exception>
@@ -44,30 +43,26 @@ internal sealed class ReadPipeline(
             while (true)
             {
                 ServedTableSet snapshot = tables.Snapshot;
-                (StagedReadSource? choice, FreshnessRequirement effective) = await ChooseSourceAsync(call, table, query, requirement);
+                (ReadRedirect? redirect, FreshnessRequirement effective) = await sources.ChooseAsync(call, table, query, requirement);
                 Task confirmation = Task.CompletedTask;
                 try
                 {
-                    ByteString source = choice?.RingTable is null ? table : choice.RingTableName;
-                    effective = await PrepareAsync(call, table, choice, query, effective);
-                    confirmation = rings.WaitForFreshRoutingAsync(call, choice, query, effective);
+                    ByteString source = GetSourceName(table, redirect);
+                    effective = await PrepareAsync(call, table, redirect, query, effective);
+                    confirmation = redirects.ConfirmAsync(call, redirect, query, effective);
                     ReadResult result = effective.Consistency == ReadConsistency.Global || call.IsFromSite
                         ? await RouteAsync(call, source, query, effective)
                         : await local.ReadAsync(call, source, query, effective);
                     await confirmation;
-                    rings.VerifySourceAfterRead(call, table, choice, query, effective, result.Header);
-                    return FinishAndRecordRead(call, table, choice, query, effective, result);
+                    redirects.VerifyAfterRead(call, table, redirect, query, effective, result.Header);
+                    return FinishAndRecordRead(call, table, redirect, query, effective, result);
                 }
-                catch (Exception e) when (rings.ShouldRetry(call, table, choice, e))
+                catch (Exception e) when (sources.FindRetry(call, table, snapshot, new(redirect, effective), e) is { } retry)
                 {
-                    await rings.DelayRetryAsync(retryDeadline ??= deadlines.Start(call));
+                    retryDeadline ??= deadlines.Start(call);
+                    await retry.WaitAsync(retryDeadline, time);
                 }
-                catch (Exception e) when (replacedReads.ShouldRetry(snapshot, table, effective, e))
-                {
-                    await replacedReads.DelayRetryAsync(retryDeadline ??= deadlines.Start(call));
-                }
-                catch (ServerException e) when (e.Error.Kind == ErrorKind.DeadlineExceeded && query.IsCount()
-                    && call.Deadline == DateTime.MaxValue && call.DefaultDeadline is null)
+                catch (ServerException e) when (e.Error.Kind == ErrorKind.DeadlineExceeded && MayCountLonger(call, query))
                 {
                     // If a single key can be read in time, only the counting was slow. It continues where it stopped.
                     await ExecuteAsync(call, table, query.ToBarrierQuery(), requirement);
@@ -100,12 +95,12 @@ internal sealed class ReadPipeline(
         while (true)
         {
             ServedTableSet snapshot = tables.Snapshot;
-            (StagedReadSource? choice, FreshnessRequirement effective) = await ChooseSourceAsync(call, table, query, requirement);
+            (ReadRedirect? redirect, FreshnessRequirement effective) = await sources.ChooseAsync(call, table, query, requirement);
             try
             {
-                ByteString source = choice?.RingTable is null ? table : choice.RingTableName;
-                effective = await PrepareAsync(call, table, choice, query, effective);
-                await rings.WaitForFreshRoutingAsync(call, choice, query, effective);
+                ByteString source = GetSourceName(table, redirect);
+                effective = await PrepareAsync(call, table, redirect, query, effective);
+                await redirects.ConfirmAsync(call, redirect, query, effective);
                 if (query is not Query.Paged paged)
                 {
                     await StreamAsync(call, source, (Query.Sorted)query, effective, SendAsync);
@@ -114,28 +109,25 @@ internal sealed class ReadPipeline(
 
                 if (effective.Consistency == ReadConsistency.Global)
                     gate.ThrowIfHoldingWrites();
-                return RingReadRouter.ClearStalenessIfNotFromRing(
-                    choice, await (router.MustForward(call) && effective.Consistency == ReadConsistency.Global
-                        ? leaderSite.IterateAsync(
-                            CreateForwardedCall(call, source, query, effective), paged, effective.RequestedMinRevision, SendAsync)
-                        : local.IterateAsync(call, source, paged, effective, SendAsync)));
+                bool mustForward = router.MustForward(call) && effective.Consistency == ReadConsistency.Global;
+                ReadOrigin origin = mustForward
+                    ? await leaderSite.IterateAsync(
+                        CreateForwardedCall(call, source, query, effective), paged, effective.RequestedMinRevision, SendAsync)
+                    : await local.IterateAsync(call, source, paged, effective, SendAsync);
+                return redirect?.ToClientOrigin(origin) ?? origin;
             }
-            catch (Exception e) when (!hasSent && rings.ShouldRetry(call, table, choice, e))
+            catch (Exception e) when (!hasSent && sources.FindRetry(call, table, snapshot, new(redirect, effective), e) is { } retry)
             {
-                await rings.DelayRetryAsync(retryDeadline);
-            }
-            catch (Exception e) when (!hasSent && replacedReads.ShouldRetry(snapshot, table, effective, e))
-            {
-                await replacedReads.DelayRetryAsync(retryDeadline);
+                await retry.WaitAsync(retryDeadline, time);
             }
 
             Task SendAsync(ReadResult page, CancellationToken cancellationToken)
             {
                 reauthorize();
                 if (!hasSent)
-                    rings.VerifySourceAfterRead(call, table, choice, query, effective, page.Header);
+                    redirects.VerifyAfterRead(call, table, redirect, query, effective, page.Header);
                 hasSent = true;
-                return send(FinishAndRecordRead(call, table, choice, query, effective, page), cancellationToken);
+                return send(FinishAndRecordRead(call, table, redirect, query, effective, page), cancellationToken);
             }
         }
     }
@@ -162,6 +154,13 @@ internal sealed class ReadPipeline(
         return requirement with { Consistency = ReadConsistency.Local, MinRevision = minRevision };
     }
 
+    /// <summary>Whether the query is a count whose deadline is only the node's default.</summary>
+    private static bool MayCountLonger(Call call, Query query) =>
+        query.IsCount() && call.Deadline == DateTime.MaxValue && call.DefaultDeadline is null;
+
+    private static ByteString GetSourceName(ByteString table, ReadRedirect? redirect) =>
+        redirect?.Target is null ? table : redirect.TargetName;
+
     private void RecordRead(Call call, ByteString table, Query query)
     {
         call.BeginRead(table, query);
@@ -172,14 +171,16 @@ internal sealed class ReadPipeline(
     }
 
     private ReadResult FinishAndRecordRead(
-        Call call, ByteString table, StagedReadSource? choice, Query query, in FreshnessRequirement effective, ReadResult result)
+        Call call, ByteString table, ReadRedirect? redirect, Query query, in FreshnessRequirement effective, ReadResult result)
     {
         // Revision 0 can mean that this site erased its copy while the read waited. Fail rather than return an empty result.
         if (result.Header.Revision == 0)
         {
-            bool isErased = (choice?.Source ?? tables.Find(table))?.Group.Reader.IsErased == true;
-            if ((tables.Snapshot.CheckAllowed(table.Span) ?? (isErased ? ServerError.TableClosed : null)) is { } error)
-                throw error.ToException();
+            bool isErased = (redirect?.Source ?? tables.Find(table))?.Group.Reader.IsErased == true;
+            if (tables.Snapshot.CheckAllowed(table.Span) is { } exclusion)
+                throw exclusion.ToException();
+            if (isErased)
+                throw ServerError.TableClosed.ToException();
         }
 
         // A history break may have ended the wait for the revision. Without the table, the check below cannot tell.
@@ -187,112 +188,30 @@ internal sealed class ReadPipeline(
         if (isLocal && effective.MinRevision > 0 && tables.Find(table) is null)
             throw (tables.Snapshot.CheckAllowed(table.Span) ?? ServerError.TableClosed).ToException();
 
-        if (choice is not null)
-            result = RingReadRouter.ToClientView(choice, result);
+        if (redirect is not null)
+            result = redirect.ToClientResult(result);
         sessions.ThrowIfDiscarded(call, table, effective);
         sessions.Record(call, table, result.Header);
-        if (choice is not null)
-            feedback.RecordRead(call, choice.Table.Name, query, result);
+        if (redirect is not null)
+        {
+            foreach (IReadObserver observer in _observers)
+                observer.OnRedirectedRead(call, redirect.Table.Name, query, result);
+        }
+
         return result;
-    }
-
-    /// <returns>The ring to read from (null unless staged), and the freshness that the request and its session need.</returns>
-    private async ValueTask<(StagedReadSource?, FreshnessRequirement)> ChooseSourceAsync(
-        Call call, ByteString table, Query query, FreshnessRequirement requirement)
-    {
-        foreach (IUpstreamReadBarrier barrier in _upstreamBarriers)
-        {
-            if (barrier.IsNeeded(call, requirement))
-                requirement = await barrier.WaitAsync(call, table, query, requirement);
-        }
-
-        if (requirement.Consistency == ReadConsistency.Site)
-            router.ThrowIfStalled(table);
-        ServedTable? served = tables.Find(table);
-        // A table that is missing here might just not have been replicated yet. Only the leader site knows whether it exists.
-        if (served is null && (requirement.MaxStalenessMs > 0 || (requirement.MinRevision > 0 && call.AllowsForwarding)))
-            requirement = requirement with { Consistency = ReadConsistency.Global };
-        if (served is null && requirement.Consistency != ReadConsistency.Local
-            && (gate.IsLeaderSite || requirement.Consistency == ReadConsistency.Site))
-        {
-            using CallDeadline deadline = deadlines.Start(call);
-            served = await router.CatchUpAndFindAsync(table, deadline);
-        }
-
-        if (served?.Predecessor is not null && tables.FindReplaced(table) is { } replaced
-            && rings.Choose(call, replaced) is var replacedChoice && !call.IsFromSite && sessions.CanReadReplaced(call, table, replaced)
-            && await replacedReads.AdmitOldTableReadAsync(
-                call, served, replacedChoice?.RingTable ?? replaced, query, requirement) is { } remaining)
-        {
-            if (query is Query.Paged range)
-                RequestValidation.ThrowIfMalformed(table, range.Range);
-            return (replacedChoice, replacedChoice?.RingTable is null
-                ? remaining with { ReplacedGroupId = replaced.Group.GroupId }
-                : remaining);
-        }
-
-        if (served is { Group.Reader.RevisionScheme.IsStaged: true })
-            await rings.ConfirmStagedAsync(
-                call, served, sessions.GetTokenRevision(call, table), Math.Max(requirement.MinRevision, query.Revision));
-        long sessionRevision = await sessions.WaitForSessionTableAsync(call, table);
-        long minRevision = Math.Max(requirement.MinRevision, sessionRevision);
-        if (query is Query.Paged paged)
-        {
-            RequestValidation.ThrowIfMalformed(table, paged.Range);
-            minRevision = Math.Max(minRevision, paged.Revision);
-        }
-
-        // Look the table up again: the session check might have waited for a newer table of the same name.
-        if (call.Session is not null)
-            served = tables.Find(table);
-        if (served is null && minRevision > 0 && requirement.Consistency != ReadConsistency.Global
-            && tables.Snapshot.FindFault(table.Span) is null)
-            served = await router.RunAsync(
-                call, table, _ => new(tables.Find(table)), deadline => WaitForTableAsync(call, table, query, deadline));
-        return (rings.Choose(call, served), requirement with
-        {
-            MinRevision = minRevision,
-            RequestedMinRevision = requirement.MinRevision,
-            SessionRevision = sessionRevision,
-        });
-    }
-
-    /// <summary>Asks the leader site first, and throws if the table does not exist there.</summary>
-    private async Task<ServedTable?> WaitForTableAsync(Call call, ByteString table, Query query, CallDeadline deadline)
-    {
-        ForwardedCall forwarded = router.PrepareForwardedCall(call, table, comparesHistory: false) with { IgnoresSession = true };
-        string reason = "it exists at the leader site";
-        try
-        {
-            await leaderSite.ReadAsync(forwarded, query, minRevision: 0, deadline);
-        }
-        catch (ServerException e) when (e.Error.Kind is not (ErrorKind.TableNotFound or ErrorKind.NotLeaderSite))
-        {
-            reason = $"the leader site has not said whether it exists ({e.Error.Message})";
-        }
-
-        bool IsKnown(ChangeWaiter waiter)
-        {
-            waiter.Register(tables.TablesPublished);
-            return tables.Find(table) is not null || tables.Snapshot.FindFault(table.Span) is not null;
-        }
-
-        if (!await ChangeWaiter.TryWaitUntilAsync(IsKnown, time, deadline.Token))
-            throw deadline.NotArrivedError($"the table has not been replicated to this node yet, and {reason}");
-        return tables.Find(table);
     }
 
     /// <summary>Decides whether this site can answer a read itself. May wait for the local copy of the table to catch up.</summary>
     /// <returns>The read is forwarded to the leader site only if the returned consistency is Global.</returns>
     private async ValueTask<FreshnessRequirement> PrepareAsync(
-        Call call, ByteString table, StagedReadSource? choice, Query query, FreshnessRequirement requirement)
+        Call call, ByteString table, ReadRedirect? redirect, Query query, FreshnessRequirement requirement)
     {
-        if (choice is not null)
+        if (redirect is not null)
         {
-            RingReadRouter.ValidateSourceBeforeRead(call, choice, query, requirement);
-            // Fail now if the session's revision is from another ring, because this ring's table would never reach it.
+            redirect.ThrowIfCannotServe(call, query, requirement);
+            // Fail now if the session's revision is foreign, because the source would never reach it.
             sessions.ThrowIfDiscarded(call, table, requirement);
-            table = choice.RingTable is null ? table : choice.RingTableName;
+            table = GetSourceName(table, redirect);
         }
 
         if (requirement.ReplacedGroupId != 0)
@@ -301,9 +220,11 @@ internal sealed class ReadPipeline(
         if (!query.ReportsLatestRevision)
             return gate.IsLeaderSite ? requirement : requirement with { Consistency = ReadConsistency.Local };
 
-        bool isLagging = requirement.Consistency != ReadConsistency.Global && !gate.IsLeaderSite && call.AllowsForwarding
-            && !await TryCatchUpAsync(table, requirement, call.Cancellation);
-        return isLagging ? requirement with { Consistency = ReadConsistency.Global } : requirement;
+        bool canForward = requirement.Consistency != ReadConsistency.Global && !gate.IsLeaderSite && call.AllowsForwarding;
+        if (!canForward)
+            return requirement;
+        bool hasCaughtUp = await TryCatchUpAsync(table, requirement, call.Cancellation);
+        return hasCaughtUp ? requirement : requirement with { Consistency = ReadConsistency.Global };
     }
 
     private ValueTask<ReadResult> RouteAsync(Call call, ByteString table, Query query, FreshnessRequirement requirement) => router.RunAsync(

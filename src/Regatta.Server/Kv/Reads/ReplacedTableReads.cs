@@ -13,45 +13,46 @@ internal sealed class ReplacedTableReads(
     ServedTables tables, TableCatalogue catalogue, IGroupHost groups, ReadFreshnessGate freshness, CallDeadlinePool deadlines,
     TimeProvider time)
 {
-    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(5);
+    private static readonly ReadRetry Retry =
+        new(TimeSpan.FromMilliseconds(5), "the table was replaced, and this node has not opened the new one yet");
 
     /// <summary>Decides whether the old table may answer a read, while this node still fetches its replacement.</summary>
-    /// <param name="source">The old table, or its ring's copy if it is staged.</param>
+    /// <param name="source">The old table, or the target of its redirect.</param>
     /// <returns>What the read still needs from <c>source</c>, or null if it needs the replacement.</returns>
     public async ValueTask<FreshnessRequirement?> AdmitOldTableReadAsync(
         Call call, ServedTable replacement, ServedTable source, Query query, FreshnessRequirement requirement)
     {
         // Waiting for a revision or a watermark would not help, because the old table receives no more changes.
         bool isStaged = source.Group.Reader.RevisionScheme.IsStaged;
-        if (Math.Max(requirement.MinRevision, query.Revision) > source.Group.Reader.Revision
-            || (requirement.MaxStalenessMs > 0 && (isStaged || !freshness.IsFreshEnough(requirement.MaxStalenessMs, source))))
+        if (Math.Max(requirement.MinRevision, query.Revision) > source.Group.Reader.Revision)
             return null;
-        return requirement.Consistency switch
-        {
-            ReadConsistency.Local => requirement,
-            ReadConsistency.Site when !isStaged && await IsLatestAtSiteAsync(call, replacement, source) =>
-                requirement with { Consistency = ReadConsistency.Local },
-            _ => null,
-        };
+        bool hasStalenessLimit = requirement.MaxStalenessMs > 0;
+        if (hasStalenessLimit && (isStaged || !freshness.IsFreshEnough(requirement.MaxStalenessMs, source)))
+            return null;
+
+        if (requirement.Consistency == ReadConsistency.Local)
+            return requirement;
+        if (requirement.Consistency != ReadConsistency.Site || isStaged)
+            return null;
+        bool isLatest = await IsLatestAtSiteAsync(call, replacement, source);
+        return isLatest ? requirement with { Consistency = ReadConsistency.Local } : null;
     }
 
-    /// <summary>Whether a read failed because its table was replaced while it ran.</summary>
     /// <param name="snapshot">The tables that this node served when the read began.</param>
-    public bool ShouldRetry(ServedTableSet snapshot, ByteString name, in FreshnessRequirement requirement, Exception failure)
+    /// <returns>Null unless the read failed because its table was replaced while it ran.</returns>
+    public ReadRetry? FindRetry(ServedTableSet snapshot, ByteString name, in FreshnessRequirement requirement, Exception failure)
     {
         bool isTransient = failure is TableClosedException or ServerException { Error.Kind: ErrorKind.Unavailable or ErrorKind.NoLeader };
         if (!isTransient || tables.CloseError is not null)
-            return false;
+            return null;
+        return WasReplaced(snapshot, name, requirement) ? Retry : null;
+    }
+
+    private bool WasReplaced(ServedTableSet snapshot, ByteString name, in FreshnessRequirement requirement)
+    {
         if (requirement.ReplacedGroupId != 0)
             return tables.FindReplaced(name)?.Group.GroupId != requirement.ReplacedGroupId;
         return snapshot.TryGet(name.Span, out ServedTable? table) && catalogue.FindTombstone(table.Group.GroupId) is { ReplacedBy: > 0 };
-    }
-
-    public async Task DelayRetryAsync(CallDeadline deadline)
-    {
-        await Task.Delay(RetryDelay, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        if (deadline.Token.IsCancellationRequested)
-            throw deadline.NotArrivedError("the table was replaced, and this node has not opened the new one yet");
     }
 
     /// <summary>
@@ -65,8 +66,13 @@ internal sealed class ReplacedTableReads(
             return false;
         using CallDeadline deadline = deadlines.Start(call);
         await replacement.Group.ReadBarrierOrThrowAsync(deadline);
-        if (replacement.Group.Reader.Revision < replacement.FirstRevision && (await oldGroup.ReadBarrierAsync(deadline.Token)).Succeeded)
-            return true;
+        if (replacement.Group.Reader.Revision < replacement.FirstRevision)
+        {
+            bool isOldTableCurrent = (await oldGroup.ReadBarrierAsync(deadline.Token)).Succeeded;
+            if (isOldTableCurrent)
+                return true;
+        }
+
         await replacement.WaitForInitialSyncAsync(time, deadline.Token);
         return false;
     }

@@ -1,6 +1,5 @@
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Kv.Readers;
 
 namespace Regatta.Server.Kv.Watches;
 
@@ -17,18 +16,18 @@ internal sealed partial class OpenWatch
     public volatile ServerError? AccessError;
 
     private readonly Lock _gate = new();
-    private readonly RingAlias _ringAlias;
+    private readonly IReadSources _sources;
     private readonly Func<ServedTable, TableWatches> _getTableWatches;
     private readonly Action<OpenWatch> _onReady;
     private bool _isClosed;
 
     /// <param name="onReady">Called when the watch has something to send.</param>
     public OpenWatch(
-        WatchCommand.Create request, ServedTable table, ServedTable source, WatchStart start, RingAlias alias,
+        WatchCommand.Create request, ServedTable table, ServedTable source, WatchStart start, IReadSources sources,
         Func<ServedTable, TableWatches> getWatches, Action<OpenWatch> onReady)
     {
         (Request, Table, SourceTable, Start, _reportedRevision) = (request, table, source, start, start.Revision - 1);
-        (_ringAlias, _getTableWatches, _onReady) = (alias, getWatches, onReady);
+        (_sources, _getTableWatches, _onReady) = (sources, getWatches, onReady);
         Watch = Open();
     }
 
@@ -39,7 +38,7 @@ internal sealed partial class OpenWatch
     /// <summary>The table that the client has named.</summary>
     public ServedTable Table { get; }
 
-    /// <summary>The table that the events come from: <see cref="Table"/>, or this site's ring table if the table is staged.</summary>
+    /// <summary>The table that the events come from: <see cref="Table"/>, or the target of its redirect.</summary>
     public ServedTable SourceTable { get; private set; }
 
     /// <summary>Has the newest revision of <c>SourceTable</c>, as clients see it.</summary>
@@ -64,8 +63,8 @@ internal sealed partial class OpenWatch
     /// <summary>Whether the table has yet to reach the revision before the watch's start.</summary>
     public bool IsWaitingForStart => StartedInFuture && Start.Revision - 1 > LatestHeader.Revision;
 
-    /// <summary>Null if the watch is not tracked for release feedback.</summary>
-    public ReaderId? ReleaseReaderId { get; set; }
+    /// <summary>Tells the observers of this watch that it has closed. Null if it has none.</summary>
+    public WatchClosedHandler? OnClosed { get; set; }
 
     /// <summary>A position in the history of <c>SourceTable</c>.</summary>
     public WatchStart Start { get; private set; }

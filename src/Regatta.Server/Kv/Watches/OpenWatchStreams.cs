@@ -5,11 +5,11 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Kv.Watches;
 
 /// <summary>
-/// Tells all open watch streams when the access rules, the site's placement or its ring change. If each stream waited for those signals
-/// itself, closing one would cost time for every other. Thread-safe.
+/// Tells all open watch streams when the access rules, the site's placement or a table's read source change. If each stream waited for
+/// those signals itself, closing one would cost time for every other. Thread-safe.
 /// </summary>
 internal sealed class OpenWatchStreams(
-    Authorizer access, ServedTables tables, RingAlias alias, TimeProvider time, ILogger<OpenWatchStreams> logger)
+    Authorizer access, ServedTables tables, IReadSources sources, TimeProvider time, ILogger<OpenWatchStreams> logger)
 {
     private readonly Lock _gate = new();
     private readonly HashSet<WatchStream> _streams = [];
@@ -28,7 +28,7 @@ internal sealed class OpenWatchStreams(
 
     public Task RunAsync(CancellationToken stopping) => Task.WhenAll(
         NotifyAsync([access.PolicyChanged, tables.PlacementChanged], static stream => stream.ReauthorizeAll(), stopping),
-        NotifyAsync([alias.ReadSourceChanged], static stream => stream.WakeAll(), stopping));
+        NotifyAsync([sources.Changed], static stream => stream.WakeAll(), stopping));
 
     private Task NotifyAsync(WakeAllSignal[] signals, Action<WatchStream> notify, CancellationToken stopping)
     {

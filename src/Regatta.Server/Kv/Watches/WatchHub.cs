@@ -8,7 +8,6 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Events;
-using Regatta.Server.Kv.Readers;
 using Regatta.Server.Leadership;
 using Regatta.Server.Options;
 using Regatta.Server.Replication.Staleness;
@@ -19,7 +18,7 @@ namespace Regatta.Server.Kv.Watches;
 
 /// <summary>Opens, authorizes and limits this node's watches, with one <c>TableWatches</c> per watched table. Thread-safe.</summary>
 internal sealed class WatchHub(
-    ServedTables tables, RingAlias alias, ReleaseFeedbackCollector feedback, Authorizer access, TableCatalogue catalogue,
+    ServedTables tables, IReadSources sources, IEnumerable<IReadObserver> observers, Authorizer access, TableCatalogue catalogue,
     SiteLeadership leadership, ReadFreshnessGate freshness, WatchStartCheck startCheck, CatchUpOptions catchUp, ServerOptions options,
     OpenWatchStreams streams, TimeProvider time)
     : IAsyncDisposable
@@ -64,11 +63,11 @@ internal sealed class WatchHub(
     public (ReplyHeader Newest, long Compacted) GetRevisionBounds(ByteString name)
     {
         ServedTable table = tables.FindReplaced(name) ?? tables.Get(name);
-        ITableReader source = alias.GetReadSource(table).Group.Reader;
+        ITableReader source = sources.GetReadSource(table).Group.Reader;
         long compacted = source.CompactRevision;
         // Aborting a release marks all earlier revisions as compacted, so that no watch replays the release. Do not report that compaction,
         // or the caller would also refuse watches that have missed nothing. Each watch checks its own position instead.
-        return (alias.LatestHeader(table), source.MinWatchRevision > 0 ? 0 : compacted);
+        return (sources.LatestHeader(table), source.MinWatchRevision > 0 ? 0 : compacted);
     }
 
     /// <summary>Checks a request before <see cref="Open"/>. Waits if the client is ahead of this node.</summary>
@@ -91,8 +90,8 @@ internal sealed class WatchHub(
                 "cannot start the watch: the table does not exist, or has not reached this node yet; check the table name and try again")
                 .ToException();
         ServedTable table = FindReplacedTable(request) ?? tables.Get(request.Table);
-        StagedReadSource? choice = alias.Resolve(table);
-        ServedTable source = choice?.RingTable ?? table;
+        ReadRedirect? redirect = sources.FindRedirect(table);
+        ServedTable source = redirect?.Target ?? table;
         if (source.Group.UnavailableReason is { } reason)
             throw ServerError.Unavailable(
                 $"table '{source.Name}' is temporarily unavailable on this node: {reason}; try again, or use another node").ToException();
@@ -102,10 +101,10 @@ internal sealed class WatchHub(
             throw IncarnationMismatchError(expected, table.Incarnation).ToException();
 
         long newest = source.Group.Reader.Revision;
-        long startRevision = request.Start.Revision > 0 ? request.Start.Revision : (choice?.ToClientRevision(newest) ?? newest) + 1;
+        long startRevision = request.Start.Revision > 0 ? request.Start.Revision : (redirect?.ToClientRevision(newest) ?? newest) + 1;
         WatchStart start =
             request.Start with { Revision = startRevision, Chain = request.Start.Chain ?? ChainHashAt(source, startRevision - 1) };
-        OpenWatch watch = new(request, table, source, start, alias, GetWatches, onReady)
+        OpenWatch watch = new(request, table, source, start, sources, GetWatches, onReady)
         {
             IncludesChainHash = CanSeeChainHash(call, table),
             ClientAddress = call.PeerAddress,
@@ -115,19 +114,22 @@ internal sealed class WatchHub(
         _watchLimiter.Acquire(watch.ClientAddress, watch.ClientName, request.Keys.Range);
         // A client that gives a start revision is assumed to have, or to be fetching, the table's content up to that revision.
         if (request.Keys.WantsValues)
-            watch.ReleaseReaderId = feedback.OnWatchOpened(call, table.Name, request.Keys.Range, hasContent: request.Start.Revision > 0);
+        {
+            foreach (IReadObserver observer in observers)
+                watch.OnClosed += observer.OnWatchOpened(call, table.Name, request.Keys.Range, hasContent: request.Start.Revision > 0);
+        }
+
         return watch;
     }
 
     public long? StalenessMs(OpenWatch watch) =>
         freshness.Staleness(watch.SourceTable) is { } staleness ? ReadFreshnessGate.CeilingMs(staleness) : null;
 
-    public void Close(Call call, OpenWatch watch, bool byServer)
+    public void Close(OpenWatch watch, bool byServer)
     {
         watch.Close();
         _watchLimiter.Release(watch.ClientAddress, watch.ClientName, watch.Request.Keys.Range);
-        if (watch.ReleaseReaderId is { } reader)
-            feedback.OnWatchClosed(call, watch.Table.Name, reader, byServer);
+        watch.OnClosed?.Invoke(byServer);
     }
 
     /// <summary>
@@ -185,7 +187,7 @@ internal sealed class WatchHub(
                 new ServerError(ErrorKind.Compacted,
                     "the watch cannot continue: this site has moved to another ring, "
                     + $"or the watch's revision does not belong to this ring's copy of the table; {ReadAgainHint}"),
-                Math.Max(1, alias.LatestHeader(table).Revision)),
+                Math.Max(1, sources.LatestHeader(table).Revision)),
         WatchEndReason.Compacted { OldestRevision: var oldest } =>
             new(watch.Id,
                 new ServerError(
@@ -279,7 +281,7 @@ internal sealed class WatchHub(
     private ServedTable? FindReplacedTable(WatchCommand.Create request)
     {
         if (tables.FindReplaced(request.Table) is { } replaced
-            && request.Start.Revision <= alias.GetReadSource(replaced).Group.Reader.Revision + 1
+            && request.Start.Revision <= sources.GetReadSource(replaced).Group.Reader.Revision + 1
             && (request.ExpectedIncarnation ?? replaced.Incarnation) == replaced.Incarnation)
             return replaced;
         return null;
@@ -292,7 +294,7 @@ internal sealed class WatchHub(
         // A table's first revision normally counts as a history break. Drafts and ring tables are exempt, because they continue the history
         // of the table that they were copied from.
         bool continuesHistory = table.Incarnation == watched.Incarnation && StagedTableNames.IsDraftOrRing(table.Name);
-        return Math.Max(continuesHistory ? 0 : table.FirstRevision, alias.GetReadSource(table).Group.Reader.Break.Revision);
+        return Math.Max(continuesHistory ? 0 : table.FirstRevision, sources.GetReadSource(table).Group.Reader.Break.Revision);
     }
 
     private bool CanSeeChainHash(Call call, ServedTable table) => access.Allows(call, RequiredAccess.ReadAll(table.Name));

@@ -36,7 +36,7 @@ internal sealed class WatchProgressBarrier
         // Report nothing if a watch starts in the future: a client that resumed from the reported revision would get events from before
         // that watch's start.
         if (watches.All(watch => watch.Table.Group == first.Table.Group && watch.SourceTable.Group == first.SourceTable.Group
-            && watch.Start.Revision <= revision + 1 && !watch.IsAwaitingRing))
+            && watch.Start.Revision <= revision + 1 && !watch.IsAwaitingTarget))
             return new WatchProgressBarrier(watches, revision);
         return null;
     }

@@ -8,7 +8,7 @@ namespace Regatta.Server.Kv.Watches;
 /// <summary>Keeps a watch from waiting for, or continuing at, a position that belongs to another history. Thread-safe.</summary>
 /// <remarks>See docs/design/decisions/0098.</remarks>
 internal sealed class WatchStartCheck(
-    ServedTables tables, TableCatalogue catalogue, RingAlias alias, ClientHistoryCheck histories, CallDeadlinePool deadlines)
+    ServedTables tables, TableCatalogue catalogue, IReadSources sources, ClientHistoryCheck histories, CallDeadlinePool deadlines)
 {
     /// <summary>If the client is ahead of this node, waits for the node to catch up.</summary>
     /// <returns>The message that refuses the watch as compacted, or null if the watch may open.</returns>
@@ -46,7 +46,7 @@ internal sealed class WatchStartCheck(
     /// </remarks>
     private bool IsFromEarlierEpoch(WatchCommand.Create request) =>
         request.Start.Chain is null && tables.Find(request.Table) is { IsInitialSyncDone: true } table
-        && request.Epoch < alias.GetReadSource(table).ForcedEpoch;
+        && request.Epoch < sources.GetReadSource(table).ForcedEpoch;
 
     /// <summary>A watch that resumes has seen its position. Any other may ask for a revision in the near future.</summary>
     private bool MustCatchUp(WatchCommand.Create request) =>
@@ -55,14 +55,14 @@ internal sealed class WatchStartCheck(
     private bool IsFarAhead(WatchCommand.Create request) =>
         FindNewestRevision(request) is { } newest && HistoryBreak.GapImpliesBreak(newest, request.Start.Revision);
 
-    /// <summary>Null if this node lacks the table, or the ring's copy that the watch needs. Opening the watch deals with that.</summary>
+    /// <summary>Null if this node lacks the table, or a target that the watch needs. Opening the watch deals with that.</summary>
     private long? FindNewestRevision(WatchCommand.Create request)
     {
         if (tables.Find(request.Table) is not { } table)
             return null;
-        if (alias.Resolve(table)?.IsAwaitingRing(request.Start.Revision - 1) == true)
+        if (sources.FindRedirect(table)?.IsAwaitingTarget(request.Start.Revision - 1) == true)
             return null;
-        return Math.Max(table.FirstRevision, alias.LatestHeader(table).Revision);
+        return Math.Max(table.FirstRevision, sources.LatestHeader(table).Revision);
     }
 
     private WatchMessage.Ended Refuse(WatchCommand.Create request, string reason) => new(

@@ -20,7 +20,7 @@ internal sealed partial class WatchStream(WatchHub hub, Call call, IWatchConnect
     private readonly Dictionary<long, OpenWatch> _watches = [];
     private readonly SemaphoreSlim _responseSlots = new(MaxQueuedResponses);
 
-    // The queue needs no limit. Each watch is queued at most once, plus once for each ring change, and at most MaxQueuedResponses replies
+    // The queue needs no limit. Each watch is queued at most once, plus once for each new source, and at most MaxQueuedResponses replies
     // are queued. It is a bounded channel only because that starts small: an empty unbounded one takes 2 KiB.
     private readonly Channel<SendQueueItem> _sendQueue = Channel.CreateBounded<SendQueueItem>(int.MaxValue);
 
@@ -198,7 +198,7 @@ internal sealed partial class WatchStream(WatchHub hub, Call call, IWatchConnect
         lock (_gate)
             watches = [.. _watches.Values];
         // A progress notification reports one revision for all watches, so they must all read from the same table. If some have yet to
-        // switch to a ring's copy of the table, wake them, and requeue the progress request after them.
+        // switch to a redirect's target, wake them, and requeue the progress request after them.
         if (watches.Where(static watch => watch.HasSourceChanged).ToList() is [_, ..] switching)
         {
             switching.ForEach(static watch => watch.Wake());
@@ -250,7 +250,7 @@ internal sealed partial class WatchStream(WatchHub hub, Call call, IWatchConnect
             _watches.Remove(id);
         }
 
-        hub.Close(call, watch, byServer);
+        hub.Close(watch, byServer);
         return true;
     }
 

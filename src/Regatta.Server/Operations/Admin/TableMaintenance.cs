@@ -22,7 +22,7 @@ internal sealed record TableHealth(ReplyHeader Header, long CommitIndex, long Ap
 /// <summary>Serves the operators' calls for a table. Thread-safe.</summary>
 internal sealed class TableMaintenance(
     Authorizer access, ServedTables tables, WriteGate gate, INodeAdminClient site, ReplicaHashComparison comparison,
-    ReplicationAdmin following, IGroupHost groups, RingAlias alias, CallDeadlinePool deadlines, TimeProvider time)
+    ReplicationAdmin following, IGroupHost groups, IReadSources sources, CallDeadlinePool deadlines, TimeProvider time)
 {
     private const int DiscardedWritesPerPage = 1000;
 
@@ -35,7 +35,7 @@ internal sealed class TableMaintenance(
 
     /// <summary>The caller is responsible for authorization.</summary>
     public async Task<ReplyHeader> GetHeaderAsync(Call call, ByteString name) =>
-        alias.LatestHeader(await GetInitializedTableAsync(call, name));
+        sources.LatestHeader(await GetInitializedTableAsync(call, name));
 
     /// <summary>For etcd calls that are no-ops in Regatta, but need the same rights as in etcd.</summary>
     /// <param name="needsAdmin">If false, any authenticated caller is allowed.</param>
@@ -54,7 +54,7 @@ internal sealed class TableMaintenance(
         access.AuthorizeListing(call);
         ServedTable table = await GetInitializedTableAsync(call, name);
         GroupStatus status = table.Group.Status;
-        return new TableHealth(alias.LatestHeader(table), status.CommitIndex, status.Applied.Index, status.StoreBytes, status.Fault);
+        return new TableHealth(sources.LatestHeader(table), status.CommitIndex, status.Applied.Index, status.StoreBytes, status.Fault);
     }
 
     /// <summary>The hash of a revision is the same on all nodes of all sites.</summary>
@@ -63,8 +63,8 @@ internal sealed class TableMaintenance(
     {
         access.Authorize(call, RequiredAccess.ReadAll(name.DecodeName()));
         ServedTable table = await GetInitializedTableAsync(call, name);
-        ReplyHeader newest = alias.LatestHeader(table);
-        ITableReader reader = alias.GetReadSource(table).Group.Reader;
+        ReplyHeader newest = sources.LatestHeader(table);
+        ITableReader reader = sources.GetReadSource(table).Group.Reader;
         if (!reader.RevisionScheme.OwnsRevision(revision))
             throw ServerError.OtherRing(revision).ToException();
         if (revision > newest.Revision)
@@ -113,7 +113,7 @@ internal sealed class TableMaintenance(
         {
             if (await site.MoveLeaderAsync(table, (long)nodeId, deadline.Token) is { } error)
                 throw error.ToException();
-            return alias.LatestHeader(table);
+            return sources.LatestHeader(table);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {

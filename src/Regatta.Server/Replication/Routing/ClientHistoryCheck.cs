@@ -15,7 +15,7 @@ namespace Regatta.Server.Replication.Routing;
 /// <remarks>See docs/design/decisions/0098.</remarks>
 internal sealed class ClientHistoryCheck(
     ServedTables tables, ReconciledTables reconciled, TableCatalogue catalogue, SiteLeadership leadership, ReadFreshnessGate freshness,
-    RingAlias alias, EpochConflictTracker conflicts, TimeProvider time)
+    IReadSources sources, EpochConflictTracker conflicts, TimeProvider time)
 {
     // Ordinary lag ends within this time, and so costs no request to the leader site.
     private static readonly TimeSpan WaitBeforeAsking = TimeSpan.FromSeconds(1);
@@ -88,9 +88,9 @@ internal sealed class ClientHistoryCheck(
                 return leadership.IsLeaderSite;
             ServedTable table = tables.Find(name) ?? served[0];
             await freshness.WaitAsync(AllEarlierWrites, table, deadline);
-            ServedTable ring = alias.GetReadSource(table);
-            if (ring != table)
-                await freshness.WaitAsync(AllEarlierWrites, ring, deadline);
+            ServedTable source = sources.GetReadSource(table);
+            if (source != table)
+                await freshness.WaitAsync(AllEarlierWrites, source, deadline);
             return table.IsInitialSyncDone && catalogue.Epoch == leadership.LatestEpoch;
         }
         catch (Exception e) when (e is ServerException or TableClosedException)

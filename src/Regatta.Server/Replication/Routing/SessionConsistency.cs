@@ -21,7 +21,7 @@ namespace Regatta.Server.Replication.Routing;
 /// See G3, G4 and G7 in docs/reference/guarantees.md.
 /// </remarks>
 internal sealed class SessionConsistency(
-    ServedTables tables, ReconciledTables reconciled, TableCatalogue catalogue, RingAlias alias, ClientHistoryCheck histories,
+    ServedTables tables, ReconciledTables reconciled, TableCatalogue catalogue, IReadSources sources, ClientHistoryCheck histories,
     SiteLeadership leadership, CallDeadlinePool deadlines)
 {
     private readonly Guid _historyId = catalogue.HistoryId;
@@ -80,7 +80,7 @@ internal sealed class SessionConsistency(
 
     /// <summary>Whether the session has seen more of the table than this node has.</summary>
     public bool IsAheadOfNode(Call call, ByteString name, ServedTable table) => call.Session?.Find(_historyId, name.Span) is { } seen
-        && (seen.Epoch > table.ForcedEpoch || seen.Revision > alias.LatestHeader(table).Revision);
+        && (seen.Epoch > table.ForcedEpoch || seen.Revision > sources.LatestHeader(table).Revision);
 
     /// <summary>Null if the table that produced the reply has since been deleted.</summary>
     public Incarnation? IncarnationOf(ByteString name, in ReplyHeader header)
@@ -177,7 +177,7 @@ internal sealed class SessionConsistency(
     /// </summary>
     private async Task CheckMergedAsync(Call call, ByteString name, ServedTable table, long lowest, SeenTable seen)
     {
-        ITableGroup group = alias.GetReadSource(table).Group;
+        ITableGroup group = sources.GetReadSource(table).Group;
         using CallDeadline deadline = deadlines.Start(call);
         await ReadFreshnessGate.WaitForRevisionAsync(seen.Revision, group, deadline);
         if (!IsHistoryUnbroken(group.Reader, lowest, seen.Revision))
@@ -196,7 +196,8 @@ internal sealed class SessionConsistency(
     {
         byte[] name = Encoding.UTF8.GetBytes(table.Name);
         if (session.FindLowest(_historyId, name) is { } lowest && session.Find(_historyId, name) is { } seen
-            && seen.Number == table.Incarnation.Number && IsHistoryUnbroken(alias.GetReadSource(table).Group.Reader, lowest, seen.Revision))
+            && seen.Number == table.Incarnation.Number
+            && IsHistoryUnbroken(sources.GetReadSource(table).Group.Reader, lowest, seen.Revision))
             return session.Instead(name, seen);
         return session;
     }
@@ -214,7 +215,7 @@ internal sealed class SessionConsistency(
     {
         if (seen.Number != table.Incarnation.Number || seen.Epoch > table.ForcedEpoch)
             return false;
-        ServedTable source = alias.GetReadSource(table);
+        ServedTable source = sources.GetReadSource(table);
         ITableReader reader = source.Group.Reader;
         if (seen.Revision > reader.Revision || !reader.RevisionScheme.OwnsRevision(seen.Revision))
             return false;
@@ -308,27 +309,27 @@ internal sealed class SessionConsistency(
 
     private void ThrowIfDiscarded(Call call, ByteString name, ServedTable table, long revision)
     {
-        StagedReadSource? choice = alias.Resolve(table);
-        // Each ring of a staged table has its own revisions, so the check below needs the data of the client's ring. Skip it if this node
-        // lacks that data, or cannot tell which ring the client uses.
-        if (choice is not null && (call.IsFromSite || choice.IsAwaitingRing(revision)))
+        ReadRedirect? redirect = sources.FindRedirect(table);
+        // The target of a redirect has its own revisions, so the check below needs the target's data. Skip it if this node lacks that data,
+        // or cannot tell which target the client uses.
+        if (redirect is not null && (call.IsFromSite || redirect.IsAwaitingTarget(revision)))
             return;
-        ServedTable source = choice?.Source ?? table;
+        ServedTable source = redirect?.Source ?? table;
         ITableReader reader = source.Group.Reader;
         SeenTable? seen = call.Session?.Find(_historyId, name.Span);
         bool isSessionRevision = seen?.Revision == revision;
         // The follower site has checked the epoch of a forwarded call. If it runs 1.0.0-rc.2, it does not send one.
         bool isOutranked = isSessionRevision && !call.IsFromSite && IsFromOutrankedHistory(seen!.Value, source);
-        bool isFromLostTable = isSessionRevision && choice is null && IsFromLostTable(seen!.Value, table);
+        bool isFromLostTable = isSessionRevision && redirect is null && IsFromLostTable(seen!.Value, table);
         string reason;
         if (isOutranked || isFromLostTable || reader.MayHaveDiscarded(revision))
         {
             reason = $"revision {revision} may have been discarded in a history break (for example, a forced promotion): "
                 + $"the table continues at revision {reader.Break.Revision}";
         }
-        else if (choice?.IsFromOtherRing(revision) == true)
+        else if (redirect?.IsForeignRevision(revision) == true)
         {
-            reason = $"revision {revision} is from another ring, and this site may serve a different release";
+            reason = $"revision {revision} is from {redirect.ForeignOrigin}";
         }
         else
         {
@@ -344,7 +345,7 @@ internal sealed class SessionConsistency(
 
     private ServerException ResetAndRefuse(Call call, ByteString name, ServedTable table, string reason)
     {
-        ServedTable source = call.IsFromSite ? table : alias.GetReadSource(table);
+        ServedTable source = call.IsFromSite ? table : sources.GetReadSource(table);
         long breakRevision = source.Group.Reader.Break.Revision;
         SeenTable restart = new(_historyId, table.Incarnation.Number, breakRevision)
         {

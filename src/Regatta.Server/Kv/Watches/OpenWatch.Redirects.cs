@@ -3,8 +3,8 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Kv.Watches;
 
-// Handles watches of staged tables. Each ring has its own copy of a staged table, called a ring table, and events must come from the copy
-// for this site's ring. A watch that began on the staged table itself is moved to that copy without the client noticing.
+// Handles watches of tables with a ReadRedirect, whose events must come from the redirect's target. A watch that began on the table itself
+// is moved to the target without the client noticing. The stored revision scheme of each table says which revisions belong to it.
 internal sealed partial class OpenWatch
 {
     private static readonly WatchItem.Ended OtherRingEnd = new(new WatchEndReason.OtherRing());
@@ -22,19 +22,22 @@ internal sealed partial class OpenWatch
 
     private bool _isMidRevision;
 
-    /// <summary>If true, the watch is about to move to the new source, such as a ring table, or to end.</summary>
-    public bool HasSourceChanged => _ringAlias.GetReadSource(Table) != SourceTable;
+    /// <summary>If true, the watch is about to move to the new source, or to end.</summary>
+    public bool HasSourceChanged => _sources.GetReadSource(Table) != SourceTable;
+
+    /// <summary>Whether the watch starts at a revision of the redirect's target, and must wait until this node serves that table.</summary>
+    public bool IsAwaitingTarget
+    {
+        get
+        {
+            if (SourceTable != Table || Table.Group.Reader.RevisionScheme.CanWatchFrom(Start.Revision))
+                return false;
+            return _sources.ShouldWatchAwaitTarget(Table, Start.Revision);
+        }
+    }
 
     /// <summary>
-    /// Whether the watch must wait for the copy of the staged table that this site's ring reads. This happens when the watch starts at a
-    /// revision of that copy, and this node does not serve the copy yet.
-    /// </summary>
-    public bool IsAwaitingRing => SourceTable == Table && !SourceTable.Group.Reader.RevisionScheme.CanWatchFrom(Start.Revision)
-        && _ringAlias.MayRedirectToRing(Table) && _ringAlias.Resolve(Table) is { } choice
-        && (choice.RingTable is not null || choice.IsAwaitingRing(Start.Revision) || choice.IsAwaitingRing(Start.Revision - 1));
-
-    /// <summary>
-    /// Like <see cref="Watch.Next"/>, but also moves the watch to its ring table when needed. Only the stream's sending loop calls this.
+    /// Like <see cref="Watch.Next"/>, but also moves the watch to the target when needed. Only the stream's sending loop calls this.
     /// </summary>
     /// <param name="barrier">
     /// The revision of the stream's pending <see cref="WatchProgressBarrier"/>, if any. The watch does not switch tables while one is
@@ -42,7 +45,7 @@ internal sealed partial class OpenWatch
     /// </param>
     public WatchItem? Next(long? barrier)
     {
-        ServedTable currentSource = _ringAlias.GetReadSource(Table);
+        ServedTable currentSource = _sources.GetReadSource(Table);
         if (SourceTable != currentSource && SourceTable != Table)
             return OtherRingEnd;
         if (SourceTable != currentSource && barrier is null)
@@ -53,13 +56,14 @@ internal sealed partial class OpenWatch
         StagedRevisionScheme staging = SourceTable.Group.Reader.RevisionScheme;
         if (!staging.CanWatchFrom(Start.Revision))
         {
-            if (IsAwaitingRing && barrier is null && item is not WatchItem.Ended { Reason: WatchEndReason.Replaced })
+            if (IsAwaitingTarget && barrier is null && item is not WatchItem.Ended { Reason: WatchEndReason.Replaced })
                 return null;
             return OtherRingEnd;
         }
 
-        return RecordReported(
-            SourceTable != Table && RevisionOf(item) is { } revision ? ClampRevision(item, staging.ToClientRevision(revision)) : item);
+        if (SourceTable != Table && RevisionOf(item) is { } revision)
+            item = ClampRevision(item, staging.ToClientRevision(revision));
+        return RecordReported(item);
     }
 
     private static long? RevisionOf(WatchItem? item) => (item as WatchItem.Events)?.Revision ?? (item as WatchItem.Progress)?.Revision;
@@ -77,20 +81,23 @@ internal sealed partial class OpenWatch
     {
         _previousReportedRevision = _reportedRevision;
         if (RevisionOf(item) is { } revision)
-            (_reportedRevision, _isMidRevision) =
-                (Math.Max(_reportedRevision, revision), item is WatchItem.Events { IsRevisionComplete: false });
+        {
+            _reportedRevision = Math.Max(_reportedRevision, revision);
+            _isMidRevision = item is WatchItem.Events { IsRevisionComplete: false };
+        }
+
         if (item is WatchItem.Progress)
             _isProgressPending = false;
         return item;
     }
 
     /// <summary>
-    /// Moves the watch from a staged table to a ring's copy of it without losing events. Each call returns more of the staged table's
-    /// events, up to the revision at which the copy was made. Once none remain, the watch moves.
+    /// Moves the watch from the table to the target, a copy of it, without losing events. Each call returns more of the table's events, up
+    /// to the revision at which the copy was made. Once none remain, the watch moves.
     /// </summary>
-    private WatchItem? DrainAndSwitch(ServedTable ring)
+    private WatchItem? DrainAndSwitch(ServedTable target)
     {
-        StagedRevisionScheme staging = ring.Group.Reader.RevisionScheme;
+        StagedRevisionScheme staging = target.Group.Reader.RevisionScheme;
         long sentRevision = _reportedRevision;
         if (sentRevision <= staging.RingForkRevision && SourceTable.Group.Reader.RevisionScheme.CanWatchFrom(Start.Revision))
         {
@@ -105,18 +112,18 @@ internal sealed partial class OpenWatch
         WatchStart start = sentRevision < Start.Revision ? Start : new WatchStart(sentRevision + 1, EventsToSkip: 0, Chain: null);
         if (!staging.CanWatchFrom(start.Revision))
             return OtherRingEnd;
-        SwitchSource(ring, start);
+        SwitchSource(target, start);
         return null;
     }
 
-    private void SwitchSource(ServedTable ring, WatchStart start)
+    private void SwitchSource(ServedTable target, WatchStart start)
     {
         lock (_gate)
         {
             if (_isClosed)
                 return;
             Watch.Close();
-            (SourceTable, Start) = (ring, start);
+            (SourceTable, Start) = (target, start);
             Watch = Open();
             if (_isProgressPending || _isMidRevision)
                 Watch.RequestProgress();
@@ -126,8 +133,8 @@ internal sealed partial class OpenWatch
 
     private Watch Open()
     {
-        // A ring's copy of a staged table begins with an extra revision that changes no key. Skip that revision, because it might already
-        // have been compacted from the changelog.
+        // A redirect's target begins with an extra revision that changes no key. Skip that revision, because it might already have been
+        // compacted from the changelog.
         long next = SourceTable.Group.Reader.RevisionScheme.ToStoredRevision(Start.Revision - 1) + 1;
         return _getTableWatches(SourceTable)
             .Watch(Request.Keys, next == Start.Revision ? Start : new(next, EventsToSkip: 0, Chain: null), _ => Wake());
