@@ -96,8 +96,7 @@ internal sealed class TableReplacements(
     /// <returns>The table to replace, or null if there is none.</returns>
     private async Task<CatalogueTable?> CheckAndFindTargetAsync(Call call, ReplaceTable table, CancellationToken cancellationToken)
     {
-        string? messageDetail = call.CommitMessage is { Length: > 0 } message ? $"message: {message}" : null;
-        call.AuditDetail = table.DryRun ? "dry run" : messageDetail;
+        call.AuditDetail = DescribeForAudit(call, table);
         if (StagedTableNames.IsDraftOrRing(table.Name) && TableName.Validate(StagedTableNames.TableOf(table.Name)) is null)
             throw StagedError(StagedTableNames.TableOf(table.Name));
         imports.Admit(call, table.Name, isAudited: true);
@@ -111,6 +110,13 @@ internal sealed class TableReplacements(
             throw ReplacedError(table.Name);
         await ThrowIfReadOnlyAsync(old, cancellationToken);
         return old;
+    }
+
+    private static string? DescribeForAudit(Call call, ReplaceTable table)
+    {
+        if (table.DryRun)
+            return "dry run";
+        return call.CommitMessage is { Length: > 0 } message ? $"message: {message}" : null;
     }
 
     private async Task<MissingKeyCounter> CreateMissingKeyCounterAsync(Call call, CatalogueTable old)
