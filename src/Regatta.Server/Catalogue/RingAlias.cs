@@ -87,10 +87,7 @@ internal sealed class RingAlias(
         // sync. Watch for both.
         HashSet<string> names =
             [.. tables.Select(static table => table.Name).Where(StagedTableNames.IsDraftOrRing).Select(StagedTableNames.TableOf)];
-        ServedTable[] watched = [.. tables.Where(table =>
-            StagedTableNames.IsRing(table.Name)
-                ? !table.IsInitialSyncDone
-                : names.Contains(table.Name) || table.Group.Reader.RevisionScheme.IsStaged)];
+        ServedTable[] watched = [.. tables.Where(table => CanMoveReads(table, names))];
         Array.ForEach(watched, table => table.SubscribeToInitialSync(waiter));
         (ServedTable, long)[] sources =
             [.. tables.Select(Resolve).OfType<RingRedirect>().Select(static redirect => (redirect.Source, redirect.PlanRevision))];
@@ -98,5 +95,12 @@ internal sealed class RingAlias(
             Changed.Raise();
         _lastReadSources = sources;
         return Task.FromResult(watched.Length > 0 ? ChangeWaiter.FallbackPollInterval : Timeout.InfiniteTimeSpan);
+    }
+
+    private static bool CanMoveReads(ServedTable table, HashSet<string> stagedNames)
+    {
+        if (StagedTableNames.IsRing(table.Name))
+            return !table.IsInitialSyncDone;
+        return stagedNames.Contains(table.Name) || table.Group.Reader.RevisionScheme.IsStaged;
     }
 }

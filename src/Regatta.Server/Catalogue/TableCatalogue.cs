@@ -1,7 +1,6 @@
 using System.Collections.Immutable;
 using Regatta.Core;
 using Regatta.Platform;
-using Regatta.Server.Features.GoRegatta;
 using Regatta.Server.Options;
 using Regatta.Tables;
 using Regatta.Tables.Disks;

@@ -30,7 +30,14 @@ internal sealed class WitnessLease(TableCatalogue catalogue, TimeProvider time)
     /// <summary>
     /// The sites that grant the leader site its lease. Null if there are none, so that no lease is needed. Do not modify the result.
     /// </summary>
-    public WitnessSet? Witnesses => StoredWitnesses.Set is var set && set.Sites.Count + set.Former.Count > 0 ? set : null;
+    public WitnessSet? Witnesses
+    {
+        get
+        {
+            WitnessSet set = StoredWitnesses.Set;
+            return set.Sites.Count + set.Former.Count > 0 ? set : null;
+        }
+    }
 
     /// <summary>The set of witnesses stored in the catalogue (possibly empty), and the revision at which it was written.</summary>
     public (WitnessSet Set, long ModRevision) StoredWitnesses

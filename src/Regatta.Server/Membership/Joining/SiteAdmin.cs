@@ -70,9 +70,10 @@ internal sealed partial class SiteAdmin(
             access.ThrowIfOutlivesCaller(call, expiresAt: null, "the certificate of an admitted site");
             string[] admitted = [.. policy.Invitations.SitesAwaitingAdmission.Where(site => Placement.Matches(pattern, site))];
             change.Plan.AddRange(admitted.Select(site => $"admit {site}, with {DescribePrivileges(policy, Caller.FromSiteName(site))}"));
-            change.Plan.Add(admitted.Length == 0
+            string note = admitted.Length == 0
                 ? "no such site waits to be admitted"
-                : "this accepts the keys in the backup: first forget every site that you revoked after it, even if it has joined again");
+                : "this accepts the keys in the backup: first forget every site that you revoked after it, even if it has joined again";
+            change.Plan.Add(note);
             return [.. admitted.SelectMany(policy.Invitations.Admit)];
         });
 

@@ -187,10 +187,10 @@ internal sealed class ReplicationSource(
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
         {
-            throw view.Closing.IsCancellationRequested
-                ? ServerError.TableClosed.ToException()
-                : new ServerException(
-                    ErrorKind.Cancelled, "the snapshot transfer was aborted, because the receiver stopped reading for too long");
+            if (view.Closing.IsCancellationRequested)
+                throw ServerError.TableClosed.ToException();
+            throw new ServerException(
+                ErrorKind.Cancelled, "the snapshot transfer was aborted, because the receiver stopped reading for too long");
         }
     }
 
