@@ -12,7 +12,6 @@ using Regatta.Protocol.Channels;
 using Regatta.Server.Access;
 using Regatta.Server.Access.Oidc;
 using Regatta.Server.Composition;
-using Regatta.Server.Features.GoRegatta;
 using Regatta.Server.Kv;
 using Regatta.Server.Leadership;
 using Regatta.Server.Replication.Routing;

@@ -12,7 +12,6 @@ using Regatta.Node.Metrics;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Security;
-using Regatta.Security.Connections;
 using Regatta.Server;
 using Regatta.Server.Access;
 using Regatta.Server.Catalogue;

@@ -29,13 +29,19 @@ internal sealed class GoLeaderSiteClient(
     public async IAsyncEnumerable<PulledItem> PullAsync(
         string table, FeedPosition position, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
-        (ServedTable localTable, IGoRegattaClient node) = (Find(table, position.Incarnation), goSite.CurrentNode);
+        ServedTable localTable = Find(table, position.Incarnation);
+        IGoRegattaClient node = goSite.CurrentNode;
         // In Go Regatta, a changed shard id means that the table was recreated. Before reporting that, confirm that the leader site runs Go
         // Regatta, whose table list has a null HistoryId. If it does not, open the stream anyway: the caller will notice from
         // the responses, and stop replicating the table.
-        if (await FindShardMismatchAsync(node, localTable, cancellationToken) is { } mismatch
-            && (await ListTablesAsync(cancellationToken)).HistoryId is null)
-            throw mismatch;
+        LeaderSiteException? mismatch = await FindShardMismatchAsync(node, localTable, cancellationToken);
+        if (mismatch is not null)
+        {
+            LeaderSiteTables remote = await ListTablesAsync(cancellationToken);
+            if (remote.HistoryId is null)
+                throw mismatch;
+        }
+
         await foreach (PulledItem item in node.StreamChangesAsync(table, position, cancellationToken))
         {
             if (item.Incarnation is null)
@@ -119,11 +125,19 @@ internal sealed class GoLeaderSiteClient(
     private static async Task<LeaderSiteException?> FindShardMismatchAsync(
         IGoRegattaClient node, ServedTable table, CancellationToken token)
     {
-        if (await node.GetShardIdAsync(table.Name, token) is var shard && shard == table.GoShardId)
+        long shard = await node.GetShardIdAsync(table.Name, token);
+        if (shard == table.GoShardId)
             return null;
-        return new LeaderSiteException(LeaderSiteFailure.Refused, shard > table.GoShardId
-            ? "the leader site has created the table again, or restored it; it is replaced here within replication.reconcile-interval"
-            : $"the leader site has an older table of that name (shard {shard}) than this site (shard {table.GoShardId}); if it was "
+        if (shard > table.GoShardId)
+        {
+            return new LeaderSiteException(
+                LeaderSiteFailure.Refused,
+                "the leader site has created the table again, or restored it; it is replaced here within replication.reconcile-interval");
+        }
+
+        return new LeaderSiteException(
+            LeaderSiteFailure.Refused,
+            $"the leader site has an older table of that name (shard {shard}) than this site (shard {table.GoShardId}); if it was "
                 + "rebuilt, start the nodes of this site with empty data directories");
     }
 

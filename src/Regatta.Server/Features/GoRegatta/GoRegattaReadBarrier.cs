@@ -18,9 +18,11 @@ internal sealed class GoRegattaReadBarrier(
 {
     private readonly ConditionalWeakTable<ServedTable, SharedRevisionQuery> _queries = [];
 
-    public bool IsNeeded(Call call, in FreshnessRequirement requirement) =>
-        (requirement.Consistency == ReadConsistency.Global || requirement.IsGlobalUnderGoRegatta)
-        && catalogue.FollowsGoRegatta() && !call.IsFromSite;
+    public bool IsNeeded(Call call, in FreshnessRequirement requirement)
+    {
+        bool isGlobal = requirement.Consistency == ReadConsistency.Global || requirement.IsGlobalUnderGoRegatta;
+        return isGlobal && catalogue.FollowsGoRegatta() && !call.IsFromSite;
+    }
 
     /// <returns>
     /// What the read still needs. That is a site's read, which also sees the writes after a promotion that this node has not applied yet.

@@ -114,19 +114,41 @@ internal sealed class GoRegattaTakeover(
         LeaderSiteTables remote = await leader.ListTablesAsync(deadline);
         if (remote.HistoryId is not null)
             throw new LeaderSiteException(LeaderSiteFailure.Refused, "the site at replication.leader-address does not run Go Regatta");
-        ILookup<bool, string> isAllowed = remote.Names.ToLookup(static name => TableName.ValidateCopy(name) is null);
+        string[] validNames = [.. remote.Names.Where(IsValidName)];
         ServedTableSet local = served.Snapshot;
-        string? error = local.Faults.Values.FirstOrDefault()?.Message
-            ?? isAllowed[true].Where(name => local.Find(name) is null)
-                .Select(static name => $"table '{name}' has not been replicated to this site yet").FirstOrDefault()
-            ?? local.Tables.Select(table => !isAllowed[true].Contains(table.Name)
-                ? $"table '{table.Name}' was deleted at the leader site, but still exists here"
-                : table.IsInitialSyncDone ? null : table.StillSyncingMessage).FirstOrDefault(static reason => reason is not null);
-        if (error is not null)
-            throw new LeaderSiteException(LeaderSiteFailure.Refused, error);
-        return (
-            [.. local.Tables.OrderBy(static table => table.Name, StringComparer.Ordinal)],
-            [.. isAllowed[false].Select(static name => new PlannedTable { Name = name, Missing = TableName.ValidateCopy(name) })]);
+        if (FindMismatch(local, validNames) is { } mismatch)
+            throw new LeaderSiteException(LeaderSiteFailure.Refused, mismatch);
+
+        ServedTable[] tables = [.. local.Tables.OrderBy(static table => table.Name, StringComparer.Ordinal)];
+        IEnumerable<string> invalidNames = remote.Names.Where(static name => !IsValidName(name));
+        PlannedTable[] missing =
+            [.. invalidNames.Select(static name => new PlannedTable { Name = name, Missing = TableName.ValidateCopy(name) })];
+        return (tables, missing);
+    }
+
+    private static bool IsValidName(string name) => TableName.ValidateCopy(name) is null;
+
+    /// <summary>Returns the first reason why this site does not serve exactly the leader site's tables, or null if it does.</summary>
+    private static string? FindMismatch(ServedTableSet local, string[] remoteNames)
+    {
+        if (local.Faults.Values.FirstOrDefault() is { } fault)
+            return fault.Message;
+
+        foreach (string name in remoteNames)
+        {
+            if (local.Find(name) is null)
+                return $"table '{name}' has not been replicated to this site yet";
+        }
+
+        foreach (ServedTable table in local.Tables)
+        {
+            if (!remoteNames.Contains(table.Name))
+                return $"table '{table.Name}' was deleted at the leader site, but still exists here";
+            if (!table.IsInitialSyncDone)
+                return table.StillSyncingMessage;
+        }
+
+        return null;
     }
 
     private async Task SetForwardingPausedAsync(bool isPaused, CancellationToken deadline)

@@ -99,8 +99,13 @@ internal sealed class GoTableComparison(GoLeaderSiteClient leader, TimeProvider 
 
         public ContentDigest ComputeDigest(ITableView view, CancellationToken cancellationToken)
         {
-            ContentDigest digest = _writtenValues.Aggregate(
-                default(ContentDigest), static (sum, pair) => pair.Value is { } value ? sum.WithPair(pair.Key.Span, value.Span) : sum);
+            ContentDigest digest = default;
+            foreach ((ReadOnlyMemory<byte> key, ReadOnlyMemory<byte>? value) in _writtenValues)
+            {
+                if (value is not null)
+                    digest = digest.WithPair(key.Span, value.Value.Span);
+            }
+
             using ITableCursor cursor = view.Scan(KeyRange.From(default));
             while (cursor.MoveNext())
             {

@@ -111,9 +111,12 @@ internal sealed class GoTableLimitsCheck(GoLeaderSiteClient leader, ServerOption
     /// <param name="Key">The start of the key that has <paramref name="MaxBytes"/>, safe to print.</param>
     private readonly record struct Excess(long Count, int MaxBytes, string Key)
     {
-        public Excess With(ReadOnlySpan<byte> key, int bytes) => bytes > MaxBytes
-            ? new(Count + 1, bytes, Show(key))
-            : this with { Count = Count + 1 };
+        public Excess With(ReadOnlySpan<byte> key, int bytes)
+        {
+            if (bytes > MaxBytes)
+                return new Excess(Count + 1, bytes, Show(key));
+            return this with { Count = Count + 1 };
+        }
 
         private static string Show(ReadOnlySpan<byte> key) =>
             UntrustedText.SanitizeLine(Encoding.UTF8.GetString(key[..Math.Min(key.Length, MaxShownKeyLength)]));

@@ -71,7 +71,8 @@ internal sealed partial class GoTableListSync(
                 return RetryDelay;
             }
 
-            if (await ReconcileAsync(tables.Names, cancellationToken) is { } error)
+            string? error = await ReconcileAsync(tables.Names, cancellationToken);
+            if (error is not null)
             {
                 SetStatus(PullState.CatchingUp, error);
                 return RetryDelay;
@@ -113,8 +114,9 @@ internal sealed partial class GoTableListSync(
         _tablesMissingUpstream = [.. catalogue.Read().Tables.ExceptBy(names, static table => table.Name)];
         foreach (CatalogueTable table in _tablesMissingUpstream.Intersect(previous))
         {
-            if (await ChangeCatalogueAsync(
-                revision => catalogue.RemoveTableKeepingDataAsync(revision, table, cancellationToken)) is { } reason)
+            string? reason =
+                await ChangeCatalogueAsync(revision => catalogue.RemoveTableKeepingDataAsync(revision, table, cancellationToken));
+            if (reason is not null)
                 return $"table '{table.Name}' could not be removed: {reason}";
             LogRemoved(table.Name);
         }
@@ -131,10 +133,12 @@ internal sealed partial class GoTableListSync(
             long shard = await goSite.CurrentNode.GetShardIdAsync(name, cancellationToken);
             // Go Regatta gives a recreated table a higher shard id, so only a higher id replaces our copy. A lower id comes from a lagging
             // node, and is reported when the table's changes are pulled.
-            if (catalogue.Find(name) is var existing && existing?.GoShardId >= shard)
+            CatalogueTable? existing = catalogue.Find(name);
+            if (existing?.GoShardId >= shard)
                 return null;
-            if (await ChangeCatalogueAsync(
-                revision => catalogue.CreateForGoShardAsync(revision, name, shard, cancellationToken)) is { } reason)
+            string? reason =
+                await ChangeCatalogueAsync(revision => catalogue.CreateForGoShardAsync(revision, name, shard, cancellationToken));
+            if (reason is not null)
                 return $"table '{name}' of the leader site could not be created: {reason}";
             if (existing is not null)
                 LogReplaced(name);
@@ -155,7 +159,9 @@ internal sealed partial class GoTableListSync(
         if (!catalogue.FollowsGoRegatta())
             return "this site was promoted";
         ProposalOutcome outcome = await propose(revision);
-        return outcome.Result is ReplicatedResult { IsApplied: true } ? null : outcome.Reason ?? "the catalogue has changed meanwhile";
+        if (outcome.Result is ReplicatedResult { IsApplied: true })
+            return null;
+        return outcome.Reason ?? "the catalogue has changed meanwhile";
     }
 
     private void SkipInvalidNames(IReadOnlyList<string> names)

@@ -42,14 +42,15 @@ internal sealed class GoWriteForwarder(
                 $"the table name is not valid at this site ({problem}); if the leader site, which runs Go Regatta, has such a table, "
                 + "write to the leader site directly")
                 .ToException();
-        if (Volatile.Read(ref _pausedAt) is not 0 and var pausedAt && time.GetElapsedTime(pausedAt) < MaxForwardingPause)
+        if (IsPaused())
             throw ServerError.NotLeaderSite.ToException();
 
         WriteResult result = await leaderSite.WriteAsync(call.ThrowIfComparesUnsupported(command as TxnCommand), command, deadline);
         string applied = $"the write was applied at the leader site at revision {result.Header.Revision}";
         try
         {
-            if (!await WaitForReplicationAsync(call.Table, result.Header, deadline.Token))
+            bool hasArrived = await WaitForReplicationAsync(call.Table, result.Header, deadline.Token);
+            if (!hasArrived)
                 throw ServerError.NotLeaderSite.ToException();
             return result;
         }
@@ -69,18 +70,34 @@ internal sealed class GoWriteForwarder(
         }
     }
 
+    private bool IsPaused()
+    {
+        long pausedAt = Volatile.Read(ref _pausedAt);
+        return pausedAt != 0 && time.GetElapsedTime(pausedAt) < MaxForwardingPause;
+    }
+
+    /// <summary>
+    /// Waits until this node has the table of that shard, or of a later one. This site creates a new table the next time that it lists the
+    /// leader site's tables.
+    /// </summary>
+    private async ValueTask<ServedTable> WaitForShardAsync(ByteString name, long shard, CancellationToken deadline)
+    {
+        while (true)
+        {
+            // Read the revision first, so that a table that appears after the lookup ends the wait.
+            long revision = reconciled.CatalogueRevision;
+            ServedTable? table = tables.Find(name);
+            if (table is not null && table.GoShardId >= shard)
+                return table;
+            await reconciled.WaitForCatalogueRevisionAsync(revision + 1, deadline);
+        }
+    }
+
     /// <summary>Waits until this node has applied the write.</summary>
     /// <returns>False if this site was promoted before the write was replicated to it.</returns>
     private async Task<bool> WaitForReplicationAsync(ByteString name, ReplyHeader header, CancellationToken deadline)
     {
-        ServedTable? table;
-        // If the table is new, wait for it. This site creates it the next time that it lists the leader site's tables.
-        for (long revision = reconciled.CatalogueRevision; (table = tables.Find(name)) is null || table.GoShardId < header.GroupId;)
-        {
-            await reconciled.WaitForCatalogueRevisionAsync(revision + 1, deadline);
-            revision = reconciled.CatalogueRevision;
-        }
-
+        ServedTable table = await WaitForShardAsync(name, header.GroupId, deadline);
         // A higher shard id means that the table was deleted and recreated after the write, so there is nothing to wait for.
         if (table.GoShardId > header.GroupId)
             return true;
@@ -95,6 +112,8 @@ internal sealed class GoWriteForwarder(
                 + "check with a read before you retry");
         // Revision 0 means that the write was a transaction that only evaluated its conditions and ran no operations. If this site was
         // promoted meanwhile, return false so that it runs again: the conditions might have depended on writes that never arrived here.
-        return header.Revision > 0 ? !lastBreak.Skips(header.Revision) : catalogue.FollowsGoRegatta();
+        if (header.Revision <= 0)
+            return catalogue.FollowsGoRegatta();
+        return !lastBreak.Skips(header.Revision);
     }
 }
