@@ -57,7 +57,6 @@ internal static class ApiServiceRegistration
         {
             Leadership = provider.Get<SiteLeadership>(),
         })
-        .AddSingleton(static provider => ((GrpcRemoteSites)provider.Get<IRemoteSiteClient>()).AsGoRegattaSite())
         .Add<LeaderSiteCallRunner>()
         .AddSingleton<ILeaderSiteForwarder, GrpcLeaderSiteForwarder>()
         .AddSingleton(static provider => new PortCallPolicy(provider.Get<CallGuard>(), V1Errors.StatusOf)

@@ -1,4 +1,5 @@
 using Microsoft.Extensions.DependencyInjection;
+using Regatta.Api.RemoteSites;
 using Regatta.Api.V1;
 using Regatta.Node.Metrics;
 using Regatta.Node.Options;
@@ -6,8 +7,10 @@ using Regatta.Node.Startup;
 using Regatta.Security.Connections;
 using Regatta.Server.Composition;
 using Regatta.Server.Features.Backups;
+using Regatta.Server.Features.GoRegatta;
 using Regatta.Server.Features.Purges;
 using Regatta.Server.Features.Quotas;
+using Regatta.Server.Leadership;
 using Regatta.Server.Releases.Judging;
 using Regatta.Server.Releases.Webhooks;
 
@@ -22,6 +25,9 @@ internal static class FeatureRegistration
             .AddBackups(options.Backup)
             .AddSingleton<IFeatureService, BackupService>()
             .AddSingleton<IFeatureService, MaintenanceService>();
+        services
+            .AddGoRegatta()
+            .AddSingleton(static provider => ((GrpcRemoteSites)provider.Get<IRemoteSiteClient>()).AsGoRegattaSite());
         services.AddPurges();
         services
             .AddQuotas()

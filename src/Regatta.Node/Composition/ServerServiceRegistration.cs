@@ -7,7 +7,6 @@ using Regatta.Server.Access.Oidc;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Composition;
-using Regatta.Server.Features.GoRegatta;
 using Regatta.Server.Features.Releases;
 using Regatta.Server.Health;
 using Regatta.Server.Health.Checks;
@@ -64,7 +63,6 @@ internal static class ServerServiceRegistration
         .AddKeyValue()
         .AddFindings()
         .AddAdministration(options)
-        .AddGoRegatta()
         .AddReleases();
 
     private static IServiceCollection AddTables(this IServiceCollection services) => services
