@@ -174,8 +174,9 @@ public sealed class Certificates
         {
             X509Certificate2Collection certificates = [];
             certificates.ImportFromPem(signer);
-            X509Certificate2 certificate = certificates.Count > 0 ? certificates[0] : throw new CertificateException(
-                "the announcement of a new leader site is not signed");
+            if (certificates.Count == 0)
+                throw new CertificateException("the announcement of a new leader site is not signed");
+            X509Certificate2 certificate = certificates[0];
             using X509Chain chain = new() { ChainPolicy = CreateChainPolicy() };
             chain.ChainPolicy.ExtraStore.AddRange(certificates);
             SslPolicyErrors errors = chain.Build(certificate) ? SslPolicyErrors.None : SslPolicyErrors.RemoteCertificateChainErrors;
@@ -202,11 +203,12 @@ public sealed class Certificates
     {
         using X509Chain chain = new() { ChainPolicy = CreateChainPolicy() };
         chain.ChainPolicy.ExtraStore.AddRange(_localCertificateContext?.IntermediateCertificates.ToArray() ?? []);
-        if (_localCertificateContext is not null && chain.Build(_localCertificateContext.TargetCertificate))
+        if (_localCertificateContext is null)
+            throw new CertificateException("this node has no certificate for replication; set tls.cert or replication.cert-filename");
+        if (chain.Build(_localCertificateContext.TargetCertificate))
             return chain.ChainElements[^1].Certificate.RawData;
-        throw new CertificateException(_localCertificateContext is null
-            ? "this node has no certificate for replication; set tls.cert or replication.cert-filename"
-            : "this node's replication certificate failed verification "
+        throw new CertificateException(
+            "this node's replication certificate failed verification "
                 + $"({string.Join(", ", chain.ChainStatus.Select(static status => status.Status))}); "
                 + "check tls.cert and tls.ca (or replication.cert-filename and replication.ca-filename, if set)");
     }

@@ -71,11 +71,16 @@ internal sealed class Handshake(PeerNetworkOptions options, IReadOnlyDictionary<
         error = ValidateHello(hello) ?? ValidateCertificate(hello, certificate);
         if (error is null && !isAuthenticated)
         {
-            error = key is not null && hello.HasProof
-                ? "It does not know the key of this site: its data directory belongs to another site. Give it an empty one, "
-                    + "or start it with the members of its own site."
-                : await keylessCheck.GetRefusalReasonAsync(hello.NodeId, remote, certificate is not null, cancellationToken)
+            if (key is not null && hello.HasProof)
+            {
+                error = "It does not know the key of this site: its data directory belongs to another site. Give it an empty one, "
+                    + "or start it with the members of its own site.";
+            }
+            else
+            {
+                error = await keylessCheck.GetRefusalReasonAsync(hello.NodeId, remote, certificate is not null, cancellationToken)
                     .ConfigureAwait(false);
+            }
         }
 
         if (error is null && isAuthenticated && links.GetValueOrDefault(hello.NodeId)?.Current is { } connection)

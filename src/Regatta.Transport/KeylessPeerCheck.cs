@@ -30,9 +30,10 @@ internal sealed class KeylessPeerCheck(PeerNetworkOptions options, IReadOnlyDict
         try
         {
             // If the lookup outlasts the handshake, its answer serves the peer's next attempt.
-            addresses = member is IPEndPoint endPoint
-                ? [endPoint.Address]
-                : await options.Resolver.ResolveAsync(((DnsEndPoint)member).Host).WaitAsync(cancellationToken).ConfigureAwait(false);
+            if (member is DnsEndPoint name)
+                addresses = await options.Resolver.ResolveAsync(name.Host).WaitAsync(cancellationToken).ConfigureAwait(false);
+            else
+                addresses = [((IPEndPoint)member).Address];
         }
         catch (SocketException e)
         {

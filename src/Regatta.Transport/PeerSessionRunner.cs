@@ -92,10 +92,11 @@ internal sealed class PeerSessionRunner(
         {
             string phase = options.Certificates is not null && tls is null ? " during the TLS handshake" : "";
             // Check the tokens rather than the exception type, because an aborted connection also throws a cancellation exception.
-            string reason = timeout.IsCancellationRequested ? $"did not answer within {options.HandshakeTimeout.TotalSeconds:0.#} s{phase}"
-                : eviction.IsCancellationRequested ? $"sent no handshake while {options.MaxPendingHandshakes} newer connections arrived"
-                : "broke the connection off before it was accepted: " + e.Message;
-            return new HandshakeOutcome(dialledId, reason);
+            if (timeout.IsCancellationRequested)
+                return new HandshakeOutcome(dialledId, $"did not answer within {options.HandshakeTimeout.TotalSeconds:0.#} s{phase}");
+            if (eviction.IsCancellationRequested)
+                return new HandshakeOutcome(dialledId, $"sent no handshake while {options.MaxPendingHandshakes} newer connections arrived");
+            return new HandshakeOutcome(dialledId, "broke the connection off before it was accepted: " + e.Message);
         }
         finally
         {

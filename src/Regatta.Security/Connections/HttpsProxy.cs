@@ -83,9 +83,18 @@ internal sealed class HttpsProxy
         _ => "",
     };
 
-    private static bool Matches(string entry, IPAddress address, int port) => entry == "*"
-        || (IPNetwork.TryParse(entry, out IPNetwork network) && network.Contains(address))
-        || (IPEndPoint.TryParse(entry, out IPEndPoint? host) && host.Address.Equals(address) && (host.Port == 0 || host.Port == port));
+    private static bool Matches(string entry, IPAddress address, int port)
+    {
+        if (entry == "*")
+            return true;
+        if (IPNetwork.TryParse(entry, out IPNetwork network) && network.Contains(address))
+            return true;
+        if (!IPEndPoint.TryParse(entry, out IPEndPoint? host))
+            return false;
+
+        bool coversPort = host.Port == 0 || host.Port == port;
+        return host.Address.Equals(address) && coversPort;
+    }
 
     private static bool Matches(string entry, string host, int port) => entry == "*"
         || (entry.Contains(':') ? $".{host}:{port}" : $".{host}").EndsWith($".{entry.Trim('*', '.')}", StringComparison.OrdinalIgnoreCase);

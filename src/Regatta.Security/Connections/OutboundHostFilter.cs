@@ -44,8 +44,17 @@ internal sealed class OutboundHostFilter(string option, IReadOnlyList<string> en
             || (MatchesName(host) && !normalized.IsIPv6LinkLocal && !LinkLocalV4.Contains(normalized));
     }
 
-    private bool MatchesName(string host) =>
-        entries.Count == 0 || (!IPAddress.IsValid(host) && entries.Any(entry => entry is ['*', .. var suffix]
-            ? host.EndsWith(suffix, StringComparison.OrdinalIgnoreCase)
-            : host.Equals(entry, StringComparison.OrdinalIgnoreCase)));
+    private bool MatchesName(string host)
+    {
+        if (entries.Count == 0)
+            return true;
+        return !IPAddress.IsValid(host) && entries.Any(entry => MatchesEntry(host, entry));
+    }
+
+    private static bool MatchesEntry(string host, string entry)
+    {
+        if (entry is ['*', .. var suffix])
+            return host.EndsWith(suffix, StringComparison.OrdinalIgnoreCase);
+        return host.Equals(entry, StringComparison.OrdinalIgnoreCase);
+    }
 }

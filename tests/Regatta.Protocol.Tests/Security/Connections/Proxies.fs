@@ -23,12 +23,14 @@ let private unreachable = "224.0.0.1:8444"
 let private exclusions =
     testCase "is not used for loopback, nor for the names, addresses and networks in NO_PROXY" (fun () ->
         let proxy =
-            read "proxy:3128" "a.test, .B.test,*.c.test,d.test:443,e.test:1,10.0.0.0/8,192.0.2.1,192.0.2.2:1,fd00::/8,2001:db8::1"
+            read
+                "proxy:3128"
+                "a.test, .B.test,*.c.test,d.test:443,e.test:1,10.0.0.0/8,192.0.2.1,192.0.2.2:1,192.0.2.3:443,fd00::/8,2001:db8::1"
 
         let proxied (proxy: HttpsProxy) = List.filter (fun host -> proxy.AppliesTo(DnsEndPoint(host, 443)))
         Expect.isEmpty (proxied proxy [ "localhost"; "eu.localhost"; "127.0.0.9"; "[::1]" ]) "loopback"
         Expect.isEmpty (proxied proxy [ "a.test"; "x.a.test."; "b.test"; "x.c.test"; "d.test" ]) "names"
-        Expect.isEmpty (proxied proxy [ "10.1.2.3"; "192.0.2.1"; "[fd00::5]"; "[2001:db8::1]" ]) "addresses"
+        Expect.isEmpty (proxied proxy [ "10.1.2.3"; "192.0.2.1"; "192.0.2.3"; "[fd00::5]"; "[2001:db8::1]" ]) "addresses"
         let others = [ "nota.test"; "a.test.evil"; "e.test"; "11.0.0.1"; "192.0.2.2"; "[2001:db8::2]" ]
         Expect.equal (proxied proxy others) others "other hosts"
         Expect.isEmpty (proxied (read "proxy:3128" "*") others) "a star")
