@@ -18,7 +18,9 @@ public sealed partial class BackupRepository
     private async Task<BackupManifest> CopyTablesAsync(
         IBackupSource source, IReadOnlyList<string> tables, DateTimeOffset createdAt, UploadState upload, CancellationToken token)
     {
-        CatalogueCopy? listing = tables.Count > 0 ? null : await RetryAsync(() => source.CopyCatalogueAsync(token), token);
+        CatalogueCopy? listing = null;
+        if (tables.Count == 0)
+            listing = await RetryAsync(() => source.CopyCatalogueAsync(token), token);
         List<BackedUpTable> copiedTables = [];
         List<string> damagedTables = [];
         foreach (string name in listing?.Tables ?? tables)

@@ -139,8 +139,11 @@ public sealed partial class BackupRepository(IBackupStorage storage, TimeProvide
     public async Task<StoredBackup> FindAsync(string id, CancellationToken token)
     {
         string? name = (await ListManifestsAsync(token)).FirstOrDefault(name => name.StartsWith(id + "-", StringComparison.Ordinal));
-        return (name is null ? null : await LoadAsync(ManifestsFolder, name, token)) ?? throw new BackupException(
-            $"there is no backup {id}; `regatta backup list` shows the backups");
+        if (name is null)
+            throw NotFoundError();
+        return await LoadAsync(ManifestsFolder, name, token) ?? throw NotFoundError();
+
+        BackupException NotFoundError() => new($"there is no backup {id}; `regatta backup list` shows the backups");
     }
 
     /// <summary>Checks a backup as a restore would. Needs room for its largest table in the temporary directory.</summary>

@@ -17,8 +17,10 @@ public static class BackupStorageFactory
 
     public static string? ValidateLocation(string location)
     {
-        if (location.Length == 0 || location.StartsWith("s3:///", StringComparison.Ordinal) || location == S3Scheme
-            || (location.Contains("://", StringComparison.Ordinal) && !location.StartsWith(S3Scheme, StringComparison.Ordinal)))
+        bool lacksBucket = location == S3Scheme || location.StartsWith("s3:///", StringComparison.Ordinal);
+        bool hasOtherScheme =
+            location.Contains("://", StringComparison.Ordinal) && !location.StartsWith(S3Scheme, StringComparison.Ordinal);
+        if (location.Length == 0 || lacksBucket || hasOtherScheme)
             return $"must be a directory or s3://BUCKET/PREFIX, not \"{location}\"";
         return null;
     }

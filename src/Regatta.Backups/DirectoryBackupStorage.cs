@@ -13,11 +13,11 @@ internal sealed class DirectoryBackupStorage(string root, TimeProvider time) : I
     public Task<IReadOnlyList<StoredFile>> ListAsync(string folder, CancellationToken cancellationToken)
     {
         DirectoryInfo directory = new(GetPath(folder));
-        IReadOnlyList<StoredFile> files = directory.Exists
-            ? [.. directory.EnumerateFiles()
-                .Select(static file => new StoredFile(file.Name, file.Length, file.LastWriteTimeUtc))
-                .OrderBy(static file => file.Name, StringComparer.Ordinal)]
-            : [];
+        if (!directory.Exists)
+            return Task.FromResult<IReadOnlyList<StoredFile>>([]);
+        IReadOnlyList<StoredFile> files = [.. directory.EnumerateFiles()
+            .Select(static file => new StoredFile(file.Name, file.Length, file.LastWriteTimeUtc))
+            .OrderBy(static file => file.Name, StringComparer.Ordinal)];
         return Task.FromResult(files);
     }
 

@@ -26,10 +26,10 @@ public readonly record struct EtcdRangeQuery(
     public bool HasFilters => (MinModRevision | MaxModRevision | MinCreateRevision | MaxCreateRevision) != 0;
 
     public bool Matches(in RecordHeader header) =>
-        (MinModRevision == 0 || header.ModRevision >= MinModRevision)
-        && (MaxModRevision == 0 || header.ModRevision <= MaxModRevision)
-        && (MinCreateRevision == 0 || header.CreateRevision >= MinCreateRevision)
-        && (MaxCreateRevision == 0 || header.CreateRevision <= MaxCreateRevision);
+        IsWithin(header.ModRevision, MinModRevision, MaxModRevision)
+        && IsWithin(header.CreateRevision, MinCreateRevision, MaxCreateRevision);
+
+    private static bool IsWithin(long revision, long min, long max) => (min == 0 || revision >= min) && (max == 0 || revision <= max);
 }
 
 /// <summary>The numbers are stored on disk, and equal those in the protobuf messages.</summary>

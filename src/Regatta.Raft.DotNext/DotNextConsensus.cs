@@ -184,9 +184,12 @@ internal sealed class DotNextConsensus : IConsensus
     /// <returns>The heartbeat, or null if this node is not the leader or no heartbeat is due.</returns>
     public Heartbeat? CreateHeartbeat(long node, long now)
     {
-        if (_group.IsHeartbeatDue(node, now) && _log.LastElectedTerm is var term && _entryLog.GetIndexesInTerm(term) is { } end)
-            return new Heartbeat(_groupId, term, end.LastIndex, end.CommitIndex);
-        return null;
+        if (!_group.IsHeartbeatDue(node, now))
+            return null;
+        long term = _log.LastElectedTerm;
+        if (_entryLog.GetIndexesInTerm(term) is not { } end)
+            return null;
+        return new Heartbeat(_groupId, term, end.LastIndex, end.CommitIndex);
     }
 
     /// <returns>True if heartbeats may be sent: this node leads and its replication works.</returns>

@@ -86,10 +86,9 @@ internal sealed partial class GroupMemberProxy
         for (int step = 0; step < MaxBacktrackSteps && prevIndex > 0; step++)
         {
             prevIndex = Math.Min(prevIndex - 1, refusal.Reply.LastIndex);
-            long prevTerm =
-                prevIndex == 0
-                    ? 0
-                    : await context.Log.ReadEntriesAsync(TermReader.Instance, prevIndex, prevIndex, token).ConfigureAwait(false);
+            long prevTerm = 0;
+            if (prevIndex != 0)
+                prevTerm = await context.Log.ReadEntriesAsync(TermReader.Instance, prevIndex, prevIndex, token).ConfigureAwait(false);
             EntrySender sender = new(this, context.Log, term, prevIndex, prevTerm, commit);
             if (await context.Log.ReadEntriesAsync(sender, prevIndex + 1, end, token).ConfigureAwait(false) is not { } outcome)
                 return refusal;

@@ -110,8 +110,9 @@ internal static class RaftMessages
     public static AppendRequest DecodeAppend(ReadOnlyMemory<byte> message)
     {
         const int HeaderBytes = 1 + (5 * sizeof(long));
-        ReadOnlySpan<byte> header =
-            message.Length >= HeaderBytes ? PeerMessageCodec.ReadBody(message.Span) : throw PeerMessageCodec.Malformed("it is too short");
+        if (message.Length < HeaderBytes)
+            throw PeerMessageCodec.Malformed("it is too short");
+        ReadOnlySpan<byte> header = PeerMessageCodec.ReadBody(message.Span);
         long count = PeerMessageCodec.ReadNumberAt(header, 4);
         if (count < 0 || count > (message.Length - HeaderBytes) / (EntryOverhead + LogRecord.ContentBytes(0)))
             throw PeerMessageCodec.Malformed($"{count} entries are announced in {message.Length} bytes");

@@ -6,13 +6,23 @@ internal sealed partial class CommandExecutor
 
     private ReplicatedResult? ApplyIfValid(ReleaseCommand command, bool wantResult)
     {
-        bool isValid = IsLeaderSite && command.Incarnation == _incarnation && command.NewRevision > Revision
-            && (RevisionScheme.IsStaged
-                ? command.BaseRevision == Revision
-                : command.Staging.StagedSinceRevision == command.NewRevision && Leases.IsEmpty);
+        bool isValid = IsValid(command);
         if (isValid)
             Write(command);
         return wantResult ? new ReplicatedResult(Revision, isValid) : null;
+    }
+
+    private bool IsValid(ReleaseCommand command)
+    {
+        if (!IsLeaderSite || command.Incarnation != _incarnation)
+            return false;
+        if (command.NewRevision <= Revision)
+            return false;
+        if (RevisionScheme.IsStaged)
+            return command.BaseRevision == Revision;
+
+        bool startsStaging = command.Staging.StagedSinceRevision == command.NewRevision;
+        return startsStaging && Leases.IsEmpty;
     }
 
     private CommandResult? Write(ReleaseCommand command)

@@ -196,11 +196,21 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
 
     private ReplicatedResult? ApplyIfValid(BreakCommand command, bool wantResult)
     {
-        bool isValid = command.TargetRevision > Revision && command.PreviousBreakRevision == Break.Revision
-            && command.Incarnation == _incarnation && (IsLeaderSite || (command.Epoch > Epoch && command.Epoch.IsForced));
+        bool isValid = IsValid(command);
         if (isValid)
             Write(AlignToRevisionSlot(command));
         return wantResult ? new ReplicatedResult(Revision, isValid) : null;
+    }
+
+    private bool IsValid(BreakCommand command)
+    {
+        if (command.Incarnation != _incarnation)
+            return false;
+        if (command.TargetRevision <= Revision || command.PreviousBreakRevision != Break.Revision)
+            return false;
+
+        bool entersForcedEpoch = command.Epoch > Epoch && command.Epoch.IsForced;
+        return IsLeaderSite || entersForcedEpoch;
     }
 
     private CommandResult? Write(BreakCommand command)

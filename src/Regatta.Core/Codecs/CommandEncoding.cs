@@ -373,9 +373,9 @@ internal static class CommandEncoding
         for (int i = 0; i < commands.Length; i++)
         {
             CommandKind kind = ReadKind(ref reader, out CommandOrigin? origin);
-            commands[i] = kind is CommandKind.Replicated or CommandKind.Install
-                ? throw reader.CorruptionError($"a replicated batch holds a command of kind {(byte)kind}")
-                : ReadBody(ref reader, kind, origin);
+            if (kind is CommandKind.Replicated or CommandKind.Install)
+                throw reader.CorruptionError($"a replicated batch holds a command of kind {(byte)kind}");
+            commands[i] = ReadBody(ref reader, kind, origin);
         }
 
         return new ReplicatedBatch(incarnation, baseRevision, ImmutableCollectionsMarshal.AsImmutableArray(commands));

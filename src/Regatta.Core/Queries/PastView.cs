@@ -70,10 +70,12 @@ public sealed class PastView(ITableView currentView, long revision, Func<KeyRang
 
         public bool MoveNextKey(out int bytes)
         {
-            bool found = MoveNext();
+            bytes = 0;
+            if (!MoveNext())
+                return false;
             // The value of a replaced record would have to be looked up in the changelog.
-            bytes = found ? Key.Length + (_isOnReplaced ? 0 : live.Value.Length) : 0;
-            return found;
+            bytes = Key.Length + (_isOnReplaced ? 0 : live.Value.Length);
+            return true;
         }
 
         public void Dispose()
@@ -93,7 +95,12 @@ public sealed class PastView(ITableView currentView, long revision, Func<KeyRang
             if (!_isStarted || _isOnReplaced)
                 _hasReplacedRecord = replaced.MoveNext();
             _isStarted = true;
-            int order = _hasLiveRecord && _hasReplacedRecord ? live.Key.SequenceCompareTo(replaced.Key) : _hasReplacedRecord ? 1 : -1;
+            int order = (_hasLiveRecord, _hasReplacedRecord) switch
+            {
+                (true, true) => live.Key.SequenceCompareTo(replaced.Key),
+                (false, true) => 1,
+                (_, false) => -1,
+            };
             if (order == 0)
                 _hasLiveRecord = live.MoveNext();
             _isOnReplaced = order >= 0;

@@ -97,10 +97,10 @@ internal sealed class RangeScan : IDisposable
     }
 
     private bool Matches(in RecordHeader header) =>
-        (_query.MinModRevision <= 0 || header.ModRevision >= _query.MinModRevision)
-        && (_query.MaxModRevision <= 0 || header.ModRevision <= _query.MaxModRevision)
-        && (_query.MinCreateRevision <= 0 || header.CreateRevision >= _query.MinCreateRevision)
-        && (_query.MaxCreateRevision <= 0 || header.CreateRevision <= _query.MaxCreateRevision);
+        IsWithin(header.ModRevision, _query.MinModRevision, _query.MaxModRevision)
+        && IsWithin(header.CreateRevision, _query.MinCreateRevision, _query.MaxCreateRevision);
+
+    private static bool IsWithin(long revision, long min, long max) => (min <= 0 || revision >= min) && (max <= 0 || revision <= max);
 
     private KeyRecord CopyCurrentRecord() => RecordCopy.Of(_cursor.Key, _cursor.Header, _query.KeysOnly ? default : _cursor.Value);
 }

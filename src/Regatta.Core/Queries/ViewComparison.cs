@@ -28,7 +28,12 @@ public sealed class ViewComparison(ITableView first, ITableView second, Action<K
                 _hasSecond = _second.MoveNext();
             if (!_hasFirst && !_hasSecond)
                 return true;
-            _keyOrder = !_hasFirst ? 1 : !_hasSecond ? -1 : _first.Key.SequenceCompareTo(_second.Key);
+            _keyOrder = (_hasFirst, _hasSecond) switch
+            {
+                (false, _) => 1,
+                (_, false) => -1,
+                _ => _first.Key.SequenceCompareTo(_second.Key),
+            };
             ITableCursor lower = _keyOrder <= 0 ? _first : _second;
             int size = lower.Key.Length + lower.Value.Length;
             bytesRead += size;

@@ -54,9 +54,9 @@ public sealed partial class RaftCore
             BecomeLeader();
     }
 
-    private void OnVoteRequest(Message request, bool isCurrentTerm)
+    private void OnVoteRequest(Message request)
     {
-        bool isGranted = isCurrentTerm && (HardState.Vote == 0 || HardState.Vote == request.From) && CanVoteFor(request);
+        bool isGranted = (HardState.Vote == 0 || HardState.Vote == request.From) && CanVoteFor(request);
         if (isGranted)
         {
             HardState = HardState with { Vote = request.From };
@@ -64,6 +64,19 @@ public sealed partial class RaftCore
         }
 
         Reply(request, MessageKind.VoteReply, isGranted);
+    }
+
+    private void OnPreVoteRequest(Message request)
+    {
+        // A pre-vote shows that the sender has stopped leading or following. If the sender was our leader, stop following it. If we are the
+        // leader, probe the sender so that it follows us again.
+        if (LeaderId == request.From)
+            BecomeFollower(leader: 0);
+        if (Role == Role.Leader)
+            OnMessagesLost(request.From);
+
+        bool hasLiveLeader = LeaderId != 0 && !IsLeaderSilent;
+        Reply(request, MessageKind.PreVoteReply, isGranted: !hasLiveLeader && CanVoteFor(request));
     }
 
     /// <summary>

@@ -144,10 +144,19 @@ public sealed partial class RaftCore
     {
         List<Progress> next = [];
         foreach (int node in Membership.All.Without(Id))
-            next.Add(ProgressIndexOf(node) is >= 0 and int position
-                ? _progress[position]
-                : new Progress(node, 0, LogTerms.LastIndex
-                    + 1, ProgressState.Probe, SentCommit: 0, IsFollowing: false, HasConfirmedMembership: false));
+        {
+            int position = ProgressIndexOf(node);
+            if (position >= 0)
+            {
+                next.Add(_progress[position]);
+            }
+            else
+            {
+                long nextIndex = LogTerms.LastIndex + 1;
+                next.Add(new(node, 0, nextIndex, ProgressState.Probe, SentCommit: 0, IsFollowing: false, HasConfirmedMembership: false));
+            }
+        }
+
         _progress = [.. next];
     }
 
@@ -264,8 +273,7 @@ public sealed partial class RaftCore
         Span<long> matchIndexes = stackalloc long[NodeSet.MaxNodeId];
         int count = 0;
         foreach (int voter in Membership.Voters)
-            matchIndexes[count++] = voter == Id ? DurableIndex
-                : _progress[ProgressIndexOf(voter)] is { HasConfirmedMembership: true } follower ? follower.MatchIndex : 0;
+            matchIndexes[count++] = GetMatchIndexForCommit(voter);
         matchIndexes = matchIndexes[..count];
         matchIndexes.Sort();
         long index = matchIndexes[(count - 1) / 2];
@@ -274,6 +282,14 @@ public sealed partial class RaftCore
         CommitIndex = index;
         if (CommitIndex >= LogTerms.MembershipIndex && !Membership.Voters.Contains(Id))
             StepDown();
+    }
+
+    private long GetMatchIndexForCommit(int voter)
+    {
+        if (voter == Id)
+            return DurableIndex;
+        Progress follower = _progress[ProgressIndexOf(voter)];
+        return follower.HasConfirmedMembership ? follower.MatchIndex : 0;
     }
 
     private void MaybeSendTimeoutNow()

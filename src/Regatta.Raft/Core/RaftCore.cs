@@ -127,53 +127,67 @@ public sealed partial class RaftCore
         ArgumentNullException.ThrowIfNull(message);
         if (message.Term > Term)
             BeginTerm(message.Term, vote: 0);
-        bool isCurrentTerm = message.Term == Term;
+        if (message.Term == Term)
+            return OnCurrentTermMessage(message, acceptsLeader);
+        OnOldTermMessage(message);
+        return default;
+    }
+
+    private ReceiveResult OnCurrentTermMessage(Message message, bool acceptsLeader)
+    {
         switch (message.Kind)
         {
             case MessageKind.PreVote:
-                // A pre-vote shows that the sender has stopped leading or following. If the sender was our leader, stop following it. If we
-                // are the leader, probe the sender so that it follows us again.
-                if (isCurrentTerm && LeaderId == message.From)
-                    BecomeFollower(leader: 0);
-                if (isCurrentTerm && Role == Role.Leader)
-                    OnMessagesLost(message.From);
-                Reply(message, MessageKind.PreVoteReply, isCurrentTerm && (LeaderId == 0 || IsLeaderSilent) && CanVoteFor(message));
+                OnPreVoteRequest(message);
                 break;
             case MessageKind.Vote:
-                OnVoteRequest(message, isCurrentTerm);
+                OnVoteRequest(message);
                 break;
-            case MessageKind.PreVoteReply when isCurrentTerm && message.IsGrantedOrAccepted && Role == Role.PreCandidate:
-            case MessageKind.VoteReply when isCurrentTerm && message.IsGrantedOrAccepted && Role == Role.Candidate:
+            case MessageKind.PreVoteReply when message.IsGrantedOrAccepted && Role == Role.PreCandidate:
+            case MessageKind.VoteReply when message.IsGrantedOrAccepted && Role == Role.Candidate:
                 RecordVote(message.From);
                 break;
-            case MessageKind.Append or MessageKind.Snapshot when isCurrentTerm && Role == Role.Leader:
+            case MessageKind.Append or MessageKind.Snapshot when Role == Role.Leader:
                 // Two leaders in one term are possible only if a disk was restored from a backup. Start a new term to force an election.
                 BeginTerm(Term + 1, vote: 0);
                 break;
-            case MessageKind.Append when isCurrentTerm:
+            case MessageKind.Append:
                 return OnAppend(message, acceptsLeader);
-            case MessageKind.Snapshot when isCurrentTerm:
+            case MessageKind.Snapshot:
                 return OnSnapshot(message, acceptsLeader);
-            case MessageKind.Append or MessageKind.Snapshot:
-                // Tell a deposed leader about the new term.
-                Reply(message, MessageKind.NewTerm, isGranted: false);
-                break;
-            case MessageKind.AppendReply when isCurrentTerm && Role == Role.Leader:
+            case MessageKind.AppendReply when Role == Role.Leader:
                 OnAppendReply(message);
                 break;
-            case MessageKind.AppendReply when isCurrentTerm:
+            case MessageKind.AppendReply:
                 // The sender still takes this node for the leader of this term. Tell it that we have stepped down.
                 Reply(message, MessageKind.NotLeading, isGranted: false);
                 break;
-            case MessageKind.Campaign when isCurrentTerm && Role != Role.Leader:
+            case MessageKind.Campaign when Role != Role.Leader:
                 BecomeCandidate();
                 break;
-            case MessageKind.NotLeading when isCurrentTerm && LeaderId == message.From:
+            case MessageKind.NotLeading when LeaderId == message.From:
                 BecomeFollower(leader: 0);
                 break;
         }
 
         return default;
+    }
+
+    /// <summary>Refuses a request, which tells its sender about the new term. Ignores every other message.</summary>
+    private void OnOldTermMessage(Message message)
+    {
+        switch (message.Kind)
+        {
+            case MessageKind.PreVote:
+                Reply(message, MessageKind.PreVoteReply, isGranted: false);
+                break;
+            case MessageKind.Vote:
+                Reply(message, MessageKind.VoteReply, isGranted: false);
+                break;
+            case MessageKind.Append or MessageKind.Snapshot:
+                Reply(message, MessageKind.NewTerm, isGranted: false);
+                break;
+        }
     }
 
     /// <summary>

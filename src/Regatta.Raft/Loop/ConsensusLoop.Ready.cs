@@ -134,14 +134,14 @@ public sealed partial class ConsensusLoop
 
         // Report no leader while the leader is silent, or while this node is elected but not ready to serve.
         int leader = core.IsLeaderSilent || (core.Role == Role.Leader && !isReady) ? 0 : core.LeaderId;
-        if (oldView.Term == core.Term && oldView.Leader == leader && oldView.IsReadyLeader == isReady && oldView.Followers == followers
-            && oldView.Voters == core.Membership.Voters)
+        bool isSameLeadership = oldView.Term == core.Term && oldView.Leader == leader && oldView.IsReadyLeader == isReady;
+        if (isSameLeadership && oldView.Followers == followers && oldView.Voters == core.Membership.Voters)
             return;
         LeadershipView view = new(core.Term, leader, isReady, core.Membership.Voters, followers);
         group.PublishView(view);
         if (!isReady)
             FailLeadershipChecks(group);
-        if (oldView.Term != view.Term || oldView.Leader != view.Leader || oldView.IsReadyLeader != view.IsReadyLeader)
+        if (!isSameLeadership)
             group.Replica.OnLeadershipChanged(view);
     }
 
@@ -207,19 +207,24 @@ public sealed partial class ConsensusLoop
                 break;
             if (peer.OutgoingFrameBytes + bytes > MaxFrameBytes)
                 peer.Flush(_time.GetTimestamp());
-            Message part = sentCount == 0 && _entryBuffer.Count == message.Entries.Length
-                ? message
-                : message with
-                {
-                    Index = message.Index + sentCount,
-                    LogTerm = sentCount == 0 ? message.LogTerm : message.Entries[sentCount - 1].Term,
-                    Entries = message.Entries.Slice(sentCount, _entryBuffer.Count),
-                };
+            Message part = Slice(message, sentCount, _entryBuffer.Count);
             peer.Add(group.Id, part, CollectionsMarshal.AsSpan(_entryBuffer));
             sentCount += _entryBuffer.Count;
         }
 
         return sentCount;
+    }
+
+    private static Message Slice(Message message, int start, int count)
+    {
+        if (start == 0 && count == message.Entries.Length)
+            return message;
+        return message with
+        {
+            Index = message.Index + start,
+            LogTerm = start == 0 ? message.LogTerm : message.Entries[start - 1].Term,
+            Entries = message.Entries.Slice(start, count),
+        };
     }
 
     /// <summary>Reads as many entries as fit into <paramref name="maxBytes"/>, and at least one.</summary>

@@ -58,8 +58,14 @@ public sealed partial class ConsensusLoop
     }
 
     /// <summary>The time until <see cref="Step"/> must run to serve timers, even if no input arrives.</summary>
-    public TimeSpan TimeUntilTick =>
-        _time.GetElapsedTime(_time.GetTimestamp(), _nextTickAt) is var left && left > TimeSpan.Zero ? left : TimeSpan.Zero;
+    public TimeSpan TimeUntilTick
+    {
+        get
+        {
+            TimeSpan left = _time.GetElapsedTime(_time.GetTimestamp(), _nextTickAt);
+            return left > TimeSpan.Zero ? left : TimeSpan.Zero;
+        }
+    }
 
     public FlowControlOptions FlowControl => _options.FlowControl;
 
@@ -191,13 +197,20 @@ public sealed partial class ConsensusLoop
         Span<long> contacts = stackalloc long[NodeSet.MaxNodeId];
         int count = 0;
         foreach (int voter in view.Voters)
-            contacts[count++] =
-                voter == _nodeId ? long.MaxValue
-                : view.Followers.Contains(voter) && FindPeer(voter) is { } peer ? peer.LastAckedFrameSentAt : 0;
+            contacts[count++] = GetContactAt(view, voter);
         contacts = contacts[..count];
         contacts.Sort();
         long contact = count == 0 ? 0 : contacts[(count - 1) / 2];
         return contact == long.MaxValue ? _time.GetTimestamp() : contact;
+    }
+
+    private long GetContactAt(LeadershipView view, int voter)
+    {
+        if (voter == _nodeId)
+            return long.MaxValue;
+        if (!view.Followers.Contains(voter))
+            return 0;
+        return FindPeer(voter)?.LastAckedFrameSentAt ?? 0;
     }
 
     private void Enqueue(in LoopEvent input)
@@ -297,7 +310,8 @@ public sealed partial class ConsensusLoop
     private void Receive(LoopGroup group, Message message, in FrameItem item, long now)
     {
         RaftCore core = group.Core;
-        if (TermBound.Clamp(message.Term, core.Term) is var clampedTerm && clampedTerm < message.Term)
+        long clampedTerm = TermBound.Clamp(message.Term, core.Term);
+        if (clampedTerm < message.Term)
         {
             core.Receive(new Message(MessageKind.NewTerm, message.From, _nodeId, clampedTerm));
             return;

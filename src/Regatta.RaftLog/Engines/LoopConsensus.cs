@@ -234,7 +234,8 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         while (true)
         {
             Task changed = Volatile.Read(ref _viewChanged).Task;
-            if (Group.View is var view && predicate(view))
+            LeadershipView view = Group.View;
+            if (predicate(view))
                 return view.Leader;
             await changed.WaitAsync(cancellationToken).ConfigureAwait(false);
         }

@@ -44,7 +44,11 @@ internal sealed class SiteMembers
     /// <summary>
     /// Whether this node should start elections for the given group before the others do. Spreads the groups' leaders over the nodes.
     /// </summary>
-    public bool IsPreferredLeader(long groupId) => Ids is var ids && ids[(int)(groupId % ids.Length)] == _localId;
+    public bool IsPreferredLeader(long groupId)
+    {
+        ImmutableArray<long> ids = Ids;
+        return ids[(int)(groupId % ids.Length)] == _localId;
+    }
 
     /// <summary>Call from one thread at a time.</summary>
     /// <param name="ids">The new node ids. This node's id is added if it is missing.</param>

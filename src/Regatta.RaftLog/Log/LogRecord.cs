@@ -74,10 +74,14 @@ internal static class LogRecord
     /// <returns>Null if the bytes are not a valid entry of the given term.</returns>
     public static byte[]? FromWireContent(long term, ReadOnlySpan<byte> content)
     {
-        if (content.Length < HeaderBytes - FormatOffset || !HasKnownFormat(content) || ReadTermFromContent(content) != term
-            || ((content[FlagsOffset - FormatOffset] & MembersFlag) != 0
-                && !GroupMembers.HasKnownFormat(content[(HeaderBytes - FormatOffset)..])))
+        if (content.Length < HeaderBytes - FormatOffset || !HasKnownFormat(content))
             return null;
+        if (ReadTermFromContent(content) != term)
+            return null;
+        bool holdsMembers = (content[FlagsOffset - FormatOffset] & MembersFlag) != 0;
+        if (holdsMembers && !GroupMembers.HasKnownFormat(content[(HeaderBytes - FormatOffset)..]))
+            return null;
+
         byte[] record = GC.AllocateUninitializedArray<byte>(FormatOffset + content.Length);
         content.CopyTo(record.AsSpan(FormatOffset));
         return record;

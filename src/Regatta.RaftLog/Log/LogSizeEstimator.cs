@@ -54,7 +54,10 @@ internal sealed class LogSizeEstimator
     public void Compact(long index)
     {
         int position = MarkAtOrBelow(index);
-        _compactedBytes = index >= _lastIndex ? _totalAppendedBytes : position < 0 ? _compactedBytes : _runningTotals[position].Total;
+        if (index >= _lastIndex)
+            _compactedBytes = _totalAppendedBytes;
+        else if (position >= 0)
+            _compactedBytes = _runningTotals[position].Total;
         _runningTotals.RemoveRange(0, position + 1);
     }
 

@@ -296,10 +296,13 @@ internal sealed class RaftLogStore : IDisposable
         "track_and_verify_wals_in_manifest=true", "track_and_verify_wals=true",
     ];
 
-    private static Exception OpenError(string directory, Exception cause) => cause is StorageCorruptionException
-        ? new InvalidDataException(
-            $"The Raft log in '{directory}' is damaged: {cause.Message}{DescribeDamagedFile(directory, cause)}. {RecoveryAdvice}", cause)
-        : new IOException($"The Raft log in '{directory}' cannot be opened: {cause.Message}", cause);
+    private static Exception OpenError(string directory, Exception cause)
+    {
+        if (cause is not StorageCorruptionException)
+            return new IOException($"The Raft log in '{directory}' cannot be opened: {cause.Message}", cause);
+        return new InvalidDataException(
+            $"The Raft log in '{directory}' is damaged: {cause.Message}{DescribeDamagedFile(directory, cause)}. {RecoveryAdvice}", cause);
+    }
 
     private static string DescribeDamagedFile(string directory, Exception cause)
     {
@@ -334,9 +337,12 @@ internal sealed class RaftLogStore : IDisposable
             _database.Scan(start, MaxKey, withDeleted: true, (key, record) =>
             {
                 (long group, long index) = (LogKey.ReadGroup(key), LogKey.ReadIndex(key));
-                string? fault = group == LogKey.SyncCounterGroup ? null
-                    : index == LogKey.HardStateIndex ? HardState.Decode(record, group, out _)
-                    : LogRecord.FindDamage(record, group, index);
+                string? fault = (group, index) switch
+                {
+                    (LogKey.SyncCounterGroup, _) => null,
+                    (_, LogKey.HardStateIndex) => HardState.Decode(record, group, out _),
+                    _ => LogRecord.FindDamage(record, group, index),
+                };
                 if (fault is not null)
                     throw RecordDamage(DamageError(group, $"index {index}", fault));
                 bytes += key.Length + record.Length;

@@ -53,10 +53,15 @@ public sealed partial class TablePuller
     {
         long revision = group.Reader.Revision;
         return site.PullAsync(name, PositionAfter(revision), cancellationToken)
-            .Select(item => FindInterruption(item, revision) is not { } interruption ? PullState.Following
-                : HasSurplusWrites(interruption) ? PullState.Snapshot
-                : interruption.State)
+            .Select(item => PredictState(item, revision))
             .FirstOrDefaultAsync(PullState.Following, cancellationToken);
+    }
+
+    private PullState PredictState(PulledItem item, long revision)
+    {
+        if (FindInterruption(item, revision) is not { } interruption)
+            return PullState.Following;
+        return HasSurplusWrites(interruption) ? PullState.Snapshot : interruption.State;
     }
 
     /// <summary>
@@ -115,42 +120,77 @@ public sealed partial class TablePuller
     /// Checks a message from the leader site. Returns why streaming must stop, such as a divergence or the need for a snapshot, or null if
     /// it can continue.
     /// </summary>
-    private PullInterruption? FindInterruption(PulledItem item, long revision) => item.Item switch
+    private PullInterruption? FindInterruption(PulledItem item, long revision)
     {
-        _ when !comparesHistory && item.Incarnation is { } other => new PullInterruption(
-            PullState.Fenced,
-            "fenced: this site has followed a leader site that runs Go Regatta, "
-                + $"but the one at this address does not (its history is {other.History:N}); check replication.leader-address"),
-        FeedItem.Diverged { LeaderIncarnation: var same } when revision == 0 && same == incarnation =>
-            new PullInterruption(PullState.Snapshot, "the table began as a copy, such as a backup or a ring; fetching a snapshot"),
-        FeedItem.Diverged { LeaderIncarnation: var remote } => ExplainMismatch(remote, revision),
-        _ when comparesHistory && item.Incarnation is null =>
-            new PullInterruption(PullState.Fenced,
+        if (FindHistoryMismatch(item, revision) is { } mismatch)
+            return mismatch;
+        if (group.Reader.IsErased)
+            return new PullInterruption(PullState.Snapshot, "this site had erased the table; fetching a snapshot");
+
+        return item.Item switch
+        {
+            FeedItem.UseSnapshot useSnapshot => new PullInterruption(PullState.Snapshot, ExplainSnapshot(useSnapshot, revision)),
+            FeedItem.LeaderBehind => new PullInterruption(PullState.LeaderBehind, ExplainLeaderBehind(item, revision)),
+            _ => null,
+        };
+    }
+
+    private PullInterruption? FindHistoryMismatch(PulledItem item, long revision)
+    {
+        if (!comparesHistory && item.Incarnation is { } other)
+        {
+            return new PullInterruption(
+                PullState.Fenced,
+                "fenced: this site has followed a leader site that runs Go Regatta, "
+                    + $"but the one at this address does not (its history is {other.History:N}); check replication.leader-address");
+        }
+
+        if (item.Item is FeedItem.Diverged diverged)
+        {
+            if (revision == 0 && diverged.LeaderIncarnation == incarnation)
+                return new(PullState.Snapshot, "the table began as a copy, such as a backup or a ring; fetching a snapshot");
+            return ExplainMismatch(diverged.LeaderIncarnation, revision);
+        }
+
+        if (!comparesHistory)
+            return null;
+        if (item.Incarnation is not { } remote)
+        {
+            return new PullInterruption(
+                PullState.Fenced,
                 "fenced: the leader site sends no history id, because it runs Go Regatta, but this site's data came from a leader site "
-                + "that does not; check replication.leader-address"),
-        _ when comparesHistory && item.Incarnation is { } remote && remote != incarnation => ExplainMismatch(remote, revision),
-        _ when group.Reader.IsErased => new PullInterruption(PullState.Snapshot, "this site had erased the table; fetching a snapshot"),
-        FeedItem.UseSnapshot { Reason: { } reason } => new PullInterruption(
-            PullState.Snapshot, $"the changes after revision {revision} cannot be applied here ({reason}); fetching a snapshot"),
-        FeedItem.UseSnapshot when revision > 0 && revision == Volatile.Read(ref _divergedRevision) => new PullInterruption(
-            PullState.Snapshot,
-            $"the leader site's changes up to revision {revision} differ from this site's, and are no longer in its changelog; "
-                + "a snapshot replaces this site's table"),
-        FeedItem.UseSnapshot => new PullInterruption(
-            PullState.Snapshot,
-            $"the leader site's changelog no longer has revision {revision + 1}; "
-                + (snapshots is null ? "this site cannot fetch a snapshot from it" : "fetching a snapshot")),
+                    + "that does not; check replication.leader-address");
+        }
+
+        return remote == incarnation ? null : ExplainMismatch(remote, revision);
+    }
+
+    private string ExplainSnapshot(FeedItem.UseSnapshot item, long revision)
+    {
+        if (item.Reason is { } reason)
+            return $"the changes after revision {revision} cannot be applied here ({reason}); fetching a snapshot";
+        if (revision > 0 && revision == Volatile.Read(ref _divergedRevision))
+        {
+            return $"the leader site's changes up to revision {revision} differ from this site's, and are no longer in its changelog; "
+                + "a snapshot replaces this site's table";
+        }
+
+        string nextStep = snapshots is null ? "this site cannot fetch a snapshot from it" : "fetching a snapshot";
+        return $"the leader site's changelog no longer has revision {revision + 1}; {nextStep}";
+    }
+
+    private string ExplainLeaderBehind(PulledItem item, long revision)
+    {
         // A leader site that runs Go Regatta does not report its revision, so this message cannot include it.
-        FeedItem.LeaderBehind when !comparesHistory => new PullInterruption(
-            PullState.LeaderBehind,
-            $"this site has revision {revision}, and the leader site does not: it has lost data, or is another leader site; "
-                + "to follow it, start the nodes of this site with empty data directories"),
-        FeedItem.LeaderBehind => new PullInterruption(
-            PullState.LeaderBehind,
-            $"this site has revision {revision}, but the leader site only {item.LeaderSiteRevision}: it was restored from an older backup, "
-                + "or is another leader site; waiting until it has caught up"),
-        _ => null,
-    };
+        if (!comparesHistory)
+        {
+            return $"this site has revision {revision}, and the leader site does not: it has lost data, or is another leader site; "
+                + "to follow it, start the nodes of this site with empty data directories";
+        }
+
+        return $"this site has revision {revision}, but the leader site only {item.LeaderSiteRevision}: "
+            + "it was restored from an older backup, or is another leader site; waiting until it has caught up";
+    }
 
     private PullInterruption ExplainMismatch(Incarnation remote, long revision)
     {

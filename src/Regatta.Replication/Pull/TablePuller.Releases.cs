@@ -22,10 +22,13 @@ public sealed partial class TablePuller
     {
         if (item.IsStaged && item.Item is not (FeedItem.Diverged or FeedItem.LeaderBehind))
             _releaseRevertRevision = Math.Max(_releaseRevertRevision, item.CompactedRevision);
-        return group.Reader.RevisionScheme.IsRingCopy
-            && proposer.HoldUntilRevision(Math.Max(item.CompactedRevision, _releaseRevertRevision)) > options.MaxAbortedReleaseBytes
-            ? new PullInterruption(PullState.Snapshot, "an aborted release is too large to be skipped in one step; fetching a snapshot")
-            : null;
+        if (!group.Reader.RevisionScheme.IsRingCopy)
+            return null;
+
+        long heldBytes = proposer.HoldUntilRevision(Math.Max(item.CompactedRevision, _releaseRevertRevision));
+        if (heldBytes <= options.MaxAbortedReleaseBytes)
+            return null;
+        return new PullInterruption(PullState.Snapshot, "an aborted release is too large to be skipped in one step; fetching a snapshot");
     }
 
     /// <summary>

@@ -274,10 +274,17 @@ public sealed partial class TablePuller(
     {
         try
         {
-            InstallCommand install = await (lastItem.IsStaged
-                ? StageUnlessAbortedAsync(
-                    snapshots, Math.Max(minRevision, Math.Max(lastItem.CompactedRevision, _releaseRevertRevision)), cancellationToken)
-                : StageAsync(snapshots, minRevision, cancellationToken)).ConfigureAwait(false);
+            InstallCommand install;
+            if (lastItem.IsStaged)
+            {
+                long minStagedRevision = Math.Max(minRevision, Math.Max(lastItem.CompactedRevision, _releaseRevertRevision));
+                install = await StageUnlessAbortedAsync(snapshots, minStagedRevision, cancellationToken).ConfigureAwait(false);
+            }
+            else
+            {
+                install = await StageAsync(snapshots, minRevision, cancellationToken).ConfigureAwait(false);
+            }
+
             // A replaced leader site can still apply its own history break. The leader site must then jump past that, too.
             long current = group.Reader.Revision;
             if (isAdoption ? current != revision : current > revision && current >= install.Revision)

@@ -19,8 +19,13 @@ internal static class DirectoryCopyDetector
     public static bool IsCopy(string root)
     {
         string file = Path.Combine(root, FileName);
-        return File.Exists(file) && FileSystem.GetFileIdentity(file) is { } fileId && File.ReadAllText(file).Trim() is var storedId
-            && storedId.Length > 0 && storedId != fileId;
+        if (!File.Exists(file))
+            return false;
+        if (FileSystem.GetFileIdentity(file) is not { } fileId)
+            return false;
+
+        string storedId = File.ReadAllText(file).Trim();
+        return storedId.Length > 0 && storedId != fileId;
     }
 
     /// <summary>Durably writes the marker file, so that this directory counts as the original and later copies can be detected.</summary>

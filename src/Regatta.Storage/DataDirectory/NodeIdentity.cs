@@ -82,13 +82,16 @@ public sealed record NodeIdentity(NodeRole Role, long NodeId, Guid HistoryId, Gu
     /// </summary>
     public bool LeadsFirstEpoch => Role == NodeRole.Leader && PredecessorEpoch is null;
 
-    public bool Equals(NodeIdentity? other) =>
-        other is not null
-        && (Role, NodeId, HistoryId, StoreId, State) == (other.Role, other.NodeId, other.HistoryId, other.StoreId, other.State)
-        && (ConfiguredAddress, PredecessorEpoch) == (other.ConfiguredAddress, other.PredecessorEpoch)
-        && Founders.AsSpan().SequenceEqual(other.Founders.AsSpan())
-        && InitialNodeIds.AsSpan().SequenceEqual(other.InitialNodeIds.AsSpan())
-        && Nodes.SequenceEqual(other.Nodes);
+    public bool Equals(NodeIdentity? other) => other is not null && HasSameScalars(other) && HasSameLists(other);
 
     public override int GetHashCode() => HashCode.Combine(StoreId, State);
+
+    private bool HasSameScalars(NodeIdentity other) =>
+        (Role, NodeId, HistoryId, StoreId, State) == (other.Role, other.NodeId, other.HistoryId, other.StoreId, other.State)
+        && (ConfiguredAddress, PredecessorEpoch) == (other.ConfiguredAddress, other.PredecessorEpoch);
+
+    private bool HasSameLists(NodeIdentity other) =>
+        Founders.AsSpan().SequenceEqual(other.Founders.AsSpan())
+        && InitialNodeIds.AsSpan().SequenceEqual(other.InitialNodeIds.AsSpan())
+        && Nodes.SequenceEqual(other.Nodes);
 }

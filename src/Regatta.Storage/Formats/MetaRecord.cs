@@ -77,8 +77,9 @@ internal static class MetaRecord
     /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static ChangelogMark DecodeMark(ReadOnlySpan<byte> key, ReadOnlySpan<byte> record, string directory)
     {
-        bool isIntact = key.Length == MarkKeyBytes && key[0] == MarkPrefix && record.Length == MarkRecordBytes && record[0] == Format
-            && BinaryPrimitives.ReadUInt32LittleEndian(record[17..]) == Checksum(key, record[..17]);
+        bool isMarkKey = key.Length == MarkKeyBytes && key[0] == MarkPrefix;
+        bool isMarkRecord = record.Length == MarkRecordBytes && record[0] == Format;
+        bool isIntact = isMarkKey && isMarkRecord && BinaryPrimitives.ReadUInt32LittleEndian(record[17..]) == Checksum(key, record[..17]);
         if (!isIntact) throw FormatError.Of(directory, "meta", key, "(changelog mark) is damaged");
         return new ChangelogMark(
             BinaryPrimitives.ReadInt64BigEndian(key[1..]),

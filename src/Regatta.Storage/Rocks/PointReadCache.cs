@@ -35,10 +35,13 @@ internal sealed class PointReadCache(long maxBytes)
     /// </param>
     public PointReadResult? Find(AppliedStateBox state, long pendingRevision, ReadOnlySpan<byte> key)
     {
-        if (_slots is not null && Volatile.Read(ref SlotOf(state, key)) is { } entry
-            && entry.State == state && entry.Result.Revision == pendingRevision && key.SequenceEqual(entry.Key))
-            return entry.Result;
-        return null;
+        if (_slots is null)
+            return null;
+        if (Volatile.Read(ref SlotOf(state, key)) is not { } entry)
+            return null;
+
+        bool isCurrent = entry.State == state && entry.Result.Revision == pendingRevision;
+        return isCurrent && key.SequenceEqual(entry.Key) ? entry.Result : null;
     }
 
     /// <summary>Offers the result of a read to the cache. The cache stores only a sample of the results, and skips large ones.</summary>

@@ -51,11 +51,13 @@ internal static class RocksError
         return files.Length == 0 ? "" : $" (in {string.Join(", ", files)})";
     }
 
-    internal static bool IsUnreadable(string text) => IsCorruption(text)
-        || text.Contains("No such file", StringComparison.Ordinal)
-        || text.StartsWith("Invalid argument", StringComparison.Ordinal)
-        || text.StartsWith("NotFound", StringComparison.Ordinal)
-        || text.StartsWith("Not implemented", StringComparison.Ordinal);
+    internal static bool IsUnreadable(string text)
+    {
+        bool isMissing = text.Contains("No such file", StringComparison.Ordinal) || text.StartsWith("NotFound", StringComparison.Ordinal);
+        bool isUnsupported =
+            text.StartsWith("Invalid argument", StringComparison.Ordinal) || text.StartsWith("Not implemented", StringComparison.Ordinal);
+        return IsCorruption(text) || isMissing || isUnsupported;
+    }
 
     // A sector that cannot be read, and a file that has vanished, have lost their data as surely as a block with a wrong checksum.
     private static bool IsCorruption(string text) => text.Contains("Corruption", StringComparison.Ordinal)

@@ -67,8 +67,8 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
             // first part of the next revision.
             long next = hasRead ? expected.Revision + 1 : expected.Revision;
             ReadOnlySpan<byte> record = ChangelogRecord.Decode(records.Value, records.Key, store.Directory);
-            bool isContiguous = position == expected || (hasRead && position == (next, 0))
-                || (position.Part == 0 && ChangeCodec.ReadPreviousRevision(record) < next);
+            bool isExpected = position == expected || (hasRead && position == (next, 0));
+            bool isContiguous = isExpected || (position.Part == 0 && ChangeCodec.ReadPreviousRevision(record) < next);
             if (!isContiguous)
             {
                 if (hasRead) (_nextRevision, _nextPart) = expected;

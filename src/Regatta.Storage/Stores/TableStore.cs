@@ -95,7 +95,14 @@ public sealed partial class TableStore : ITableStore, IDisposable
     public SiteEpoch Epoch => _applied.State.Epoch;
 
     /// <summary>Oldest revision in the changelog; 0 when it is empty.</summary>
-    public long OldestRevision => _changelog.FloorRevision is var floor && floor <= Revision ? floor : 0;
+    public long OldestRevision
+    {
+        get
+        {
+            long floor = _changelog.FloorRevision;
+            return floor <= Revision ? floor : 0;
+        }
+    }
 
     /// <summary>
     /// The applied index and revision that are on disk. They survive any crash, so the Raft log can be compacted up to that index. They are

@@ -37,12 +37,19 @@ internal sealed class DiskSpaceMonitor(long lowWaterBytes, Func<long> getFreeByt
     {
         long freeBytes = getFreeBytes();
         Volatile.Write(ref _freeBytes, freeBytes);
-        DiskLevel level = IsBelow(freeBytes, MinFreeBytes, DiskLevel.Full) ? DiskLevel.Full
-            : IsBelow(freeBytes, lowWaterBytes, DiskLevel.Low) ? DiskLevel.Low
-            : DiskLevel.Normal;
+        DiskLevel level = GetLevel(freeBytes);
         bool hasChanged = level != _level;
         _level = level;
         return hasChanged;
+    }
+
+    private DiskLevel GetLevel(long freeBytes)
+    {
+        if (IsBelow(freeBytes, MinFreeBytes, DiskLevel.Full))
+            return DiskLevel.Full;
+        if (IsBelow(freeBytes, lowWaterBytes, DiskLevel.Low))
+            return DiskLevel.Low;
+        return DiskLevel.Normal;
     }
 
     /// <summary>To avoid flapping, a disk that has reached a level stays there until free space is 10 % above the threshold.</summary>

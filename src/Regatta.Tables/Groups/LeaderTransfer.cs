@@ -31,7 +31,7 @@ internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus,
         {
             if (consensus.IsLeader)
                 error = await TransferLeadershipAsync(nodeId, cancellationToken).ConfigureAwait(false) ?? error;
-            else if (consensus.LeaderNodeId is var leader && leader != 0 && context.Members.GetPeer(leader) is { } peer)
+            else if (FindLeaderPeer() is { } peer)
                 error = await RequestTransferAsync(peer, nodeId, cancellationToken).ConfigureAwait(false) ?? error;
             if (consensus.LeaderNodeId == nodeId)
                 break;
@@ -41,6 +41,12 @@ internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus,
         }
 
         return null;
+    }
+
+    private IPeer? FindLeaderPeer()
+    {
+        long leader = consensus.LeaderNodeId;
+        return leader == 0 ? null : context.Members.GetPeer(leader);
     }
 
     /// <returns>

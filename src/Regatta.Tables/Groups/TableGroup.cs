@@ -274,7 +274,9 @@ internal sealed partial class TableGroup : ITableGroup
             // A single-node site retains no flushed entries, because it has no followers that could need them.
             retainsLog &= !_context.Members.IsSingleNode;
             // Retained entries take space twice when the log's files are compacted. Only a leader sends them to others.
-            int divisor = _context.Disk.Level == DiskLevel.Normal ? 1 : IsLeader() ? 4 : 16;
+            int divisor = 1;
+            if (_context.Disk.Level != DiskLevel.Normal)
+                divisor = IsLeader() ? 4 : 16;
             long catchUpBytes = _context.Disk.Level == DiskLevel.Normal ? _flusher.CatchUpRetentionBytes : 0;
             if (_groupStorage.HasSpaceToFlush)
                 await _flusher.RunAsync(

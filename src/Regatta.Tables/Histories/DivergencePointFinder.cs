@@ -21,11 +21,15 @@ internal static class DivergencePointFinder
         {
             long middle = lastSame + ((firstDifferent - lastSame) / 2);
             ChainHashLookup read = localTable.ReadChainHash(middle);
-            HistoryVerdict verdict = read.Found
-                ? HistoryPoint.DecodeVerdict(await peer
-                    .CallAsync(group, PeerMethod.Compare, new HistoryPoint(0, 0, middle, read.Chain).Encode(), cancellationToken)
-                    .ConfigureAwait(false))
-                : HistoryVerdict.Unknown;
+            HistoryVerdict verdict = HistoryVerdict.Unknown;
+            if (read.Found)
+            {
+                HistoryPoint point = new(0, 0, middle, read.Chain);
+                ReadOnlyMemory<byte> reply =
+                    await peer.CallAsync(group, PeerMethod.Compare, point.Encode(), cancellationToken).ConfigureAwait(false);
+                verdict = HistoryPoint.DecodeVerdict(reply);
+            }
+
             if (verdict == HistoryVerdict.Different)
                 firstDifferent = middle;
             else

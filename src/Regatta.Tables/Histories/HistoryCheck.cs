@@ -36,13 +36,15 @@ internal sealed partial class HistoryCheck(
 
     // An empty group cannot have diverged from the leader, so it is served without a check.
     private volatile string? _unavailableReason =
-        isVerified || context.Members.IsSingleNode || (store.Applied.Index == 0 && log.LastIndex == 0)
+        isVerified || context.Members.IsSingleNode || IsEmpty(store, log)
             ? null
             : "its state on this node has not been compared with the leader's since the node started";
     private int _isChecking;
     private long _checkedAt;
 
     public string? UnavailableReason => _unavailableReason;
+
+    private static bool IsEmpty(ITableStore store, EntryLog log) => store.Applied.Index == 0 && log.LastIndex == 0;
 
     /// <summary>Starts a divergence check against the leader in the background, if one is due.</summary>
     /// <param name="now">The current timestamp.</param>

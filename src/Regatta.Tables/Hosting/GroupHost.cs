@@ -228,10 +228,14 @@ public sealed class GroupHost : IGroupHost
         Incarnation incarnation, long revision, SiteEpoch epoch, HistoryBreak historyBreak,
         IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages, CancellationToken cancellationToken) => BuiltSnapshot.BuildAsync(
             _directory.ScratchPath, incarnation, revision, epoch, historyBreak,
-            pages.Select(page => DiskShortage is { } shortage
-                ? throw new IOException($"not enough disk space for the table's files: {shortage}")
-                : page),
-            _environment, cancellationToken);
+            pages.Select(RequireDiskSpace), _environment, cancellationToken);
+
+    private IReadOnlyList<ImportedRecord> RequireDiskSpace(IReadOnlyList<ImportedRecord> page)
+    {
+        if (DiskShortage is { } shortage)
+            throw new IOException($"not enough disk space for the table's files: {shortage}");
+        return page;
+    }
 
     public Task<ISnapshotFileSet> CheckpointTableAsync(long groupId, long minRevision, CancellationToken cancellationToken) =>
         _snapshotServer.CheckpointTableAsync(groupId, minRevision, cancellationToken);

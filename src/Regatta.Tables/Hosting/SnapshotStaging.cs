@@ -230,7 +230,7 @@ internal sealed partial class SnapshotStaging(
         int requiredCount = members.Ids.Length / 2;
         byte[] request = new byte[16];
         BinaryPrimitives.WriteUInt128LittleEndian(request, install.FilesHash);
-        while (slot.Storage!.Store is var store && install.Advances(install.Incarnation, store.Revision, store.Epoch))
+        while (WouldAdvance(install, slot.Storage!.Store))
         {
             bool[] results = await Task.WhenAll(peers.Where(static peer => peer.IsConnected)
                 .Select(peer => RequestStagingAsync(peer, groupId, request, cancellationToken))).ConfigureAwait(false);
@@ -239,6 +239,9 @@ internal sealed partial class SnapshotStaging(
             await Task.Delay(PollInterval, context.Time, cancellationToken).ConfigureAwait(false);
         }
     }
+
+    private static bool WouldAdvance(InstallCommand install, ITableStore store) =>
+        install.Advances(install.Incarnation, store.Revision, store.Epoch);
 
     private async Task<bool> RequestStagingAsync(
         IPeer peer, long groupId, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)

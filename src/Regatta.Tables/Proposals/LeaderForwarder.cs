@@ -113,7 +113,8 @@ internal sealed class LeaderForwarder(long groupId, GroupContext context, Func<l
                 : TimeSpan.Zero);
         using CancellationTokenRegistration registration = leadership.GetToken(leader.NodeId).UnsafeRegister(_ => StartTimeout(), null);
         // The callback above misses a leader change that happened before it was registered, so check for one now.
-        if (getLeaderId() is var leaderId && leaderId != 0 && leaderId != leader.NodeId)
+        long leaderId = getLeaderId();
+        if (leaderId != 0 && leaderId != leader.NodeId)
             StartTimeout();
         try
         {

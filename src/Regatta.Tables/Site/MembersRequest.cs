@@ -42,11 +42,13 @@ internal static class MembersRequest
     /// <c>IOException</c> if this node does not know them.
     /// </summary>
     public static async Task<GroupMembers?> SendAsync(
-        IPeer peer, long group, long minCommit, SiteMembers site, CancellationToken cancellationToken) =>
-        await SendAsync(peer, group, minCommit, cancellationToken).ConfigureAwait(false)
-        ?? (site.InitialMembership.IsEmpty
-            ? throw new IOException($"Node {peer.NodeId} has not heard yet that the site's nodes have changed")
-            : null);
+        IPeer peer, long group, long minCommit, SiteMembers site, CancellationToken cancellationToken)
+    {
+        GroupMembers? members = await SendAsync(peer, group, minCommit, cancellationToken).ConfigureAwait(false);
+        if (members is null && site.InitialMembership.IsEmpty)
+            throw new IOException($"Node {peer.NodeId} has not heard yet that the site's nodes have changed");
+        return members;
+    }
 
     /// <param name="members">The group's members, or null if they are still the site's original nodes.</param>
     /// <param name="commit">This node's commit index. The members are current as of that index.</param>

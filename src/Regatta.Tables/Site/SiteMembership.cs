@@ -101,9 +101,13 @@ public sealed class SiteMembership : ISiteMembership
         if (Catalogue is not { } catalogue || !catalogue.IsLeader())
             return PeerMessageCodec.EncodeOutcome(GroupFailure.NoLeader, "this node is not the Raft leader that manages membership", []);
         Refusal? refusal = await ChangeAsync(catalogue, change, cancellationToken).ConfigureAwait(false);
-        return PeerMessageCodec.EncodeOutcome(
-            refusal is null ? GroupFailure.None : refusal.IsRetryable ? GroupFailure.NoLeader : GroupFailure.Cancelled, refusal?.Reason,
-            []);
+        GroupFailure failure = refusal switch
+        {
+            null => GroupFailure.None,
+            { IsRetryable: true } => GroupFailure.NoLeader,
+            _ => GroupFailure.Cancelled,
+        };
+        return PeerMessageCodec.EncodeOutcome(failure, refusal?.Reason, []);
     }
 
     private async Task<string?> SubmitChangeAsync(NodeChangeRequest change, CancellationToken cancellationToken)
@@ -175,15 +179,20 @@ public sealed class SiteMembership : ISiteMembership
     private (NodeList Next, Refusal? Refusal) Remove(NodeList list, int id)
     {
         if (list.Find(id) is not { } node)
-            return (list, list.RemovedIds.Contains(id)
-                ? null
-                : new Refusal(
-                    $"node {id} is not a node of this site; its nodes are {string.Join(", ", list.Nodes.Select(static node => node.Id))}"));
+        {
+            if (list.RemovedIds.Contains(id))
+                return (list, null);
+            string ids = string.Join(", ", list.Nodes.Select(static node => node.Id));
+            return (list, new Refusal($"node {id} is not a node of this site; its nodes are {ids}"));
+        }
+
         NodeList next = list with { Nodes = list.Nodes.Remove(node), RemovedIds = list.RemovedIds.With(id) };
         // A node that has never connected can be removed at any time.
-        return (next, node.StoreId is null ? null
-            : next.Nodes.IsEmpty ? new Refusal($"node {id} is the only node of the site")
-            : CheckPendingChange(list, exceptId: id) ?? CheckQuorum(next));
+        if (node.StoreId is null)
+            return (next, null);
+        if (next.Nodes.IsEmpty)
+            return (next, new Refusal($"node {id} is the only node of the site"));
+        return (next, CheckPendingChange(list, exceptId: id) ?? CheckQuorum(next));
     }
 
     internal void OnLocalNodeRemoved(long fromNode)
@@ -222,9 +231,11 @@ public sealed class SiteMembership : ISiteMembership
     {
         int voterGroupCount = groups.Count(group => group.Voters.Contains((int)id));
         ListedNode? node = list?.Find(id);
-        MemberState state =
-            list is not null && node is null ? MemberState.Leaving
-            : voterGroupCount < groups.Length ? MemberState.Joining : MemberState.Member;
+        MemberState state = MemberState.Member;
+        if (list is not null && node is null)
+            state = MemberState.Leaving;
+        else if (voterGroupCount < groups.Length)
+            state = MemberState.Joining;
         bool isConnected = _context.Members.GetPeer(id) is not { } peer || peer.IsConnected;
         return new MemberNode(
             id, node?.Address ?? _network?.Addresses.GetValueOrDefault(id) ?? "", state, voterGroupCount, groups.Length, isConnected);

@@ -157,11 +157,14 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
     }
 
     /// <summary>Null if the node does not answer or has not joined this site yet.</summary>
-    public async Task<Guid?> QueryStoreIdAsync(long nodeId, CancellationToken cancellationToken) =>
-        Members.GetPeer(nodeId) is { } peer && await _bootstrap.QueryPeerAsync(peer, cancellationToken).ConfigureAwait(false) is { } info
-            && info.HistoryId == _directory.Identity.HistoryId
-            ? info.StoreId
-            : null;
+    public async Task<Guid?> QueryStoreIdAsync(long nodeId, CancellationToken cancellationToken)
+    {
+        if (Members.GetPeer(nodeId) is not { } peer)
+            return null;
+        if (await _bootstrap.QueryPeerAsync(peer, cancellationToken).ConfigureAwait(false) is not { } info)
+            return null;
+        return info.HistoryId == _directory.Identity.HistoryId ? info.StoreId : null;
+    }
 
     /// <summary>Use a separate instance for this check, and do not call <see cref="StartAsync"/> on it.</summary>
     public async Task<bool> EnoughPeersHaveDataAsync(CancellationToken cancellationToken)

@@ -105,9 +105,16 @@ internal sealed partial class SnapshotSource
     /// </summary>
     private ServedSnapshot? FindReusable(long group, SnapshotOpenRequest request, bool isFull) =>
         _openSnapshots.Values.Where(snapshot => snapshot.Group == group && snapshot.StagedHash == request.StagedHash)
-            .FirstOrDefault(snapshot =>
-                snapshot.Manifest is not { } manifest
-                || (request.IsMetBy(manifest.Applied) && (isFull || time.GetElapsedTime(snapshot.ReadyAt) < options.MaxReuseAge)));
+            .FirstOrDefault(snapshot => CanReuse(snapshot, request, isFull));
+
+    private bool CanReuse(ServedSnapshot snapshot, SnapshotOpenRequest request, bool isFull)
+    {
+        if (snapshot.Manifest is not { } manifest)
+            return true;
+        if (!request.IsMetBy(manifest.Applied))
+            return false;
+        return isFull || time.GetElapsedTime(snapshot.ReadyAt) < options.MaxReuseAge;
+    }
 
     /// <param name="aheadCount">The number of tables that are waiting ahead of this one.</param>
     private bool HasCapacity(SnapshotClientKind kind, long group, int aheadCount)

@@ -72,13 +72,22 @@ internal sealed partial class SnapshotSource(
         List<ServedSnapshot> idle;
         lock (_gate)
         {
-            idle = [.. _openSnapshots.Values.Where(snapshot => snapshot.Manifest is not null && snapshot.ActiveReadCount == 0
-                && (time.GetElapsedTime(snapshot.LastUsedAt) >= options.IdleTimeout || (shouldDropSlow && IsSlowDownload(snapshot))))];
+            idle = [.. _openSnapshots.Values.Where(snapshot => ShouldDelete(snapshot, shouldDropSlow))];
             foreach (ServedSnapshot snapshot in idle)
                 _openSnapshots.Remove(snapshot.Id);
         }
 
         return RemoveAsync(idle);
+    }
+
+    private bool ShouldDelete(ServedSnapshot snapshot, bool shouldDropSlow)
+    {
+        bool isInUse = snapshot.Manifest is null || snapshot.ActiveReadCount != 0;
+        if (isInUse)
+            return false;
+
+        bool isIdle = time.GetElapsedTime(snapshot.LastUsedAt) >= options.IdleTimeout;
+        return isIdle || (shouldDropSlow && IsSlowDownload(snapshot));
     }
 
     /// <summary>Downloads in progress must start over.</summary>

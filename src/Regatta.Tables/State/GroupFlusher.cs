@@ -37,8 +37,14 @@ internal sealed class GroupFlusher(EntryLog log, IGroupStorage storage, GroupOpt
     public long UnflushedBytes => log.BytesAfter(FlushedIndex);
 
     /// <summary>The approximate age of the oldest unflushed entry, counted from when <see cref="RunAsync"/> first saw it.</summary>
-    public TimeSpan UnflushedAge =>
-        Volatile.Read(ref _unflushedSince) is var since && since != 0 ? time.GetElapsedTime(since) : TimeSpan.Zero;
+    public TimeSpan UnflushedAge
+    {
+        get
+        {
+            long since = Volatile.Read(ref _unflushedSince);
+            return since == 0 ? TimeSpan.Zero : time.GetElapsedTime(since);
+        }
+    }
 
     /// <summary>
     /// How many bytes of log to retain for a peer that fetches a snapshot. It needs all entries that are written during the transfer, whose

@@ -79,10 +79,8 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
         bool isExact = oldTable.ReadChainHash(lastSame).Found && newTable.ReadChainHash(lastSame).Found;
         if (isExact && lastSame == last)
             return null;
-        return new ReplacedHistory(table, isExact
-            ? lastSame + 1
-            : EstimateFirstLost(oldTable, newTable), last, 0, now)
-        { Epoch = newTable.Epoch.Number };
+        long firstLost = isExact ? lastSame + 1 : EstimateFirstLost(oldTable, newTable);
+        return new ReplacedHistory(table, firstLost, last, 0, now) { Epoch = newTable.Epoch.Number };
     }
 
     /// <summary>

@@ -102,6 +102,11 @@ let private applying =
 
           Expect.equal (table.Applied.Revision, table.Applied.Compacted, hidden table) (70L, 0L, "r70") "nothing has changed")
 
+      testCase "is skipped at a follower site" (fun () ->
+          let table = TableUnderTest localSite
+          table.ApplyOne(EpochCommand(SiteEpoch(1L, remoteSite, remoteSite), incarnation)) |> ignore
+          Expect.isFalse (applies table stage) "staged")
+
       testCase "compacts the table only if it retracts" (fun () ->
           let table = ring ()
           table.Apply [ release 70L 134L true; release 134L 198L false ] |> ignore

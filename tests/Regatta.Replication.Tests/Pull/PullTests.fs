@@ -285,6 +285,20 @@ let private incarnations =
 
           pull true [ forked; answer (FeedItem.UseSnapshot()) ] (fun (_, _, status) ->
               Expect.equal status.State PullState.Snapshot "after"))
+      testCase "a puller that stops says why, according to the leader site's answer" (fun () ->
+          let answer (feedItem: FeedItem) = PulledItem(feedItem, 9L, Nullable incarnation)
+          let first = item 1L incarnation
+
+          for compares, stream, reason in
+              [ true, [ answer (FeedItem.Diverged incarnation) ], "the table began as a copy"
+                true, [ answer (FeedItem.Diverged(Incarnation(Guid.Empty, 7L))) ], "fenced"
+                true, [ first; answer (FeedItem.Diverged incarnation) ], "fenced"
+                true, [ answer (FeedItem.UseSnapshot()) ], "no longer has revision 1; this site cannot fetch"
+                true, [ first; answer (FeedItem.UseSnapshot()) ], "no longer has revision 2"
+                true, [ answer (FeedItem.UseSnapshot(Reason = "too large")) ], "cannot be applied here (too large)"
+                true, [ answer (FeedItem.LeaderBehind()) ], "but the leader site only 9"
+                false, [ PulledItem(FeedItem.LeaderBehind(), 0L, Nullable()) ], "it has lost data" ] do
+              pull compares [ stream ] (fun (_, _, status) -> Expect.stringContains status.Reason reason "the reason"))
       testCase "the leader site's revision is the one of the current stream, also if it is lower than before" (fun () ->
           let endItem revision = PulledItem(FeedItem.CaughtUp(), revision, Nullable incarnation)
 

@@ -57,6 +57,18 @@ let tests =
           test "the marker `place` ends with two line breaks, or 1.0.0-rc.2 would delete the mirrors" (fun path ->
               Expect.stringEnds (File.ReadAllText(Path.Combine(path, "place"))) "\n\n" "the marker")
 
+          test "a directory is a copy only if its marker names another file" (fun path ->
+              let marker = Path.Combine(path, "place")
+              // The marker is empty on a file system that cannot identify files.
+              let hasFileIds = not (String.IsNullOrWhiteSpace(File.ReadAllText marker))
+              Expect.isFalse (DirectoryCopyDetector.IsCopy path) "the original"
+              File.WriteAllText(marker, "another file\n\n")
+              Expect.equal (DirectoryCopyDetector.IsCopy path) hasFileIds "the marker of another directory"
+              File.WriteAllText(marker, "\n\n")
+              Expect.isFalse (DirectoryCopyDetector.IsCopy path) "an empty marker"
+              File.Delete marker
+              Expect.isFalse (DirectoryCopyDetector.IsCopy path) "no marker")
+
           test "a lost node.json is not replaced until the log and tables are in quarantine" (fun path ->
               let identity = Path.Combine(path, "node.json")
               let openInSite (work: NodeDirectory -> unit) = using (NodeDirectory.OpenOrCreate(path, NodeRole.Leader, 1L)) work

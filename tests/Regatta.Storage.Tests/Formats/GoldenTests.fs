@@ -205,6 +205,22 @@ let tests =
               refusesEveryFlip bytes (fun bytes -> throwsCorruption (fun () -> decode key bytes |> ignore))
               refusesEveryFlip key (fun key -> throwsCorruption (fun () -> decode key bytes |> ignore)))
 
+          testCase "identities of nodes differ if one field differs" (fun () ->
+              let create nodeId founders =
+                  NodeIdentity(identity.Role, nodeId, identity.HistoryId, identity.StoreId, identity.State, founders)
+
+              let role, history, store, state = identity.Role, identity.HistoryId, identity.StoreId, identity.State
+              Expect.equal (create 3L identity.Founders) identity "the same fields"
+
+              for field, other in
+                  [ "id", create 4L identity.Founders
+                    "founders", create 3L ImmutableArray.Empty
+                    "initial nodes",
+                    NodeIdentity(role, 3L, history, store, state, identity.Founders, InitialNodeIds = changed.InitialNodeIds)
+                    "nodes", NodeIdentity(role, 3L, history, store, state, identity.Founders, Nodes = changed.Nodes)
+                    "address", NodeIdentity(role, 3L, history, store, state, identity.Founders, ConfiguredAddress = "south:8445") ] do
+                  Expect.notEqual other identity field)
+
           for name, identity in [ "node.json", identity; "node-changed.json", changed ] do
               testCase $"a node's identity, {name}" (fun () ->
                   let bytes = NodeIdentityFile.Encode identity
