@@ -107,8 +107,12 @@ public sealed record ClientOptions
         ArgumentNullException.ThrowIfNull(endpoints);
         List<Endpoint> parsedEndpoints = [];
         foreach (string text in endpoints.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries))
-            parsedEndpoints.Add(
-                Endpoint.TryParse(text, out Endpoint? endpoint, out string? error) ? endpoint : throw new FormatException(error));
+        {
+            if (!Endpoint.TryParse(text, out Endpoint? endpoint, out string? error))
+                throw new FormatException(error);
+            parsedEndpoints.Add(endpoint);
+        }
+
         if (parsedEndpoints.Count > 0)
             return new ClientOptions { Endpoints = parsedEndpoints };
         throw new FormatException("the list of endpoints is empty; give the address (HOST:PORT) of at least one node");

@@ -27,10 +27,18 @@ public sealed record Endpoint(string Host, int Port)
     {
         endpoint = null;
         ReadOnlySpan<char> rest = text.AsSpan().Trim().TrimEnd('/');
-        bool? usesTls = rest.StartsWith(HttpsPrefix, StringComparison.OrdinalIgnoreCase) ? true
-            : rest.StartsWith(HttpPrefix, StringComparison.OrdinalIgnoreCase) ? false
-            : null;
-        rest = rest[(usesTls switch { true => HttpsPrefix.Length, false => HttpPrefix.Length, null => 0 })..];
+        bool? usesTls = null;
+        if (rest.StartsWith(HttpsPrefix, StringComparison.OrdinalIgnoreCase))
+        {
+            usesTls = true;
+            rest = rest[HttpsPrefix.Length..];
+        }
+        else if (rest.StartsWith(HttpPrefix, StringComparison.OrdinalIgnoreCase))
+        {
+            usesTls = false;
+            rest = rest[HttpPrefix.Length..];
+        }
+
         error = null;
         int colon = rest.LastIndexOf(':');
         // The text might have a password, so do not quote it.

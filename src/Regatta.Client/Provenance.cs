@@ -18,9 +18,9 @@ public sealed record Provenance(string Site, TimeSpan? Staleness)
     {
         if (trailers.GetValue("regatta-site") is not { } site)
             return null;
-        return new Provenance(Uri.UnescapeDataString(site), long.TryParse(
-            trailers.GetValue("regatta-staleness-ms"), CultureInfo.InvariantCulture, out long stalenessMs)
-            ? TimeSpan.FromMilliseconds(stalenessMs)
-            : null);
+        TimeSpan? staleness = null;
+        if (long.TryParse(trailers.GetValue("regatta-staleness-ms"), CultureInfo.InvariantCulture, out long stalenessMs))
+            staleness = TimeSpan.FromMilliseconds(stalenessMs);
+        return new Provenance(Uri.UnescapeDataString(site), staleness);
     }
 }

@@ -155,7 +155,13 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
         bool hasUnknownOutcome;
         lock (_lock)
             hasUnknownOutcome = _unknownOutcomeKeys.Count > 0 && records.Exists(record => _unknownOutcomeKeys.Contains(record.Key));
-        if ((hasUnknownOutcome ? UnknownOutcomeError() : await TrySendAsync(records, token).ConfigureAwait(false)) is not { } error)
+        Exception? error;
+        if (hasUnknownOutcome)
+            error = UnknownOutcomeError();
+        else
+            error = await TrySendAsync(records, token).ConfigureAwait(false);
+
+        if (error is null)
         {
             Interlocked.Add(ref _writtenCount, records.Count);
         }

@@ -8,6 +8,9 @@ namespace Regatta.Client;
 /// </summary>
 internal static class RpcErrors
 {
+    private const string AppliedHint = "do not repeat the write: it was applied";
+    private const string UnknownOutcomeHint = "the write may have been applied: read before you repeat it";
+
     /// <summary>
     /// Whether the node is unavailable or unreachable. This includes a connection that broke while being established, which the gRPC
     /// library reports as INTERNAL with an inner exception.
@@ -20,22 +23,22 @@ internal static class RpcErrors
     {
         if (BrokenCall.NeverSent(e))
             return UnreachableError(e, endpoint);
-        WriteOutcome outcome = WriteOutcomes.Of(e);
+        if (isWrite && BrokenCall.ReplyWasTooLarge(e))
+            return new(FailureKind.Applied, e.StatusCode, "the reply exceeds MaxReceiveBytes", AppliedHint, e);
+
         // The status code alone does not prove that the node refused the call, because some connection errors use the same codes.
         bool isFromNode = !BrokenCall.Broke(e);
+        if (isFromNode && IsRefusal(e.StatusCode))
+            return new(FailureKind.Refused, e.StatusCode, Describe(e), GetRejectionHint(e), e);
+
+        WriteOutcome outcome = WriteOutcomes.Of(e);
+        if (isWrite && outcome == WriteOutcome.Applied)
+            return new(FailureKind.Applied, e.StatusCode, Describe(e), AppliedHint, e);
+        if (isWrite && outcome == WriteOutcome.Unknown)
+            return new(FailureKind.OutcomeUnknown, e.StatusCode, Describe(e), UnknownOutcomeHint, e);
+
         return e.StatusCode switch
         {
-            _ when isWrite && BrokenCall.ReplyWasTooLarge(e) =>
-                new(FailureKind.Applied, e.StatusCode, "the reply exceeds MaxReceiveBytes", "do not repeat the write: it was applied", e),
-            StatusCode.InvalidArgument or StatusCode.FailedPrecondition or StatusCode.NotFound or StatusCode.AlreadyExists
-                or StatusCode.OutOfRange
-                or StatusCode.ResourceExhausted or StatusCode.Unauthenticated or StatusCode.PermissionDenied
-                or StatusCode.Unimplemented when isFromNode =>
-                new(FailureKind.Refused, e.StatusCode, Describe(e), GetRejectionHint(e), e),
-            _ when isWrite && outcome == WriteOutcome.Applied =>
-                new(FailureKind.Applied, e.StatusCode, Describe(e), "do not repeat the write: it was applied", e),
-            _ when isWrite && outcome == WriteOutcome.Unknown =>
-                new(FailureKind.OutcomeUnknown, e.StatusCode, Describe(e), "the write may have been applied: read before you repeat it", e),
             StatusCode.DeadlineExceeded =>
                 new(FailureKind.TimedOut, e.StatusCode, IsClientTimeout(e) ? $"{endpoint} did not answer in time" : Describe(e),
                     "allow more time or try again", e),
@@ -46,6 +49,10 @@ internal static class RpcErrors
             _ => new(FailureKind.Refused, e.StatusCode, Describe(e), "", e),
         };
     }
+
+    private static bool IsRefusal(StatusCode code) => code is StatusCode.InvalidArgument or StatusCode.FailedPrecondition
+        or StatusCode.NotFound or StatusCode.AlreadyExists or StatusCode.OutOfRange or StatusCode.ResourceExhausted
+        or StatusCode.Unauthenticated or StatusCode.PermissionDenied or StatusCode.Unimplemented;
 
     private static RegattaException UnreachableError(RpcException e, Endpoint endpoint) => new(
         FailureKind.Unreachable, e.StatusCode, $"no node answers at {endpoint} ({BrokenCall.Cause(e)})",

@@ -109,10 +109,21 @@ public sealed partial class RegattaNode : IAsyncDisposable
         if (_stopping.IsCancellationRequested)
             return;
         // A disk failure also makes the other tasks fail, so report it in preference to their errors.
-        string cause = _groupHost.FatalFailure.IsCompleted ? await _groupHost.FatalFailure
-            : completed == loopFailure ? await loopFailure
-            : "the catalogue (the list of tables) "
-                + $"cannot be read: {_reconcileTask.Exception?.GetBaseException().Message ?? "its group has stopped"}";
+        string cause;
+        if (_groupHost.FatalFailure.IsCompleted)
+        {
+            cause = await _groupHost.FatalFailure;
+        }
+        else if (completed == loopFailure)
+        {
+            cause = await loopFailure;
+        }
+        else
+        {
+            string reason = _reconcileTask.Exception?.GetBaseException().Message ?? "its group has stopped";
+            cause = $"the catalogue (the list of tables) cannot be read: {reason}";
+        }
+
         _servedTables.Close("the node has failed and is stopping: " + cause);
         LogFailed(cause);
         // Awaiting the shutdown here would deadlock, because the shutdown awaits the current task.

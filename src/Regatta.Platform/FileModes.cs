@@ -31,9 +31,12 @@ public static class FileModes
     public static void RemoveWorldPermissions(string path)
     {
         const UnixFileMode Others = UnixFileMode.OtherRead | UnixFileMode.OtherWrite | UnixFileMode.OtherExecute;
+        if (OperatingSystem.IsWindows())
+            return;
         try
         {
-            if (!OperatingSystem.IsWindows() && File.GetUnixFileMode(path) is var mode && (mode & Others) != 0)
+            UnixFileMode mode = File.GetUnixFileMode(path);
+            if ((mode & Others) != 0)
                 File.SetUnixFileMode(path, mode & ~Others);
         }
         catch (UnauthorizedAccessException)

@@ -95,10 +95,14 @@ public static class FileSystem
         OperatingSystem.IsWindows() ? Kernel32.CreateHardLink(link, existing, 0) : LibC.Link(existing, link) == 0;
 
     /// <summary>Whether a file is a pipe, a socket or a device. Only detected on Linux.</summary>
-    public static bool IsSpecial(string file) => OperatingSystem.IsLinux()
-        && (LibC.TryGetStatus(file, TypeMask, out LibC.FileStatus status)
-            ? !status.IsRegular
-            : throw SystemError.CreateException("statx", file));
+    public static bool IsSpecial(string file)
+    {
+        if (!OperatingSystem.IsLinux())
+            return false;
+        if (!LibC.TryGetStatus(file, TypeMask, out LibC.FileStatus status))
+            throw SystemError.CreateException("statx", file);
+        return !status.IsRegular;
+    }
 
     /// <summary>Whether a path names a device or an open stream, as <c>/dev/stdout</c> does.</summary>
     public static bool IsDevice(string path) =>

@@ -143,6 +143,10 @@ internal sealed class EtcdKvService(
             + "or ask for a serializable read (etcdctl --consistency=s)");
 
     // A read that another site has forwarded is always a global read, regardless of the etcd.reads option.
-    private FreshnessRequirement GetReadConsistency(IncomingGrpcCall call, bool isSerializable) =>
-        new(call.IsFromSite ? ReadConsistency.Global : isSerializable ? ReadConsistency.Local : options.LinearizableReadConsistency);
+    private FreshnessRequirement GetReadConsistency(IncomingGrpcCall call, bool isSerializable)
+    {
+        if (call.IsFromSite)
+            return new(ReadConsistency.Global);
+        return new(isSerializable ? ReadConsistency.Local : options.LinearizableReadConsistency);
+    }
 }

@@ -130,13 +130,11 @@ internal sealed class EtcdAuthService(EtcdTableIdentity table, TableMaintenance 
     public override async Task<AuthStatusResponse> AuthStatus(AuthStatusRequest request, ServerCallContext context)
     {
         IncomingGrpcCall call = IncomingGrpcCall.Of(context);
-        return access.IsAccessControlEnabled && !access.GetCaller(call).IsAuthenticated
-            ? new() { Header = new(), Enabled = true }
-            : new()
-            {
-                Header = table.CreateResponseHeader(await maintenance.GetHeaderAsync(call, table.Name)),
-                Enabled = access.IsAccessControlEnabled,
-            };
+        if (access.IsAccessControlEnabled && !access.GetCaller(call).IsAuthenticated)
+            return new() { Header = new(), Enabled = true };
+
+        ReplyHeader header = await maintenance.GetHeaderAsync(call, table.Name);
+        return new() { Header = table.CreateResponseHeader(header), Enabled = access.IsAccessControlEnabled };
     }
 
     /// <summary>

@@ -64,10 +64,12 @@ internal sealed class EtcdElectionService(EtcdTableIdentity table, LockAndElecti
             table.CreateResponseHeader(await queue.LeaveAsync(IncomingGrpcCall.Of(context), table.Name, ToQueuePosition(request.Leader)))
         };
 
-    private static LockQueueEntry ToQueuePosition(LeaderKey? key) =>
-        key is null
-            ? throw ServerError.Invalid("\"leader\" field must be provided").ToException()
-            : new(key.Key.Memory, key.Rev, key.Lease);
+    private static LockQueueEntry ToQueuePosition(LeaderKey? key)
+    {
+        if (key is null)
+            throw ServerError.Invalid("\"leader\" field must be provided").ToException();
+        return new(key.Key.Memory, key.Rev, key.Lease);
+    }
 
     private LeaderResponse ToLeaderResponse(ReplyHeader header, KeyRecord leader) =>
         new() { Header = table.CreateResponseHeader(header), Kv = EtcdResponseMapper.ToKeyValue(leader) };

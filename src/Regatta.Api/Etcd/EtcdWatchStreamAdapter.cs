@@ -138,15 +138,14 @@ internal sealed class EtcdWatchStreamAdapter(
         ByteString key = request.Key.IsEmpty ? ZeroByte : request.Key;
         lock (_gate)
         {
-            long id = request.WatchId;
-            bool isEmpty =
-                request.RangeEnd.Length > 0 && request.RangeEnd != ZeroByte && key.Span.SequenceCompareTo(request.RangeEnd.Span) >= 0;
-            refusal = request.StartRevision < 0 ? [RefusalResponse(EtcdErrors.CompactedMessage)]
-                : isEmpty ? [RefusalResponse("mvcc: watcher range is empty")]
-                : id != 0 && _hubIdsByWatchId.ContainsKey(id) ? [RefusalResponse("mvcc: duplicate watch ID provided on the WatchStream")]
-                : [];
-            if (refusal.Length > 0)
+            if (FindRefusalReason(request, key) is { } reason)
+            {
+                refusal = [RefusalResponse(reason)];
                 return null;
+            }
+
+            refusal = [];
+            long id = request.WatchId;
             while (id == 0 && _hubIdsByWatchId.ContainsKey(_nextWatchId))
                 _nextWatchId++;
             if (id == 0)
@@ -171,6 +170,19 @@ internal sealed class EtcdWatchStreamAdapter(
             WatchStart start = new(request.StartRevision, EventsToSkip: 0, Chain: null);
             return new WatchCommand.Create(_lastHubWatchId, table.Name, keys, start, request.ProgressNotify);
         }
+    }
+
+    /// <summary>The caller must hold the lock.</summary>
+    private string? FindRefusalReason(WatchCreateRequest request, ByteString key)
+    {
+        if (request.StartRevision < 0)
+            return EtcdErrors.CompactedMessage;
+        bool hasUpperBound = request.RangeEnd.Length > 0 && request.RangeEnd != ZeroByte;
+        if (hasUpperBound && key.Span.SequenceCompareTo(request.RangeEnd.Span) >= 0)
+            return "mvcc: watcher range is empty";
+        if (request.WatchId != 0 && _hubIdsByWatchId.ContainsKey(request.WatchId))
+            return "mvcc: duplicate watch ID provided on the WatchStream";
+        return null;
     }
 
     private static WatchEventKinds GetIgnoredKinds(WatchCreateRequest request)

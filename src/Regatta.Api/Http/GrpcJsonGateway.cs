@@ -74,10 +74,13 @@ internal sealed class GrpcJsonGateway(
         RpcMethodMiddleware guarded = port.CreateMiddleware(method);
         AddStreamingMethod(method, (messages, replies, call) =>
         {
-            TRequest request = messages.Length == 1
-                ? messages[0]
-                : throw ServerError.Invalid(
+            if (messages.Length != 1)
+            {
+                throw ServerError.Invalid(
                     $"the HTTP body has {messages.Length} request messages, but {method.FullName} takes exactly one").ToRpcException();
+            }
+
+            TRequest request = messages[0];
             return guarded.RunAsync(() => handler!(request, new MemoryReservingStreamWriter<TResponse>(replies, call), call), call);
         });
     }

@@ -9,9 +9,11 @@ internal sealed class JsonCallContext(HttpContext http, string method, DateTimeO
 {
     protected override string PeerCore => $"{Http.Connection.RemoteIpAddress}:{Http.Connection.RemotePort}";
 
-    private static DateTime DeadlineOf(HttpContext http, DateTimeOffset now) =>
-        long.TryParse(http.Request.Headers["connect-timeout-ms"], NumberStyles.None, CultureInfo.InvariantCulture, out long milliseconds)
-            && milliseconds < int.MaxValue
-            ? now.UtcDateTime.AddMilliseconds(milliseconds)
-            : DateTime.MaxValue;
+    private static DateTime DeadlineOf(HttpContext http, DateTimeOffset now)
+    {
+        string? timeout = http.Request.Headers["connect-timeout-ms"];
+        if (!long.TryParse(timeout, NumberStyles.None, CultureInfo.InvariantCulture, out long milliseconds))
+            return DateTime.MaxValue;
+        return milliseconds < int.MaxValue ? now.UtcDateTime.AddMilliseconds(milliseconds) : DateTime.MaxValue;
+    }
 }

@@ -56,10 +56,13 @@ internal static class RestServer
         application.MapGet("/metrics", (RequestDelegate)(context => handlers() is { } node
             ? ServeMetricsAsync(context, node)
             : SendTextAsync(context, StatusCodes.Status200OK, "")));
-        application.MapPost("/{service}/{method}", (RequestDelegate)(context => hosts.Validate(context) is { } refusal
-            ? ConnectRpcProtocol.Instance.SendErrorAsync(context, refusal.ToRpcException())
-            : handlers()?.Json.ServeAsync(context)
-                ?? ConnectRpcProtocol.Instance.SendErrorAsync(context, NodeStartingError.ToRpcException())));
+        application.MapPost("/{service}/{method}", (RequestDelegate)(context =>
+        {
+            if (hosts.Validate(context) is { } refusal)
+                return ConnectRpcProtocol.Instance.SendErrorAsync(context, refusal.ToRpcException());
+            return handlers()?.Json.ServeAsync(context)
+                ?? ConnectRpcProtocol.Instance.SendErrorAsync(context, NodeStartingError.ToRpcException());
+        }));
         mapExtraRoutes(application);
         return new WebServer("rest.address", address, application);
     }

@@ -57,9 +57,10 @@ internal static class EtcdErrors
     /// </summary>
     public static string CancelReasonOf(ServerError error)
     {
-        if (error.GeneralKind is ErrorKind.Unauthenticated or ErrorKind.PermissionDenied && StatusOf(error) is var status)
-            return $"rpc error: code = {status.StatusCode} desc = {status.Detail}";
-        return error.Message;
+        if (error.GeneralKind is not (ErrorKind.Unauthenticated or ErrorKind.PermissionDenied))
+            return error.Message;
+        Status status = StatusOf(error);
+        return $"rpc error: code = {status.StatusCode} desc = {status.Detail}";
     }
 
     public static Status StatusOf(ServerError error) => StatusByKind.GetValueOrDefault(error.Kind) ?? V1Errors.StatusOf(error);

@@ -29,9 +29,13 @@ internal sealed class StalenessTrailers(ServerOptions options)
     public void Add(ServerCallContext context, in ReadOrigin origin)
     {
         Metadata trailers = context.ResponseTrailers;
-        if (origin.Staleness is { } staleness && ReadFreshnessGate.CeilingMs(staleness) is var milliseconds)
+        if (origin.Staleness is { } staleness)
+        {
+            long milliseconds = ReadFreshnessGate.CeilingMs(staleness);
             trailers.Add(
                 milliseconds < TrailersByStalenessMs.Length ? TrailersByStalenessMs[milliseconds] : CreateStalenessTrailer(milliseconds));
+        }
+
         if (origin.Site != "")
             trailers.Add(origin.Site is null ? _siteTrailer : new Metadata.Entry(SiteTrailerName, origin.Site));
     }

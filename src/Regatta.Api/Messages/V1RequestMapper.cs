@@ -34,9 +34,9 @@ internal static class V1RequestMapper
         RangeQuery range = new(
             KeyRange.FromWire(request.Key.Memory, request.RangeEnd.Memory), request.Limit, request.KeysOnly, request.CountOnly,
             request.MinModRevision, request.MaxModRevision, request.MinCreateRevision, request.MaxCreateRevision);
-        return new Query.Paged(
-            range,
-            request.Revision <= long.MaxValue ? (long)request.Revision : throw InvalidArgumentError("revision must be at most 2^63-1"));
+        if (request.Revision > long.MaxValue)
+            throw InvalidArgumentError("revision must be at most 2^63-1");
+        return new Query.Paged(range, (long)request.Revision);
     }
 
     public static FreshnessRequirement GetReadConsistency(RangeRequest request)
@@ -106,12 +106,14 @@ internal static class V1RequestMapper
     private static FreshnessRequirement GetLinearizableConsistency(ulong minRevision, ulong maxStalenessMs) =>
         GetReadConsistency(Consistency.Site, minRevision, maxStalenessMs) with { IsGlobalUnderGoRegatta = true };
 
-    private static FreshnessRequirement GetReadConsistency(Consistency consistency, ulong minRevision, ulong maxStalenessMs) => new(
-        consistency is >= Consistency.Local and <= Consistency.Global
-            ? (ReadConsistency)consistency
-            : throw InvalidArgumentError("consistency must be LOCAL (0), SITE (1) or GLOBAL (2)"),
-        minRevision <= long.MaxValue ? (long)minRevision : throw InvalidArgumentError("min_revision must be at most 2^63-1"),
-        maxStalenessMs);
+    private static FreshnessRequirement GetReadConsistency(Consistency consistency, ulong minRevision, ulong maxStalenessMs)
+    {
+        if (consistency is < Consistency.Local or > Consistency.Global)
+            throw InvalidArgumentError("consistency must be LOCAL (0), SITE (1) or GLOBAL (2)");
+        if (minRevision > long.MaxValue)
+            throw InvalidArgumentError("min_revision must be at most 2^63-1");
+        return new((ReadConsistency)consistency, (long)minRevision, maxStalenessMs);
+    }
 
     private static Compare ToTxnCompare(WireCompare compare, int position)
     {
@@ -136,14 +138,20 @@ internal static class V1RequestMapper
     }
 
     private static ImmutableArray<TxnOp> ToTxnOperations(RepeatedField<RequestOp> operations, string branch) =>
-    [
-        .. operations.Select((operation, i) => operation.RequestPut is { Lease: not 0 } or { LeaseTtl: not 0 }
-            ? throw InvalidArgumentError(
-                $"{branch}[{i}] has a lease, which this API does not support in a transaction; use Put, or a transaction of the etcd API")
-            : TxnProtoReader.ReadOperation(operation)
-                ?? throw InvalidArgumentError(
-                    $"{branch}[{i}] holds no operation; it must hold request_range, request_put or request_delete_range")),
-    ];
+        [.. operations.Select((operation, i) => ToTxnOperation(operation, branch, i))];
+
+    private static TxnOp ToTxnOperation(RequestOp operation, string branch, int index)
+    {
+        if (operation.RequestPut is { Lease: not 0 } or { LeaseTtl: not 0 })
+        {
+            throw InvalidArgumentError(
+                $"{branch}[{index}] has a lease, which this API does not support in a transaction; "
+                    + "use Put, or a transaction of the etcd API");
+        }
+
+        return TxnProtoReader.ReadOperation(operation) ?? throw InvalidArgumentError(
+            $"{branch}[{index}] holds no operation; it must hold request_range, request_put or request_delete_range");
+    }
 
     private static WireCompare ToRequest(Compare compare)
     {

@@ -69,13 +69,20 @@ internal static class V1ResponseMapper
 
     public static WriteResult ToWriteResult(IMessage reply) => reply switch
     {
-        PutResponse put when FromProto(put.Header) is var header => new(header, new PutResult(header.Revision, FromProto(put.PrevKv))),
-        DeleteRangeResponse delete when FromProto(delete.Header) is var header =>
-            new(header, new DeleteRangeResult(header.Revision, delete.Deleted, FromProto(delete.PrevKvs))),
-        TxnResponse txn when FromProto(txn.Header) is var header =>
-            new(header, new TxnResult(header.Revision, txn.Succeeded, [.. txn.Responses.Select(FromProto)])),
+        PutResponse put => ToWriteResult(put, FromProto(put.Header)),
+        DeleteRangeResponse delete => ToWriteResult(delete, FromProto(delete.Header)),
+        TxnResponse txn => ToWriteResult(txn, FromProto(txn.Header)),
         _ => throw new ArgumentException($"{reply.Descriptor.Name} has no result.", nameof(reply)),
     };
+
+    private static WriteResult ToWriteResult(PutResponse put, ReplyHeader header) =>
+        new(header, new PutResult(header.Revision, FromProto(put.PrevKv)));
+
+    private static WriteResult ToWriteResult(DeleteRangeResponse delete, ReplyHeader header) =>
+        new(header, new DeleteRangeResult(header.Revision, delete.Deleted, FromProto(delete.PrevKvs)));
+
+    private static WriteResult ToWriteResult(TxnResponse txn, ReplyHeader header) =>
+        new(header, new TxnResult(header.Revision, txn.Succeeded, [.. txn.Responses.Select(FromProto)]));
 
     private static TxnOpResult FromProto(ResponseOp reply) => reply switch
     {

@@ -94,13 +94,21 @@ internal static class ForwardedCallHeaders
     {
         if (!headers.TryGetValue(RelayHeader, out StringValues values))
             return null;
-        if (values.ToString().Split('.') is [var relays, var kind, var epoch, var site, var by]
-            && int.TryParse(relays, NumberStyles.None, CultureInfo.InvariantCulture, out int count)
-            && long.TryParse(epoch, NumberStyles.None, CultureInfo.InvariantCulture, out long number)
-            && Guid.TryParse(site, out Guid siteId) && Guid.TryParse(by, out Guid promotedBy))
-            return new CallRelayOptions(count, kind == IdempotentRelayKind, new SiteEpoch(number, siteId, promotedBy));
-        throw ServerError.Invalid(
+        return ParseRelayOptions(values.ToString()) ?? throw ServerError.Invalid(
             $"the header {RelayHeader} is malformed; it is only for calls between sites, so clients should leave it out").ToException();
+    }
+
+    private static CallRelayOptions? ParseRelayOptions(string header)
+    {
+        if (header.Split('.') is not [var relays, var kind, var epoch, var site, var by])
+            return null;
+        if (!int.TryParse(relays, NumberStyles.None, CultureInfo.InvariantCulture, out int count))
+            return null;
+        if (!long.TryParse(epoch, NumberStyles.None, CultureInfo.InvariantCulture, out long number))
+            return null;
+        if (!Guid.TryParse(site, out Guid siteId) || !Guid.TryParse(by, out Guid promotedBy))
+            return null;
+        return new CallRelayOptions(count, kind == IdempotentRelayKind, new SiteEpoch(number, siteId, promotedBy));
     }
 
     /// <summary>

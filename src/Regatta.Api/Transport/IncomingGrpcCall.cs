@@ -107,9 +107,17 @@ internal sealed class IncomingGrpcCall : Call
 
     public override FollowerPosition? FollowerPosition => ForwardedCallHeaders.ReadReplicatedPosition(Headers);
 
-    public override bool AllowsForwarding => Headers.TryGetValue(ForwardedCallHeaders.AllowForwardHeader, out StringValues value)
-        && (value is ["true"] ? true : throw ServerError.Invalid($"the header {ForwardedCallHeaders.AllowForwardHeader} must be true, "
-            + "or left out").ToException());
+    public override bool AllowsForwarding
+    {
+        get
+        {
+            if (!Headers.TryGetValue(ForwardedCallHeaders.AllowForwardHeader, out StringValues value))
+                return false;
+            if (value is not ["true"])
+                throw ServerError.Invalid($"the header {ForwardedCallHeaders.AllowForwardHeader} must be true, or left out").ToException();
+            return true;
+        }
+    }
 
     public override string CommitMessage
     {

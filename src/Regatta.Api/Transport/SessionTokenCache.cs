@@ -32,12 +32,15 @@ internal sealed class SessionTokenCache
             // Proxies may join several headers of the same name with commas.
             foreach (Range part in value.AsSpan().Split(','))
             {
-                token = SessionToken.TryParse(value.AsSpan(part).Trim(), out SessionToken? parsedToken, out string? problem)
-                    ? token.Count == 0 ? parsedToken : token.Join(parsedToken)
-                    : throw ServerError.Invalid(
+                if (!SessionToken.TryParse(value.AsSpan(part).Trim(), out SessionToken? parsedToken, out string? problem))
+                {
+                    throw ServerError.Invalid(
                         $"the header {SessionToken.MetadataName} is not a session token: {problem}; "
                             + $"send the exact {SessionToken.MetadataName} value that an earlier response returned")
                         .ToException();
+                }
+
+                token = token.Count == 0 ? parsedToken : token.Join(parsedToken);
             }
         }
 

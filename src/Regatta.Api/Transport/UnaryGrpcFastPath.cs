@@ -84,9 +84,24 @@ internal sealed class UnaryGrpcFastPath(PortCallPolicy port, ClientConnections c
         trailers.GrpcStatus = "0";
     }
 
-    private bool IsEligible(HttpRequest request) => HttpMethods.IsPost(request.Method) && HttpProtocol.IsHttp2(request.Protocol)
-        && request.ContentType == ContentType && request.Headers.GrpcEncoding.Count == 0
-        && (request.ContentLength ?? 0) <= _maxRequestBytes;
+    private bool IsEligible(HttpRequest request)
+    {
+        bool isGrpc = HttpMethods.IsPost(request.Method) && HttpProtocol.IsHttp2(request.Protocol) && request.ContentType == ContentType;
+        if (!isGrpc)
+            return false;
+
+        bool isUncompressed = request.Headers.GrpcEncoding.Count == 0;
+        return isUncompressed && (request.ContentLength ?? 0) <= _maxRequestBytes;
+    }
+
+    /// <summary>Advances past the header of a gRPC message. Returns false unless exactly one uncompressed message follows.</summary>
+    private static bool TrySkipFrameHeader(ref SequenceReader<byte> frame)
+    {
+        bool isUncompressed = frame.IsNext(0, advancePast: true);
+        if (!isUncompressed)
+            return false;
+        return frame.TryReadBigEndian(out int length) && length == frame.Remaining;
+    }
 
     /// <returns>Null if the value is malformed or uses a rare unit (minutes or hours). The gRPC library then handles the request.</returns>
     private DateTime? DeadlineOf(string? timeout)
@@ -110,8 +125,7 @@ internal sealed class UnaryGrpcFastPath(PortCallPolicy port, ClientConnections c
             try
             {
                 SequenceReader<byte> frame = new(read.Buffer);
-                if (read.IsCompleted && frame.Length <= _maxRequestBytes && frame.IsNext(0, advancePast: true)
-                    && frame.TryReadBigEndian(out int length) && length == frame.Remaining)
+                if (read.IsCompleted && frame.Length <= _maxRequestBytes && TrySkipFrameHeader(ref frame))
                     request = MemoryLimitedParser.Parse(
                         marshaller.ContextualDeserializer, new BytesDeserializationContext(frame.UnreadSequence), this);
             }

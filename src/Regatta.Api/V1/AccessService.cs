@@ -77,14 +77,29 @@ internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInvi
 
     private static async Task<AccessChanged> ToResponseAsync(Task<long> revision) => new() { Revision = (ulong)await revision };
 
-    private static AccessRule FromWire(WireRule rule) => new(
-        rule.Who,
-        rule.Tables,
-        rule.Prefix,
-        (rule.Read ? AccessRights.Read : 0) | (rule.Write ? AccessRights.Write : 0) | (rule.Admin ? AccessRights.Admin : 0)
-            | (rule.Follow ? AccessRights.Follow : 0) | (rule.Forward ? AccessRights.Forward : 0)
-            | (rule.Promote ? AccessRights.Promote : 0) | (rule.Release ? AccessRights.Release : 0)
-            | (rule.Hotfix ? AccessRights.Hotfix : 0) | (rule.Reject ? AccessRights.Reject : 0));
+    private static AccessRule FromWire(WireRule rule)
+    {
+        (bool IsGranted, AccessRights Right)[] flags =
+        [
+            (rule.Read, AccessRights.Read),
+            (rule.Write, AccessRights.Write),
+            (rule.Admin, AccessRights.Admin),
+            (rule.Follow, AccessRights.Follow),
+            (rule.Forward, AccessRights.Forward),
+            (rule.Promote, AccessRights.Promote),
+            (rule.Release, AccessRights.Release),
+            (rule.Hotfix, AccessRights.Hotfix),
+            (rule.Reject, AccessRights.Reject),
+        ];
+        AccessRights rights = AccessRights.None;
+        foreach ((bool isGranted, AccessRights right) in flags)
+        {
+            if (isGranted)
+                rights |= right;
+        }
+
+        return new(rule.Who, rule.Tables, rule.Prefix, rights);
+    }
 
     private static WireRule ToWire(AccessRule rule) => new()
     {

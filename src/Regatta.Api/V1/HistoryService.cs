@@ -13,10 +13,18 @@ internal sealed class HistoryService(TableHistory history, KeyReverts keys, Hist
     public override async Task Compare(PastState request, IServerStreamWriter<CompareResponse> responseStream, ServerCallContext context)
     {
         IncomingGrpcCall call = IncomingGrpcCall.Of(context);
-        IAsyncEnumerable<(ReplyHeader, TableDifference)> pages = request.HasKey
-            ? AsyncEnumerable.Repeat(
-                await keys.PreviewRevertAsync(call, request.Table, request.Key.Memory, ParsePastState(request), previewRevision: null), 1)
-            : history.CompareAsync(call, request.Table, ParsePastState(request));
+        IAsyncEnumerable<(ReplyHeader, TableDifference)> pages;
+        if (request.HasKey)
+        {
+            (ReplyHeader, TableDifference) preview =
+                await keys.PreviewRevertAsync(call, request.Table, request.Key.Memory, ParsePastState(request), previewRevision: null);
+            pages = AsyncEnumerable.Repeat(preview, 1);
+        }
+        else
+        {
+            pages = history.CompareAsync(call, request.Table, ParsePastState(request));
+        }
+
         await foreach ((ReplyHeader header, TableDifference difference) in pages)
         {
             CompareResponse page =

@@ -84,19 +84,19 @@ internal static class SecurityOptionsValidator
     private static IEnumerable<string> ValidateExposedPorts(NodeOptions options)
     {
         TlsOptions tls = options.Tls;
+        bool isReplicationExposed = options.ServesFollowers && !options.ReplicationAddress!.IsLoopback;
+        bool replicationRequiresTls = options.ServesFollowers && options.ReplicationAddress!.UsesTls;
+        bool isRaftExposed =
+            options.HasOtherNodes && HostPort.TrySplit(options.RaftAddress, out string? host, out _) && !HostPort.IsLoopback(host);
         (string Option, string Address, bool IsExposed, bool HasTls, bool RequiresTls)[] ports =
         [
             ("api.address", $"{options.ApiAddress}", !options.ApiAddress.IsLoopback, tls.ApiFiles.Certificate.Length > 0,
                 options.ApiAddress.UsesTls),
             ("rest.address", $"{options.RestAddress}", !options.RestAddress.IsLoopback, tls.Files.Certificate.Length > 0,
                 options.RestAddress.UsesTls),
-            (
-                "replication.address", $"{options.ReplicationAddress}", options.ServesFollowers && !options.ReplicationAddress!.IsLoopback,
-                tls.ReplicationFiles.Certificate.Length > 0, options.ServesFollowers && options.ReplicationAddress!.UsesTls),
-            (
-                "raft.address", options.RaftAddress,
-                options.HasOtherNodes && HostPort.TrySplit(options.RaftAddress, out string? host, out _) && !HostPort.IsLoopback(host),
-                tls.Files.Certificate.Length > 0, false),
+            ("replication.address", $"{options.ReplicationAddress}", isReplicationExposed, tls.ReplicationFiles.Certificate.Length > 0,
+                replicationRequiresTls),
+            ("raft.address", options.RaftAddress, isRaftExposed, tls.Files.Certificate.Length > 0, false),
         ];
         foreach ((string option, string address, bool isExposed, bool hasTls, bool requiresTls) in ports)
         {

@@ -111,9 +111,12 @@ internal sealed partial class CatalogueStartup(
         return new RepairUpstream(
             local => UpstreamSnapshotFetcher.CreateFetchCall(
                 sites, LeaderSiteTables.CatalogueTableName, _spec.Incarnation, new[] { local, announced, upstreamEpoch }.Max()),
-            (state, _) => directory.MayBeLeaderSite(state.Epoch)
-                ? throw new IOException("it may lack writes, because this site was the leader site; promote another site")
-                : Task.FromResult<long?>(0));
+            (state, _) =>
+            {
+                if (directory.MayBeLeaderSite(state.Epoch))
+                    throw new IOException("it may lack writes, because this site was the leader site; promote another site");
+                return Task.FromResult<long?>(0);
+            });
     }
 
     [LoggerMessage(LogLevel.Error, "Catalogue is damaged: {Damage} The node starts once it has a good copy; /readyz shows any obstacle")]

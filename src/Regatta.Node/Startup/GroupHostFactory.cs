@@ -67,10 +67,12 @@ internal static class GroupHostFactory
             SnapshotBytesPerSecond = options.RaftSnapshotBytesPerSecond,
             Storage = options.Storage with { OpenFiles = options.OpenFiles },
             RaftTraceDirectory = options.RaftTraceDirectory.Length > 0 ? options.RaftTraceDirectory : null,
-            Changelog = new ChangelogLimits(
-                options.ChangelogMaxCount == 0 ? null : options.ChangelogMaxCount,
-                options.ChangelogMaxBytes == 0 ? null : options.ChangelogMaxBytes,
-                options.ChangelogMaxAge == TimeSpan.Zero ? null : options.ChangelogMaxAge),
+            Changelog = GetChangelogLimits(options),
             LowWaterBytes = options.DiskLowWaterBytes,
         };
+
+    private static ChangelogLimits GetChangelogLimits(NodeOptions options) => new(
+        options.ChangelogMaxCount == 0 ? null : options.ChangelogMaxCount,
+        options.ChangelogMaxBytes == 0 ? null : options.ChangelogMaxBytes,
+        options.ChangelogMaxAge == TimeSpan.Zero ? null : options.ChangelogMaxAge);
 }

@@ -63,10 +63,16 @@ internal sealed class EndpointSelector(ChannelSet nodes, TimeSpan lagTolerance, 
     /// Compares another node with the one in use. If that one is still silent, it gets a little more time, or all the remaining time if
     /// the other one is stale.
     /// </summary>
-    private async Task<bool> IsBetterAsync(LagProbeResult candidate, Task<LagProbeResult?> currentProbe) =>
-        !await CompletesWithinAsync(currentProbe, candidate.IsStale ? ProbeTimeout : MinLagGainToSwitch).ConfigureAwait(false)
-        || await currentProbe.ConfigureAwait(false) is not { } current
-        || (IsLagging(current) && candidate.Lag + MinLagGainToSwitch < current.Lag);
+    private async Task<bool> IsBetterAsync(LagProbeResult candidate, Task<LagProbeResult?> currentProbe)
+    {
+        TimeSpan patience = candidate.IsStale ? ProbeTimeout : MinLagGainToSwitch;
+        bool hasAnswered = await CompletesWithinAsync(currentProbe, patience).ConfigureAwait(false);
+        if (!hasAnswered)
+            return true;
+        if (await currentProbe.ConfigureAwait(false) is not { } current)
+            return true;
+        return IsLagging(current) && candidate.Lag + MinLagGainToSwitch < current.Lag;
+    }
 
     private bool IsLagging(LagProbeResult result) => result.Lag > lagTolerance;
 

@@ -37,12 +37,15 @@ internal sealed class KvHttpHandlers(
         KvHttpReply reply = request.Preconditions.IsNotModified(tag)
             ? KvHttpReply.NotModified
             : KvHttpReply.OfValue(read.Page!.Records[0].Value);
+        long? ttlSeconds = null;
+        if (request.GetBool(HttpParameter.ShowTtl))
+            ttlSeconds = await GetTtlAsync(request, read.Page!.Records[0]);
         return reply with
         {
             ETag = ETagPreconditions.Quote(tag),
             Revision = read.Header.Revision,
             ContentType = request.Preferences.OpaBundleContentType,
-            TtlSeconds = request.GetBool(HttpParameter.ShowTtl) ? await GetTtlAsync(request, read.Page!.Records[0]) : null,
+            TtlSeconds = ttlSeconds,
         };
 
         static string? TagOf(RangePage page) => page.Records is [var record] ? RecordETag.Compute(record) : null;
@@ -84,9 +87,14 @@ internal sealed class KvHttpHandlers(
         long ttl = (long)Math.Ceiling(request.GetDuration(HttpParameter.Ttl, MaxKeyTtl).TotalSeconds);
         KeyCondition? condition = request.Preconditions.GetWriteCondition();
         TxnOp.Put put = new(request.GetKey(), await request.ReadBodyAsync(options.MaxRequestBytes), WantPrevious: false);
-        WriteResult writeResult = await (condition is not null ? conditional.ExecuteAsync(call, request.Table, put, condition, ttl)
-            : ttl > 0 ? leases.PutWithTtlAsync(call, request.Table, put, ttl)
-            : writes.ExecuteAsync(call, request.Table, CommandForms.Put(put)));
+        WriteResult writeResult;
+        if (condition is not null)
+            writeResult = await conditional.ExecuteAsync(call, request.Table, put, condition, ttl);
+        else if (ttl > 0)
+            writeResult = await leases.PutWithTtlAsync(call, request.Table, put, ttl);
+        else
+            writeResult = await writes.ExecuteAsync(call, request.Table, CommandForms.Put(put));
+
         return KvHttpReply.Of(writeResult) with
         {
             ETag = ETagPreconditions.Quote(RecordETag.Compute(writeResult.Header.Revision, put.Value.Span)),

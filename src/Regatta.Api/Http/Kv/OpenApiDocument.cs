@@ -78,13 +78,18 @@ internal sealed class OpenApiDocument
             ToJsonObject(("description", header.Description), ("schema", BuildSchema(header.Type))))),
         ("content", body is null ? null : BuildContent(body)));
 
-    private JsonObject BuildContent(Type body)
+    private JsonObject BuildContent(Type body) =>
+        ToJsonObject(GetMediaTypes(body), static type => type, _ => ToJsonObject(("schema", BuildSchema(body))));
+
+    private static string[] GetMediaTypes(Type body)
     {
-        string[] types = body == typeof(byte[]) ? [MediaTypeNames.Application.Octet, MediaTypeNames.Text.Plain]
-            : body == typeof(KeyEvent) ? [MediaTypeNames.Text.EventStream]
-            : body == typeof(Problem) ? [MediaTypeNames.Application.ProblemJson]
-            : [HttpBodies.JsonContentType];
-        return ToJsonObject(types, static type => type, _ => ToJsonObject(("schema", BuildSchema(body))));
+        if (body == typeof(byte[]))
+            return [MediaTypeNames.Application.Octet, MediaTypeNames.Text.Plain];
+        if (body == typeof(KeyEvent))
+            return [MediaTypeNames.Text.EventStream];
+        if (body == typeof(Problem))
+            return [MediaTypeNames.Application.ProblemJson];
+        return [HttpBodies.JsonContentType];
     }
 
     private JsonObject BuildSchema(Type type) => type switch

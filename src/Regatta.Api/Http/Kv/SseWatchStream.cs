@@ -86,10 +86,16 @@ internal sealed class SseWatchStream(HttpContext http, WatchCommand.Create watch
             bool more = i + 1 < changes.Events.Length
                 ? changes.Events[i + 1].Revision == change.Revision
                 : changes.HasMore && changes.Header.Revision == change.Revision;
-            _resumePosition = more
-                ? new WatchStart(change.Revision, (_resumePosition.Revision == change.Revision ? _resumePosition.EventsToSkip : 0)
-                    + 1, change.RevisionInfo.PreviousChain)
-                : new WatchStart(change.Revision + 1, EventsToSkip: 0, change.RevisionInfo.Chain);
+            if (more)
+            {
+                long sentEvents = _resumePosition.Revision == change.Revision ? _resumePosition.EventsToSkip : 0;
+                _resumePosition = new WatchStart(change.Revision, sentEvents + 1, change.RevisionInfo.PreviousChain);
+            }
+            else
+            {
+                _resumePosition = new WatchStart(change.Revision + 1, EventsToSkip: 0, change.RevisionInfo.Chain);
+            }
+
             // The event id normally includes Chain, a hash of the table's history. Omit the hash if the client is not allowed to see it.
             if (changes.Chain is null)
                 _resumePosition = _resumePosition with { Chain = null };
