@@ -166,8 +166,10 @@ internal static class CommandLine
     {
         foreach ((Token previous, Token token) in parsed.Tokens.Zip(parsed.Tokens.Skip(1)))
         {
-            if (token.Value is ['-', ..] && token.Value.Split('=')[0] is var name && IsOptionTakingValue(previous, parsed)
-                && parsed.CommandResult.Command.AllOptions().Any(option => option.Name == name || option.Aliases.Contains(name)))
+            if (token.Value is not ['-', ..] || !IsOptionTakingValue(previous, parsed))
+                continue;
+            string name = token.Value.Split('=')[0];
+            if (parsed.CommandResult.Command.AllOptions().Any(option => option.Name == name || option.Aliases.Contains(name)))
                 throw CommandException.UsageError($"{previous.Value} needs a value, but the option {name} follows it");
         }
     }

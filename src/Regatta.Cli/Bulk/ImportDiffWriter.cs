@@ -132,8 +132,15 @@ internal sealed class ImportDiffWriter(RegattaClient client, ByteString table, B
         if (!IsDryRun && !reply.Succeeded && !(batch.Length == 1 && batch[0].IsAlreadyApplied(reply.Responses[0].ResponseRange)))
             return false;
         foreach (GuardedKeyWrite change in batch)
-            Interlocked.Increment(
-                ref change.Value is null ? ref _deletedCount : ref change.ModRevision == 0 ? ref _createdCount : ref _updatedCount);
+        {
+            if (change.Value is null)
+                Interlocked.Increment(ref _deletedCount);
+            else if (change.ModRevision == 0)
+                Interlocked.Increment(ref _createdCount);
+            else
+                Interlocked.Increment(ref _updatedCount);
+        }
+
         return true;
     }
 

@@ -35,9 +35,10 @@ internal sealed class ImportReport
     public void WriteErrors(TextWriter error, string source, bool continueOnError)
     {
         // An error such as a missing table stops every batch in flight. Only its first line matters for resuming.
-        foreach ((string lines, string message) in continueOnError
-            ? GroupConsecutiveErrors()
-            : GroupConsecutiveErrors().DistinctBy(static run => run.Message))
+        IEnumerable<(string Lines, string Message)> errors = GroupConsecutiveErrors();
+        if (!continueOnError)
+            errors = errors.DistinctBy(static run => run.Message);
+        foreach ((string lines, string message) in errors)
             error.WriteLine($"regatta: {source}, {lines}: {message}");
         if (_failedCount > _lineErrors.Count)
             error.WriteLine(string.Create(CultureInfo.InvariantCulture, $"regatta: and {_failedCount - _lineErrors.Count} more lines"));
@@ -66,10 +67,10 @@ internal sealed class ImportReport
             while (last + 1 < _lineErrors.Count && _lineErrors[last + 1].Line == _lineErrors[last].Line + 1
                 && _lineErrors[last + 1].Message == _lineErrors[first].Message)
                 last++;
-            yield return (last == first
+            string lines = last == first
                 ? string.Create(CultureInfo.InvariantCulture, $"line {_lineErrors[first].Line}")
-                : string.Create(CultureInfo.InvariantCulture, $"lines {_lineErrors[first].Line} to {_lineErrors[last].Line}"),
-                    _lineErrors[first].Message);
+                : string.Create(CultureInfo.InvariantCulture, $"lines {_lineErrors[first].Line} to {_lineErrors[last].Line}");
+            yield return (lines, _lineErrors[first].Message);
         }
     }
 

@@ -67,7 +67,9 @@ internal sealed class TempRecordFile(string directory) : IDisposable
         while (!target.IsEmpty && position < _flushedBytes)
         {
             int count = RandomAccess.Read(_file!.SafeFileHandle, target, position);
-            target = count > 0 ? target[count..] : throw new EndOfStreamException($"a temporary file in {directory} was truncated");
+            if (count == 0)
+                throw new EndOfStreamException($"a temporary file in {directory} was truncated");
+            target = target[count..];
             position += count;
         }
         if (!target.IsEmpty)

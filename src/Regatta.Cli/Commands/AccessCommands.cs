@@ -3,6 +3,7 @@ using Google.Protobuf;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
+using Regatta.Client;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
@@ -65,10 +66,17 @@ internal static class AccessCommands
                 return;
             }
 
+            AccessChanged response;
             if (isGrant)
+            {
                 SetRights(rule, run.Get(rights));
-            AccessChanged response =
-                isGrant ? await run.Client.Access.GrantAsync(rule, token) : await run.Client.Access.RevokeAsync(rule, token);
+                response = await run.Client.Access.GrantAsync(rule, token);
+            }
+            else
+            {
+                response = await run.Client.Access.RevokeAsync(rule, token);
+            }
+
             await run.PrintFieldsAsync(("revision", response.Revision));
             foreach (string note in response.Notes)
                 run.Warn(note);
@@ -98,12 +106,22 @@ internal static class AccessCommands
         }
     }
 
-    private static string FormatRights(AccessRule rule) => string.Join(',', new[]
+    private static string FormatRights(AccessRule rule)
     {
-        rule.Read ? ReadRight : null, rule.Write ? WriteRight : null, rule.Admin ? AdminRight : null,
-        rule.Release ? ReleaseRight : null, rule.Hotfix ? HotfixRight : null, rule.Reject ? RejectReleaseRight : null,
-        rule.Follow ? FollowRight : null, rule.Forward ? ForwardRight : null, rule.Promote ? PromoteRight : null,
-    }.OfType<string>());
+        (bool IsGranted, string Name)[] rights =
+        [
+            (rule.Read, ReadRight),
+            (rule.Write, WriteRight),
+            (rule.Admin, AdminRight),
+            (rule.Release, ReleaseRight),
+            (rule.Hotfix, HotfixRight),
+            (rule.Reject, RejectReleaseRight),
+            (rule.Follow, FollowRight),
+            (rule.Forward, ForwardRight),
+            (rule.Promote, PromoteRight),
+        ];
+        return string.Join(',', rights.Where(static right => right.IsGranted).Select(static right => right.Name));
+    }
 
     private static Command BuildList(CommonCliOptions common)
     {
@@ -142,10 +160,18 @@ internal static class AccessCommands
             new("create", "Create a token that authenticates a client as WHO. The token is shown only once.") { identity, ttl };
         common.SetAction(create, async (run, token) =>
         {
-            string newToken = run.Get(ttl) is { } lifetime
-                ? await run.Client.Access.CreateTokenAsync(
-                    run.Get(identity), DurationArgument.Parse(lifetime, "--ttl", TimeSpan.FromSeconds(1), DurationArgument.MaxAge), token)
-                : await run.Client.Access.CreateTokenAsync(run.Get(identity), token);
+            RegattaClient client = run.Client;
+            string newToken;
+            if (run.Get(ttl) is { } text)
+            {
+                TimeSpan lifetime = DurationArgument.Parse(text, "--ttl", TimeSpan.FromSeconds(1), DurationArgument.MaxAge);
+                newToken = await client.Access.CreateTokenAsync(run.Get(identity), lifetime, token);
+            }
+            else
+            {
+                newToken = await client.Access.CreateTokenAsync(run.Get(identity), token);
+            }
+
             // The simple format prints only the token, so the output can be saved and passed to --token-file.
             await (run.GetFormat() == OutputFormat.Simple
                 ? run.Context.PrintLineAsync(newToken)

@@ -98,10 +98,14 @@ internal static class BackupCommands
         {
             using IBackupStorage storage = location.OpenStorage(run);
             BackupRepository backups = new(storage, run.Context.Clock);
-            StoredBackup backup = run.Get(id).Length > 0
-                ? await backups.FindAsync(run.Get(id), token)
-                : FindNewest(await backups.ListAsync(token)) ?? throw new CommandException(
-                    ExitCode.Failed, "there are no backups to verify in this location", "check the location");
+            StoredBackup? backup;
+            if (run.Get(id).Length > 0)
+                backup = await backups.FindAsync(run.Get(id), token);
+            else
+                backup = FindNewest(await backups.ListAsync(token));
+            if (backup is null)
+                throw new CommandException(ExitCode.Failed, "there are no backups to verify in this location", "check the location");
+
             IReadOnlyList<string> problems = await BackupProgressDisplay.ShowAsync(
                 run.Context, progress => backups.VerifyAsync(backup, progress, token));
             if (problems.Count > 0)

@@ -41,9 +41,12 @@ internal static class BackupRestoreCommand
             BackupRepository backups = new(storage, run.Context.Clock);
             string[] names = CommaList.Split(run.Get(tables));
             BackupList backupList = await backups.ListAsync(token);
-            StoredBackup backup = run.Get(id).Length > 0
-                ? await backups.FindAsync(run.Get(id), token)
-                : FindNewestBackup(backupList, names);
+            StoredBackup backup;
+            if (run.Get(id).Length > 0)
+                backup = await backups.FindAsync(run.Get(id), token);
+            else
+                backup = FindNewestBackup(backupList, names);
+
             ImmutableArray<BackedUpTable> selectedTables = SelectTables(backup, names);
             if (run.Get(name) is not null && selectedTables.Length != 1)
                 throw CommandException.UsageError(
@@ -190,14 +193,19 @@ internal static class BackupRestoreCommand
         if (rulesBackup is not null)
             plan.Add($"first install {DescribeAccess(rulesBackup)}: this site has no rules");
         foreach (PlannedTableRestore step in steps)
-            plan.Add(step.ReplacesExisting
-                ? $"replace table {step.TargetName}, which has "
-                    + $"{await AffectedKeyCount.ReadAsync(run, step.TargetName, KeySelection.All, Protocol.V1.Consistency.Site, token)}, "
-                    + $"by the backup's revision {step.Table.Revision}, at every site"
-                : $"create table {step.TargetName} from the backup's revision {step.Table.Revision}");
+            plan.Add(await DescribeStepAsync(run, step, token));
         if (steps.Any(static step => step.ReplacesExisting))
             plan.Add("writes made since the backup will be lost; to save them, run `regatta backup create` first");
         return plan;
+    }
+
+    private static async Task<string> DescribeStepAsync(CommandInvocation run, PlannedTableRestore step, CancellationToken token)
+    {
+        if (!step.ReplacesExisting)
+            return $"create table {step.TargetName} from the backup's revision {step.Table.Revision}";
+        AffectedKeyCount keys =
+            await AffectedKeyCount.ReadAsync(run, step.TargetName, KeySelection.All, Protocol.V1.Consistency.Site, token);
+        return $"replace table {step.TargetName}, which has {keys}, by the backup's revision {step.Table.Revision}, at every site";
     }
 
     /// <summary>Restores the tables one at a time, and prints those that were restored.</summary>

@@ -168,14 +168,13 @@ internal sealed class CommonCliOptions(CommandContext context)
             Key = parsed.GetValue(TlsKeyFile) ?? "",
             Authorities = parsed.GetValue(CaCertificateFile) ?? "",
         };
+        bool isIdTokenFromFile = string.IsNullOrEmpty(parsed.GetValue(BearerToken)) && RotatingIdTokenFile.IsIdToken(bearer);
         return options with
         {
             Timeout = timeout,
             Certificates = files == new CertificateFiles() ? null : files,
             Token = bearer,
-            TokenSource = parsed.GetValue(BearerToken) is { Length: > 0 } || !RotatingIdTokenFile.IsIdToken(bearer)
-                ? null
-                : new RotatingIdTokenFile(parsed.GetValue(TokenFile)!, bearer, context.Clock).Read,
+            TokenSource = isIdTokenFromFile ? new RotatingIdTokenFile(parsed.GetValue(TokenFile)!, bearer, context.Clock).Read : null,
             WriteMessage = parsed.GetValue(WriteMessageOption) ?? "",
             Session = parsed.GetValue(SessionFileOption) is { } file ? SessionTokenFile.Open(file, context.StandardError) : null,
             ForwardReads = parsed.GetValue(ForwardReadsFlag),

@@ -48,9 +48,9 @@ internal static class LimitCommands
                 return;
             }
 
-            SizeQuota? size = limit == TableSizeKind
-                ? new() { Table = name, MaxBytes = text == UnlimitedKeyword ? 0 : ParseSize(text) }
-                : null;
+            SizeQuota? size = null;
+            if (limit == TableSizeKind)
+                size = new() { Table = name, MaxBytes = text == UnlimitedKeyword ? 0 : ParseSize(text) };
             WriteRate? rate = limit == WriteRateKind ? ParseRate(name, text) : null;
             if (confirmation.IsDryRun(run))
             {

@@ -36,9 +36,11 @@ internal static class SavedContextCommands
             if (newContext.Endpoints is null && newContext != new SavedContext()
                 && contexts.WithDevSites(context.Environment).FirstOrDefault(entry => entry.Key == contextName).Value is { } existing)
                 newContext = newContext.WithDefaults(existing);
-            if (newContext != new SavedContext())
-                contexts.All[contextName] = contextName.Length > 0 ? newContext : throw CommandException.UsageError(
-                    "the context name is empty", "give a name to save the context under, such as prod");
+            bool hasSettings = newContext != new SavedContext();
+            if (hasSettings && contextName.Length == 0)
+                throw CommandException.UsageError("the context name is empty", "give a name to save the context under, such as prod");
+            if (hasSettings)
+                contexts.All[contextName] = newContext;
             else if (contextName.Length > 0)
                 contexts.Find(contextName, context.Environment);
             (contexts with { Current = contextName }).Save(context.Environment);

@@ -72,8 +72,11 @@ internal sealed record SingleSiteEndpoints(SiteReport Site, Endpoint[] Endpoints
     {
         Endpoint[] advertised = Parse(members.SelectMany(static member => member.ClientURLs));
         Endpoint[] down = Parse(members.Where(static member => member.ClientURLs.Count == 0).SelectMany(static member => member.PeerURLs));
-        return advertised.Any(node => HasSameHost(node) && node.Port == endpoint.Port)
-            || (down.Any(HasSameHost) && advertised.Length > 0 && advertised.All(node => node.Port == endpoint.Port));
+        if (advertised.Any(node => HasSameHost(node) && node.Port == endpoint.Port))
+            return true;
+
+        bool allUseThisPort = advertised.Length > 0 && advertised.All(node => node.Port == endpoint.Port);
+        return allUseThisPort && down.Any(HasSameHost);
 
         bool HasSameHost(Endpoint node) => node.Host.Equals(endpoint.Host, StringComparison.OrdinalIgnoreCase);
 

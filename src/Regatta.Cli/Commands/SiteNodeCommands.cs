@@ -90,10 +90,16 @@ internal static class SiteNodeCommands
 
     private static IEnumerable<string> DescribeRemoval(ulong id, SiteNode[] nodes)
     {
-        yield return nodes.FirstOrDefault(node => node.NodeId == id) is { } target
-            ? $"remove node {id} at {target.Address}, which is {(target.IsConnected ? "running" : "not connected")}; "
-                + "its copy of the tables and its id cannot be used again"
-            : $"remove node {id}, which the site does not list";
+        if (nodes.FirstOrDefault(node => node.NodeId == id) is { } target)
+        {
+            string state = target.IsConnected ? "running" : "not connected";
+            yield return $"remove node {id} at {target.Address}, which is {state}; its copy of the tables and its id cannot be used again";
+        }
+        else
+        {
+            yield return $"remove node {id}, which the site does not list";
+        }
+
         foreach (SiteNode node in nodes.Where(node => node.NodeId != id && node.State != SiteNode.Types.State.Leaving))
             yield return $"node {node.NodeId} remains: it votes in {node.Votes} of {node.Tables} tables"
                 + (node.IsConnected ? "" : ", and is not connected");
@@ -125,7 +131,10 @@ internal static class SiteNodeCommands
                 run, nodes => nodes.Any(peer => peer.NodeId == node.Id && peer.State == SiteNode.Types.State.Member), token);
         }
 
-        await PrintAsync(run, node.Id != oldId ? await RemoveAsync(run, oldId, token) : await ListNodesAsync(run, token));
+        if (node.Id == oldId)
+            await PrintAsync(run, await ListNodesAsync(run, token));
+        else
+            await PrintAsync(run, await RemoveAsync(run, oldId, token));
     }
 
     private static void ThrowIfIdInUse(NodeAddress node, SiteNode[] nodes)

@@ -109,11 +109,15 @@ internal static class SitePromoteCommand
         return await call(client);
     }
 
-    private static string DescribeLoss(PromotedTable table, PromoteRequest request) =>
-        request.Planned.Any(planned => planned.FallsBack && planned.Name == table.Name && planned.FormerLeaderRevision > table.Revision)
-            ? $"table {table.Name}: the latest restore or replacement is missing here, and so are the writes after it"
-            : $"table {table.Name}: revisions {table.Revision + 1} to {table.FormerLeaderRevision} of the former leader site "
-                + "are missing here";
+    private static string DescribeLoss(PromotedTable table, PromoteRequest request)
+    {
+        bool hasFallenBack = request.Planned.Any(
+            planned => planned.FallsBack && planned.Name == table.Name && planned.FormerLeaderRevision > table.Revision);
+        if (hasFallenBack)
+            return $"table {table.Name}: the latest restore or replacement is missing here, and so are the writes after it";
+        return $"table {table.Name}: revisions {table.Revision + 1} to {table.FormerLeaderRevision} of the former leader site "
+            + "are missing here";
+    }
 
     private static void WarnUnconfirmedNodes(CommandInvocation run, IEnumerable<string> addresses)
     {

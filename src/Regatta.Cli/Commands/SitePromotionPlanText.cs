@@ -78,9 +78,10 @@ internal static class SitePromotionPlanText
         string lossText = table.FormerLeaderRevision > table.BestRevision
             ? $"; revisions {table.BestRevision + 1} to {table.FormerLeaderRevision} are lost"
             : "";
-        string stalenessText = isCatalogue ? ""
-            : table.HasStalenessMs ? $"; writes of the last {(table.StalenessMs / 1000) + 1} s may be lost"
-            : "; its age is unknown";
+        string stalenessText = isCatalogue ? "" : DescribeStaleness(table);
         return $"{subject}: this site has revision {table.Revision}{catchUpText}{localText}{lossText}{stalenessText}";
     }
+
+    private static string DescribeStaleness(PlannedTable table) =>
+        table.HasStalenessMs ? $"; writes of the last {(table.StalenessMs / 1000) + 1} s may be lost" : "; its age is unknown";
 }

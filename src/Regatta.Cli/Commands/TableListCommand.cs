@@ -40,13 +40,13 @@ internal static class TableListCommand
         Following? current = table.Following is { State: Following.Types.State.Following or Following.Types.State.CatchingUp }
             ? table.Following
             : null;
-        return
-        [
-            table.Name, table.Leader > 0 ? table.Leader : null, StateNames.Of(table),
-            table.HasRevision ? table.Revision : null, table.HasDbBytes ? table.DbBytes : null,
-            table.Following is { HasStalenessMs: true } ? table.Following.StalenessMs : null, current?.LeaderRevision, current?.BehindBytes,
-            table.Fault.Length > 0 ? table.Fault : table.Following?.Reason ?? "",
-        ];
+        object? leader = table.Leader > 0 ? table.Leader : null;
+        object? revision = table.HasRevision ? table.Revision : null;
+        object? bytes = table.HasDbBytes ? table.DbBytes : null;
+        object? stalenessMs = table.Following is { HasStalenessMs: true } ? table.Following.StalenessMs : null;
+        string reason = table.Fault.Length > 0 ? table.Fault : table.Following?.Reason ?? "";
+        string state = StateNames.Of(table);
+        return [table.Name, leader, state, revision, bytes, stalenessMs, current?.LeaderRevision, current?.BehindBytes, reason];
     }
 
     private static async Task ShowTablesAsync(CommandInvocation run, bool showAll, CancellationToken token)

@@ -56,14 +56,20 @@ internal static class TableLogCommand
     private static object?[] ToRow(TableLogEntry entry, OutputFormat format) =>
     [
         entry.Revision,
-        entry.TimeMs > 0 ? ResultPrinter.FormatTime(DateTimeOffset.FromUnixTimeMilliseconds(entry.TimeMs)) : null,
-        entry.Author.Length > 0 ? entry.Author : null,
-        entry.Message.Length > 0 ? entry.Message : null,
+        ResultPrinter.FormatUnixTime(entry.TimeMs),
+        ResultPrinter.NullIfEmpty(entry.Author),
+        ResultPrinter.NullIfEmpty(entry.Message),
         entry.Changes,
-        format is OutputFormat.Json or OutputFormat.JsonLines
-            ? entry.Keys.Select(static key => new (string, object?)[] { ("key", key.Key), ("change", GetOperationName(key)) })
-            : FormatKeys(entry, format == OutputFormat.Table ? MaxKeysPerRow : entry.Keys.Count),
+        ToKeysCell(entry, format),
     ];
+
+    private static object? ToKeysCell(TableLogEntry entry, OutputFormat format) => format switch
+    {
+        OutputFormat.Json or OutputFormat.JsonLines =>
+            entry.Keys.Select(static key => new (string, object?)[] { ("key", key.Key), ("change", GetOperationName(key)) }),
+        OutputFormat.Table => FormatKeys(entry, MaxKeysPerRow),
+        _ => FormatKeys(entry, entry.Keys.Count),
+    };
 
     /// <summary>Formats the keys that a revision changed. Returns bytes, because a key need not be UTF-8.</summary>
     private static ByteString? FormatKeys(TableLogEntry entry, int maxKeys)

@@ -39,13 +39,17 @@ internal static class TopKeysCommand
 
     private static object?[] ToRow(HotKey key) =>
     [
-        key.Table.Length == 0 ? null : key.Table,
+        ResultPrinter.NullIfEmpty(key.Table),
         key.Key.IsEmpty ? null : ByteEscaping.Escape(key.Key.Span),
         (long)Math.Round(key.ReadsPerSecond),
         (long)Math.Round(key.WritesPerSecond),
-        key.Client.Length == 0 ? null : key.Client,
-        key.Client.Length == 0 ? null : (long)Math.Round(key.RequestsPerSecond),
-        key.Client.Length == 0 ? null : (long)key.Connections,
-        key.Client.Length == 0 ? null : (long)key.Watches,
+        .. ToClientCells(key),
     ];
+
+    private static object?[] ToClientCells(HotKey key)
+    {
+        if (key.Client.Length == 0)
+            return [null, null, null, null];
+        return [key.Client, (long)Math.Round(key.RequestsPerSecond), (long)key.Connections, (long)key.Watches];
+    }
 }

@@ -44,10 +44,17 @@ internal sealed class TableAndKeyCompleter(RootCommand root, ParserConfiguration
             && parsed.CommandResult.Parent is not CommandResult { Command.Name: "release" };
         string tableName = parsed.CommandResult.Children.OfType<ArgumentResult>()
             .FirstOrDefault(static argument => argument.Argument.Name == "TABLE")?.Tokens is [var first] ? first.Value : run.Table;
-        IEnumerable<string> names = IsTableArgument(symbol)
-            ? (await client.Tables.ListAsync(token)).Tables.Select(static table => table.Name)
-                .Where(name => offersDrafts || !name.Contains('@', StringComparison.Ordinal))
-            : await SuggestKeysAsync(client, tableName, ByteString.CopyFromUtf8(prefix), token);
+        IEnumerable<string> names;
+        if (IsTableArgument(symbol))
+        {
+            names = (await client.Tables.ListAsync(token)).Tables.Select(static table => table.Name)
+                .Where(name => offersDrafts || !name.Contains('@', StringComparison.Ordinal));
+        }
+        else
+        {
+            names = await SuggestKeysAsync(client, tableName, ByteString.CopyFromUtf8(prefix), token);
+        }
+
         foreach (string name in names.Where(name => name.StartsWith(prefix, StringComparison.Ordinal) && IsSafeToSuggest(name)))
             await context.PrintLineAsync(name);
         return true;

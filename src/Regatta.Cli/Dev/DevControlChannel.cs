@@ -27,7 +27,9 @@ internal sealed class DevControlChannel : IDisposable
     /// <exception cref="CommandException"><c>regatta dev</c> is not running, or it refuses the request.</exception>
     public static async Task<string> SendAsync(string directory, DevRequest request, CancellationToken token)
     {
-        DevReply? reply = DevManifest.Load(directory) is { } manifest ? await TrySendAsync(manifest, request, token) : null;
+        DevReply? reply = null;
+        if (DevManifest.Load(directory) is { } manifest)
+            reply = await TrySendAsync(manifest, request, token);
         return reply switch
         {
             null => throw new CommandException(

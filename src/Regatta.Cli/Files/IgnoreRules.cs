@@ -45,10 +45,19 @@ internal sealed class IgnoreRules(string root)
             return cached;
         if (_rulesByFolder.Count >= MaxCachedFolders)
             _rulesByFolder.Clear();
-        Rule[]? inherited = folder.Length == 0 ? Defaults
-            : IsIgnored(folder[..^1], isDirectory: true) ? null
-            : GetRules(folder[..(folder[..^1].LastIndexOf('/') + 1)]);
+        Rule[]? inherited = GetInheritedRules(folder);
         return _rulesByFolder[folder] = inherited is null ? null : [.. inherited, .. Read(folder)];
+    }
+
+    private Rule[]? GetInheritedRules(string folder)
+    {
+        if (folder.Length == 0)
+            return Defaults;
+        string path = folder[..^1];
+        if (IsIgnored(path, isDirectory: true))
+            return null;
+        string parent = folder[..(path.LastIndexOf('/') + 1)];
+        return GetRules(parent);
     }
 
     private Rule[] Read(string folder)

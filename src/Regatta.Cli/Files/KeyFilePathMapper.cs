@@ -80,8 +80,11 @@ internal static partial class KeyFilePathMapper
     /// <summary>
     /// Whether a path is one of the two where the key can be stored. For key <c>a</c>, these are <c>a</c> and <c>a/%value</c>.
     /// </summary>
-    public static bool IsPathOf(ByteString key, string path) =>
-        ToPath(key.Span) is var keyPath && (path == keyPath || path == $"{keyPath}/{FolderValueFileName}");
+    public static bool IsPathOf(ByteString key, string path)
+    {
+        string keyPath = ToPath(key.Span);
+        return path == keyPath || path == $"{keyPath}/{FolderValueFileName}";
+    }
 
     /// <summary>Whether a name could refer to .git. Some file systems ignore case, and HFS+ also ignores invisible characters.</summary>
     public static bool IsGitDirectoryName(string name) =>
@@ -124,19 +127,28 @@ internal static partial class KeyFilePathMapper
 
     private static bool NeedsEscape(ReadOnlySpan<byte> segment)
     {
+        if (segment.Length > MaxFileNameBytes)
+            return true;
+
         string name = Encoding.UTF8.GetString(segment);
-        return segment.Length > MaxFileNameBytes || name is "" or "." or ['.', '.', ..] or EmptySegmentFileName or FolderValueFileName
-            || IsGitDirectoryName(name)
-            || name.EndsWith(SplitSegmentSuffix, StringComparison.Ordinal) || !name.EnumerateRunes().All(IsPrintable) || IsEscaped(name);
+        bool isSpecialToOthers = name is "" or "." or ['.', '.', ..] || IsGitDirectoryName(name);
+        bool looksLikeMarker =
+            name is EmptySegmentFileName or FolderValueFileName || name.EndsWith(SplitSegmentSuffix, StringComparison.Ordinal);
+        if (isSpecialToOthers || looksLikeMarker)
+            return true;
+        return !name.EnumerateRunes().All(IsPrintable) || IsEscaped(name);
     }
 
     /// <summary>
     /// Whether a file name is the escaped form of a key segment. True for <c>%2Egit</c>, but not for <c>a%20b</c>, because spaces are not
     /// escaped.
     /// </summary>
-    private static bool IsEscaped(string name) =>
-        Unescape(name) is var segment && segment.Length < Encoding.UTF8.GetByteCount(name)
-        && Escape(segment, int.MaxValue, out _) == name && NeedsEscape(segment);
+    private static bool IsEscaped(string name)
+    {
+        byte[] segment = Unescape(name);
+        bool hasEscapes = segment.Length < Encoding.UTF8.GetByteCount(name);
+        return hasEscapes && Escape(segment, int.MaxValue, out _) == name && NeedsEscape(segment);
+    }
 
     /// <summary>U+FFFD counts as unprintable, because .NET substitutes it for invalid UTF-8, even in file names.</summary>
     private static bool IsPrintable(Rune rune) => rune != Rune.ReplacementChar && !Rune.IsControl(rune);

@@ -78,9 +78,9 @@ internal sealed class KeyFileTree
             if (writes.ContainsKey(key) || !(folders.Contains(path) || KeyFilePathMapper.GetParents(path).Any(files.Contains)))
                 continue;
             // The value is unchanged, but the file must move: the new layout needs a directory where there is now a file, or the reverse.
-            writes[key] = layout.ContainsKey(key)
-                ? ContentsByKey[key]
-                : throw PathError(path, "is in the way of an exported file, and matches no key in the table", "delete it, or add --prune");
+            if (!layout.ContainsKey(key))
+                throw PathError(path, "is in the way of an exported file, and matches no key in the table", "delete it, or add --prune");
+            writes[key] = ContentsByKey[key];
         }
 
         ThrowOnSymlinks(writes.Keys.Select(key => layout.GetValueOrDefault(key) ?? _pathsByKey[key]));

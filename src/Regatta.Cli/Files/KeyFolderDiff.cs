@@ -17,7 +17,12 @@ internal static class KeyFolderDiff
         (bool hasLeft, bool hasRight) = (await left.MoveNextAsync(), await right.MoveNextAsync());
         while (hasLeft || hasRight)
         {
-            int order = !hasLeft ? 1 : !hasRight ? -1 : KeyDiff.KeyComparer.Compare(left.Current.Key, right.Current.Key);
+            int order = (hasLeft, hasRight) switch
+            {
+                (false, _) => 1,
+                (_, false) => -1,
+                _ => KeyDiff.KeyComparer.Compare(left.Current.Key, right.Current.Key),
+            };
             if (DiffPair(folder, order <= 0 ? left.Current : null, order >= 0 ? right.Current : null) is { } change)
                 yield return change;
             if (order <= 0)

@@ -50,7 +50,8 @@ internal sealed class KeyFolderReader(ClientOptions connection, KeyFolder folder
         (Revision, LatestRevision) = (revision, comparison[0].Header.Revision);
         foreach (Difference difference in comparison.SelectMany(static page => page.Differences))
         {
-            if ((difference.Now ?? difference.Then).Key is var key && Contains(key))
+            ByteString key = (difference.Now ?? difference.Then).Key;
+            if (Contains(key))
                 DifferencesFromLatest[key] = difference;
         }
         MayHaveKeys = _pages.Current.More || _pages.Current.Kvs.Any(pair => !DifferencesFromLatest.ContainsKey(pair.Key))

@@ -22,7 +22,13 @@ internal static class RealPath
             foreach (string name in subpath[root.Length..].Split(['/', Path.DirectorySeparatorChar], StringSplitOptions.RemoveEmptyEntries))
             {
                 FileInfo next = new(Path.Join(current, name));
-                current = next.LinkTarget is not { } target ? next.FullName : ++linkCount <= MaxLinks ? Walk(current, target) : null;
+                if (next.LinkTarget is not { } target)
+                    current = next.FullName;
+                else if (++linkCount > MaxLinks)
+                    return null;
+                else
+                    current = Walk(current, target);
+
                 if (!Path.Exists(current))
                     return null;
             }

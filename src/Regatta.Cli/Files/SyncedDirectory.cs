@@ -206,10 +206,15 @@ internal sealed class SyncedDirectory : IDisposable
     private bool SnapshotMatches(string snapshot, Dictionary<string, ByteString> files)
     {
         string[] existingFiles = ListFiles(snapshot);
-        return existingFiles.Length == files.Count && existingFiles.All(file => Path.GetRelativePath(snapshot, file) is var path
-            && files.TryGetValue(path, out ByteString? value)
-            && File.GetUnixFileMode(file) == FileModes.GetMode(path)
-            && value.Span.SequenceEqual(File.ReadAllBytes(file)));
+        return existingFiles.Length == files.Count && existingFiles.All(FileMatches);
+
+        bool FileMatches(string file)
+        {
+            string path = Path.GetRelativePath(snapshot, file);
+            if (!files.TryGetValue(path, out ByteString? value))
+                return false;
+            return File.GetUnixFileMode(file) == FileModes.GetMode(path) && value.Span.SequenceEqual(File.ReadAllBytes(file));
+        }
     }
 
     /// <summary>

@@ -67,10 +67,11 @@ internal sealed class HealthAdvisor(SuggestedConnectionFlags hints)
             _ => ("Check again", RecheckCommand),
         };
         string endpoint = finding.Endpoint.Length > 0 || isLocalSite ? finding.Endpoint : site.Endpoint;
-        string options = command.EndsWith("--help", StringComparison.Ordinal) ? ""
-            : endpoint.Length == 0 ? hints.CurrentFlagsText
-            : finding.Kind is Kind.SiteSilent or Kind.NoReport ? hints.ForSite(endpoint)
-            : hints.ForNode(endpoint, isLocalSite);
+        if (command.EndsWith("--help", StringComparison.Ordinal))
+            return (advice, $"regatta {command}");
+        if (endpoint.Length == 0)
+            return (advice, $"regatta {command}{hints.CurrentFlagsText}");
+        string options = finding.Kind is Kind.SiteSilent or Kind.NoReport ? hints.ForSite(endpoint) : hints.ForNode(endpoint, isLocalSite);
         return (advice, $"regatta {command}{options}");
     }
 }

@@ -32,13 +32,19 @@ internal static class MachineReadableStatus
         ("tables", view.Health.Tables.Select(static table => TableListCommand.OutputColumns.Zip(TableListCommand.ToRow(table)))),
     ];
 
-    public static object?[] ToRow(SiteStatusView site, SiteReplicationTree tree) =>
-    [
-        site.Report.Name, site.Role, site.HealthLabel, site.Report.HasAgeMs ? site.Report.AgeMs : null,
-        site.Report.HasAgeMs ? site.Report.Nodes : null, site.NodesConnected, site.StalenessMs, site.LagBytes,
-        site.HasReported ? site.Report.SchedulesBackups : null, site.Report.HasBackupAgeMs ? site.Report.BackupAgeMs : null,
-        site.CertificateExpiry is { } expiry ? ResultPrinter.FormatTime(expiry) : null, tree.GetUpstream(site)?.Report.Name,
-    ];
+    public static object?[] ToRow(SiteStatusView site, SiteReplicationTree tree)
+    {
+        object? ageMs = site.Report.HasAgeMs ? site.Report.AgeMs : null;
+        object? nodes = site.Report.HasAgeMs ? site.Report.Nodes : null;
+        bool? schedulesBackups = site.HasReported ? site.Report.SchedulesBackups : null;
+        object? backupAgeMs = site.Report.HasBackupAgeMs ? site.Report.BackupAgeMs : null;
+        string? certificateExpiry = site.CertificateExpiry is { } expiry ? ResultPrinter.FormatTime(expiry) : null;
+        return
+        [
+            site.Report.Name, site.Role, site.HealthLabel, ageMs, nodes, site.NodesConnected, site.StalenessMs, site.LagBytes,
+            schedulesBackups, backupAgeMs, certificateExpiry, tree.GetUpstream(site)?.Report.Name,
+        ];
+    }
 
     private static object?[] ToRow(HealthFindingView finding) =>
         [finding.Site.Name, StateNames.ToSnakeCase(finding.Finding.Kind), finding.Message, finding.NextStep.Advice,

@@ -41,12 +41,7 @@ internal sealed class ReleaseSummary(ReleaseStatus status, DateTimeOffset now)
     private string DescribeProgress(bool withCountdown) => status.Phase switch
     {
         _ when IsHeldByHealthVerdict => $"is held in ring {status.Ring}",
-        ReleasePhase.Baking when IsRollback => NextRing is null ? "has reached all rings" : $"is rolling back ring {status.Ring}",
-        ReleasePhase.Baking when RemainingBakeMs is not null && !withCountdown => $"is baking in ring {status.Ring}"
-            + (status.BakeMs > 0 ? $" for {UnitFormatter.FormatDuration(status.BakeMs)}" : ""),
-        ReleasePhase.Baking when RemainingBakeMs is > 0 and ulong remainingMs =>
-            $"is baking in ring {status.Ring}, {UnitFormatter.FormatDuration(remainingMs)} left",
-        ReleasePhase.Baking => $"is in ring {status.Ring}, waiting for evidence",
+        ReleasePhase.Baking => DescribeBaking(withCountdown),
         ReleasePhase.AwaitingApproval when status.IsApproved => $"is approved, and enters ring {NextRing?.Name} once all evidence passes",
         ReleasePhase.AwaitingApproval when CurrentRing is null => "overrides a refusal, and needs a second person's approval to start",
         ReleasePhase.AwaitingApproval => $"has passed ring {status.Ring}, and needs approval to enter ring {NextRing?.Name}",
@@ -56,4 +51,19 @@ internal sealed class ReleaseSummary(ReleaseStatus status, DateTimeOffset now)
         _ when AbortEvent is { Ring.Length: > 0 } abort => $"was aborted in ring {abort.Ring}",
         _ => _latestRelease.State == State.Aborted ? "was aborted" : "is complete",
     };
+
+    private string DescribeBaking(bool withCountdown)
+    {
+        if (IsRollback)
+            return NextRing is null ? "has reached all rings" : $"is rolling back ring {status.Ring}";
+        if (RemainingBakeMs is not null && !withCountdown)
+        {
+            string duration = status.BakeMs > 0 ? $" for {UnitFormatter.FormatDuration(status.BakeMs)}" : "";
+            return $"is baking in ring {status.Ring}{duration}";
+        }
+
+        if (RemainingBakeMs is > 0 and ulong remainingMs)
+            return $"is baking in ring {status.Ring}, {UnitFormatter.FormatDuration(remainingMs)} left";
+        return $"is in ring {status.Ring}, waiting for evidence";
+    }
 }

@@ -40,13 +40,19 @@ internal sealed class SiteListPrinter(SiteReplicationTree tree, DateTimeOffset n
         { } remaining => $"{remaining.Days}d left",
     };
 
-    private object?[] ToRow(SiteStatusView site, int depth, int downstreamCount) =>
-    [
-        new string(' ', 2 * depth) + site.Report.Name + (site.IsLocal ? " (here)" : ""),
-        downstreamCount > 0 ? $"relay for {downstreamCount}" : site.Role ?? UnknownCell, site.HealthLabel,
-        site.NodesConnected is { } connected ? $"{connected}/{site.Report.Nodes}" : UnknownCell,
-        site.Report.Leads ? null : site.StalenessMs is { } staleness ? UnitFormatter.FormatDuration(staleness) : UnknownCell,
-        site.Report.Leads ? null : site.LagBytes is { } lag ? UnitFormatter.FormatBytes(lag) : UnknownCell,
-        FormatBackupAge(site), FormatCertificateExpiry(site),
-    ];
+    private object?[] ToRow(SiteStatusView site, int depth, int downstreamCount)
+    {
+        string name = new string(' ', 2 * depth) + site.Report.Name + (site.IsLocal ? " (here)" : "");
+        string role = downstreamCount > 0 ? $"relay for {downstreamCount}" : site.Role ?? UnknownCell;
+        string nodes = site.NodesConnected is { } connected ? $"{connected}/{site.Report.Nodes}" : UnknownCell;
+        string? staleness = null;
+        string? lag = null;
+        if (!site.Report.Leads)
+        {
+            staleness = site.StalenessMs is { } milliseconds ? UnitFormatter.FormatDuration(milliseconds) : UnknownCell;
+            lag = site.LagBytes is { } bytes ? UnitFormatter.FormatBytes(bytes) : UnknownCell;
+        }
+
+        return [name, role, site.HealthLabel, nodes, staleness, lag, FormatBackupAge(site), FormatCertificateExpiry(site)];
+    }
 }

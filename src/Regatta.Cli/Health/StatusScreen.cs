@@ -52,13 +52,19 @@ internal sealed class StatusScreen(HealthStatusView view, BufferedOutput output,
         (table.Fault.Length > 0, table.Leader == 0, table.Following is { State: not Following.Types.State.Following },
             table.Following?.StalenessMs / 1000, table.DbBytes));
 
-    private static object?[] ToRow(TableHealth table) =>
-    [
-        table.Name, StateNames.Of(table), table.HasRevision ? table.Revision : UnknownCell,
-        table.HasDbBytes ? UnitFormatter.FormatBytes(table.DbBytes) : UnknownCell, table.Leader > 0 ? table.Leader : null,
-        table.Following is not { } following ? null
-        : following.HasStalenessMs ? UnitFormatter.FormatDuration(following.StalenessMs) : UnknownCell,
-    ];
+    private static object?[] ToRow(TableHealth table)
+    {
+        object revision = table.HasRevision ? table.Revision : UnknownCell;
+        string size = table.HasDbBytes ? UnitFormatter.FormatBytes(table.DbBytes) : UnknownCell;
+        object? leader = table.Leader > 0 ? table.Leader : null;
+        string? staleness = table.Following switch
+        {
+            null => null,
+            { HasStalenessMs: true } following => UnitFormatter.FormatDuration(following.StalenessMs),
+            _ => UnknownCell,
+        };
+        return [table.Name, StateNames.Of(table), revision, size, leader, staleness];
+    }
 
     // A site's only node has no peers, so it does not use its Raft address.
     private object?[] ToRow(SiteNode node) =>

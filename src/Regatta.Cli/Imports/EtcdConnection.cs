@@ -52,7 +52,8 @@ internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest?
             }
             catch (RpcException e)
             {
-                if (HandleError(e, member, token) is var failure && (!failure.IsTransient || attempts == _memberChannels.Count))
+                EtcdException failure = HandleError(e, member, token);
+                if (!failure.IsTransient || attempts == _memberChannels.Count)
                     throw failure;
             }
         }
@@ -108,11 +109,14 @@ internal sealed class EtcdException(StatusCode status, string message) : Excepti
 
     public bool IsTransient { get; init; }
 
-    public CommandException ToCommandException() => IsTransient
-        ? new(ExitCode.Unreachable, Message, "check --from; with TLS also --from-cacert, --from-cert and --from-key")
-        : new(ExitCode.Failed, Message, status is StatusCode.PermissionDenied or StatusCode.Unauthenticated or StatusCode.InvalidArgument
-            ? "use --from-user and --from-password-file with a user who can read all keys"
-            : "");
+    public CommandException ToCommandException()
+    {
+        if (IsTransient)
+            return new(ExitCode.Unreachable, Message, "check --from; with TLS also --from-cacert, --from-cert and --from-key");
+        if (status is StatusCode.PermissionDenied or StatusCode.Unauthenticated or StatusCode.InvalidArgument)
+            return new(ExitCode.Failed, Message, "use --from-user and --from-password-file with a user who can read all keys");
+        return new(ExitCode.Failed, Message, "");
+    }
 }
 
 /// <summary>

@@ -36,13 +36,15 @@ internal sealed class ImportVerifier(EtcdReader etcd, RegattaClient client, stri
         await using IAsyncEnumerator<TablePage> pages = client.Kv.IterateAsync(request, token).GetAsyncEnumerator(token);
         await pages.MoveNextAsync();
         long revision = (long)pages.Current.Header.Revision;
-        if (await etcd.GetRevisionAsync(token) is var etcdRevision && etcdRevision < revision)
+        long etcdRevision = await etcd.GetRevisionAsync(token);
+        if (etcdRevision < revision)
             throw MismatchError($"the table is at revision {revision}, but etcd only at {etcdRevision}");
         await using IAsyncEnumerator<TableKey> tableKeys = ReadKeysAsync(pages, token).GetAsyncEnumerator(token);
         long keyCount = 0;
         await foreach (KeyValue etcdKv in etcd.ReadKeysAsync(revision, token).SelectMany(static page => page))
         {
-            if (DescribeDifference(await tableKeys.MoveNextAsync() ? tableKeys.Current : null, ToTableKey(etcdKv)) is { } difference)
+            bool hasTableKey = await tableKeys.MoveNextAsync();
+            if (DescribeDifference(hasTableKey ? tableKeys.Current : null, ToTableKey(etcdKv)) is { } difference)
                 throw MismatchError($"at revision {revision}, {difference}");
             if (++keyCount == maxKeys)
                 return (revision, keyCount);
@@ -67,9 +69,12 @@ internal sealed class ImportVerifier(EtcdReader etcd, RegattaClient client, stri
         await foreach (IReadOnlyList<Event> batch in etcd.ReadChangesAsync(after, etcdRevision, prevKv: true, token))
         {
             IReadOnlyDictionary<long, long> liveLeases = await etcd.GetLeaseTtlsAsync(batch.Select(GetDeletedKeyLease), token);
-            foreach (Event change in
-                batch.Where(change => GetDeletedKeyLease(change) is var lease && (lease == 0 || liveLeases.ContainsKey(lease))))
+            foreach (Event change in batch)
             {
+                long lease = GetDeletedKeyLease(change);
+                bool isLeaseExpiry = lease != 0 && !liveLeases.ContainsKey(lease);
+                if (isLeaseExpiry)
+                    continue;
                 if (++count <= MaxDisplayKeys)
                     examples.Add(
                         $"{(IsDelete(change) ? "delete" : "put")} of {FormatKey(change.Kv.Key)} at revision {change.Kv.ModRevision}");

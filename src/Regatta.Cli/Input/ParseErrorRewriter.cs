@@ -33,10 +33,11 @@ internal static class ParseErrorRewriter
 
         string DescribeInvalidValue(Symbol symbol, Type type, Token token)
         {
-            string? expected = MessageStartsWith("Cannot parse") ? Describe(Nullable.GetUnderlyingType(type) ?? type)
-                : MessageStartsWith("Argument '")
-                    ? FormatChoices(symbol.GetCompletions(CompletionContext.Empty).Select(static item => item.Label))
-                : null;
+            string? expected = null;
+            if (MessageStartsWith("Cannot parse"))
+                expected = Describe(Nullable.GetUnderlyingType(type) ?? type);
+            else if (MessageStartsWith("Argument '"))
+                expected = FormatChoices(symbol.GetCompletions(CompletionContext.Empty).Select(static item => item.Label));
             return expected is null ? error.Message : $"{symbol.Name} must be {expected}, not \"{token.Value}\"";
         }
     }

@@ -34,16 +34,21 @@ internal static class ConsoleLoggingSetup
                 (_, _, level) => level >= settings.LogLevel
                     && (level != LogLevel.Warning || settings.LogLevel < LogLevel.Warning || !suppressWarnings())))));
 
-    private static ILoggingBuilder AddFormatter(ILoggingBuilder builder, bool isJson, CommandContext context) => isJson
-        ? builder
+    private static ILoggingBuilder AddFormatter(ILoggingBuilder builder, bool isJson, CommandContext context) =>
+        isJson ? AddJsonFormatter(builder) : AddTextFormatter(builder, context);
+
+    private static ILoggingBuilder AddJsonFormatter(ILoggingBuilder builder) =>
+        builder
             .Configure(static factory => factory.ActivityTrackingOptions = ActivityTrackingOptions.TraceId | ActivityTrackingOptions.SpanId)
             .AddJsonConsole(static format =>
             {
                 format.UseUtcTimestamp = true;
                 format.TimestampFormat = TimestampFormat;
                 format.IncludeScopes = true;
-            })
-        : builder.AddSimpleConsole(format =>
+            });
+
+    private static ILoggingBuilder AddTextFormatter(ILoggingBuilder builder, CommandContext context) =>
+        builder.AddSimpleConsole(format =>
         {
             format.SingleLine = true;
             format.UseUtcTimestamp = true;

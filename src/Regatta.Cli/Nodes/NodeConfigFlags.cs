@@ -63,8 +63,8 @@ internal sealed class NodeConfigFlags
 
     private static string Describe(OptionDefinition definition)
     {
-        string range =
-            definition.Range.Length == 0 ? "" : $" {definition.Range}{(definition.Unit.Length > 0 ? " " + definition.Unit : "")}.";
+        string unit = definition.Unit.Length == 0 ? "" : " " + definition.Unit;
+        string range = definition.Range.Length == 0 ? "" : $" {definition.Range}{unit}.";
         string defaultText = definition.Default.Length == 0 ? "" : $" [default: {definition.Default}]";
         return definition.Description + range + defaultText;
     }

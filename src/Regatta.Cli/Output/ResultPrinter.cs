@@ -83,6 +83,12 @@ internal static class ResultPrinter
     public static string FormatTime(DateTimeOffset time) =>
         time.UtcDateTime.ToString("yyyy-MM-dd'T'HH:mm:ss'Z'", CultureInfo.InvariantCulture);
 
+    /// <summary>Returns null for 0, which stands for no time.</summary>
+    public static string? FormatUnixTime(long milliseconds) =>
+        milliseconds > 0 ? FormatTime(DateTimeOffset.FromUnixTimeMilliseconds(milliseconds)) : null;
+
+    public static string? NullIfEmpty(string text) => text.Length > 0 ? text : null;
+
     private static void WriteJsonLine(BufferedOutput output, Action<Utf8JsonWriter> write)
     {
         using (Utf8JsonWriter writer = new(output, JsonOptions))

@@ -48,8 +48,13 @@ internal sealed class IdTokenRenewer : IAsyncDisposable
     private bool NeedsRenewal(SavedSignIn signIn) => Now >= signIn.RenewAt || Now >= signIn.Expiry;
 
     /// <summary>When to retry a failed renewal. The delay shrinks as the token's expiry approaches.</summary>
-    private DateTimeOffset GetRetryTime(SavedSignIn signIn) =>
-        Now + ((signIn.Expiry - Now) / 2 is var half && half > TimeSpan.Zero && half < RetryDelay ? half : RetryDelay);
+    private DateTimeOffset GetRetryTime(SavedSignIn signIn)
+    {
+        DateTimeOffset now = Now;
+        TimeSpan halfRemaining = (signIn.Expiry - now) / 2;
+        bool expiresSoon = halfRemaining > TimeSpan.Zero && halfRemaining < RetryDelay;
+        return now + (expiresSoon ? halfRemaining : RetryDelay);
+    }
 
     private async Task RunRenewalLoopAsync(CancellationToken stopping)
     {

@@ -23,8 +23,10 @@ internal sealed class RotatingIdTokenFile(string path, string initialToken, Time
             {
                 FileInfo file = new(path);
                 // A pipe has no length, and opening it again could block.
-                if ((file.ResolveLinkTarget(returnFinalTarget: true) ?? file) is FileInfo { Length: > 0 }
-                    && File.ReadAllText(path).Trim() is var text && IsIdToken(text))
+                if ((file.ResolveLinkTarget(returnFinalTarget: true) ?? file) is not FileInfo { Length: > 0 })
+                    return _cachedToken;
+                string text = File.ReadAllText(path).Trim();
+                if (IsIdToken(text))
                     _cachedToken = text;
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)

@@ -43,8 +43,14 @@ internal sealed record SavedSignIn(string Issuer, string ClientId, string TokenE
     public bool IsValidFor(ClientOptions options) =>
         FindImplicitPlaintextEndpoint(options) is null && !GetNodeIdentifiers(options).Except(Nodes).Any();
 
-    public bool IsSameAccount(SavedSignIn other) => Issuer == other.Issuer && ClientId == other.ClientId
-        && (IdToken == other.IdToken || (GetSubject() is { Length: > 0 } subject && subject == other.GetSubject()));
+    public bool IsSameAccount(SavedSignIn other)
+    {
+        if (Issuer != other.Issuer || ClientId != other.ClientId)
+            return false;
+        if (IdToken == other.IdToken)
+            return true;
+        return GetSubject() is { Length: > 0 } subject && subject == other.GetSubject();
+    }
 
     /// <summary>
     /// Returns a copy of this sign-in with the tokens from the issuer's reply. The next renewal is scheduled halfway through the ID token's

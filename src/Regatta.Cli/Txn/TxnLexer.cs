@@ -50,9 +50,9 @@ internal static class TxnLexer
                 $"unexpected text after the closing quote at column {end + 1}; add a space, or move the text inside the quotes");
         if (quote == '\'')
             return new(Encoding.UTF8.GetBytes(inner), inner, true);
-        return ByteEscaping.TryParse(inner, out byte[] bytes, out string? error)
-            ? new(bytes, inner, true)
-            : throw new FormatException(error);
+        if (!ByteEscaping.TryParse(inner, out byte[] bytes, out string? error))
+            throw new FormatException(error);
+        return new(bytes, inner, true);
     }
 
     private static TxnLexerToken ReadOperator(string line, ref int position)

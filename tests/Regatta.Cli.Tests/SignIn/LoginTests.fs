@@ -174,6 +174,20 @@ let private rotation =
             clock.Advance(TimeSpan.FromSeconds 10.)
             Expect.equal (source.Invoke()) "a.b.second" $"after %A{content}")
 
+let private sameAccount =
+    testCase "two sign-ins are of one account only with the same issuer, client and subject" (fun () ->
+        let encode (json: string) = Buffers.Text.Base64Url.EncodeToString(ReadOnlySpan(Text.Encoding.UTF8.GetBytes json))
+        let tokenOf (subject: string) (id: int) = encode "{}" + "." + encode $"{{\"sub\":\"{subject}\",\"jti\":\"{id}\"}}" + "."
+        let signIn issuer client token = SavedSignIn(issuer, client, "", null, [||], IdToken = token)
+        let isSame first second = (signIn "issuer" "client" first).IsSameAccount(signIn "issuer" "client" second)
+        let ann = signIn "issuer" "client" (tokenOf "ann" 1)
+        Expect.isTrue (isSame ann.IdToken (tokenOf "ann" 2)) "a renewed token"
+        Expect.isTrue (isSame (tokenOf "" 1) (tokenOf "" 1)) "one token without a subject"
+        Expect.isFalse (isSame (tokenOf "" 1) (tokenOf "" 2)) "two tokens without a subject"
+        Expect.isFalse (isSame ann.IdToken (tokenOf "bob" 1)) "another subject"
+        Expect.isFalse (ann.IsSameAccount(signIn "other" "client" ann.IdToken)) "another issuer"
+        Expect.isFalse (ann.IsSameAccount(signIn "issuer" "other" ann.IdToken)) "another client")
+
 let tests =
     testList
         "login"
@@ -181,6 +195,7 @@ let tests =
           signInTest Google [ "--access.oidc-public-secret"; "published" ]
           signInTest Entra []
           otherServer
+          sameAccount
           withoutTls
           otherAuthority
           programs

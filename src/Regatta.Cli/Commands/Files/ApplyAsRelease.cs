@@ -84,8 +84,9 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
         if (hotfixKeys.Length > 0)
             notes.Add($"warning: the hotfix of {FormatKeys(table, hotfixKeys)} stays until you run "
                 + $"`{table.FormatCommand("hotfix", "KEY", "--lift")}`");
-        ReleasePreflight? preflight =
-            changes.Length > 0 ? await table.PreflightAsync(DraftWrites, confirmation.IsDryRun(run), token) : null;
+        ReleasePreflight? preflight = null;
+        if (changes.Length > 0)
+            preflight = await table.PreflightAsync(DraftWrites, confirmation.IsDryRun(run), token);
         notes.AddRange(preflight?.UserNotices ?? []);
         CommandException? refusal = preflight?.GetError(AdviseOption);
         bool isConfirmed =
@@ -126,12 +127,19 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
         }
 
         // The draft is a table of its own, so the write and the start are not atomic. Something has changed since the preflight.
-        throw plan.Changes.Length == 0 || await TryUndoAsync(client, revision, token)
-            ? new CommandException(
-                ExitCode.Failed, $"no release was started: {refusal}", "this command left no change in the draft; fix this and apply again")
-            : new CommandException(
-                ExitCode.Applied, $"the files were written to {table.DraftTableName}, but this command started no release: {refusal}",
-                $"fix this and apply again, or review the draft with `{table.FormatCommand("start")}`");
+        bool isDraftUnchanged = plan.Changes.Length == 0;
+        if (!isDraftUnchanged)
+            isDraftUnchanged = await TryUndoAsync(client, revision, token);
+        if (isDraftUnchanged)
+        {
+            throw new CommandException(
+                ExitCode.Failed, $"no release was started: {refusal}",
+                "this command left no change in the draft; fix this and apply again");
+        }
+
+        throw new CommandException(
+            ExitCode.Applied, $"the files were written to {table.DraftTableName}, but this command started no release: {refusal}",
+            $"fix this and apply again, or review the draft with `{table.FormatCommand("start")}`");
     }
 
     /// <summary>Restores the keys that this command wrote to the draft at the revision, except those that have changed since.</summary>

@@ -49,7 +49,9 @@ internal static class ApplyFilesCommand
                 throw CommandException.UsageError("--wait needs --release, because it waits for the release to finish");
             if (run.Get(wait))
                 await new ReleaseProgressPoller(run, stagedTable).WaitForActiveReleaseAsync(token);
-            ReleaseStatus? status = run.Get(release) ? await stagedTable.RequireNoActiveReleaseAsync(token) : null;
+            ReleaseStatus? status = null;
+            if (run.Get(release))
+                status = await stagedTable.RequireNoActiveReleaseAsync(token);
             KeyFolder folder =
                 options.GetFolder(run) with { Table = ByteString.CopyFromUtf8(status is null ? run.Table : stagedTable.DraftTableName) };
             // Use a global read. A stale read could wrongly report "no changes", and that mistake would go unnoticed because no transaction
@@ -57,9 +59,9 @@ internal static class ApplyFilesCommand
             RangeRequest read = new() { Consistency = Consistency.Global };
             FileApplyPlan plan = await FileApplyPlan.CreateAsync(client, run.Get(path), folder, run.Get(prune), read, token);
             ThrowIfKeyIsLeased(plan, run.Get(path));
-            ApplyAsRelease? fileRelease = status is null
-                ? null
-                : await ApplyAsRelease.PlanAsync(run, stagedTable, plan, run.Get(prune), token);
+            ApplyAsRelease? fileRelease = null;
+            if (status is not null)
+                fileRelease = await ApplyAsRelease.PlanAsync(run, stagedTable, plan, run.Get(prune), token);
             plan = fileRelease?.Plan ?? plan;
             if (!run.Get(noValidate))
                 ThrowIfMalformed(plan, fileRelease?.ChangedFiles ?? plan.Changes, run.Get(path), run.Get(lenientJson));

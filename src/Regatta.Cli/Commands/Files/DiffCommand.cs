@@ -65,9 +65,12 @@ internal sealed class DiffCommand
     private async Task<int> RunAsync(CommandInvocation run, KeyFolder folder, ReadConsistencyOptions readOptions, CancellationToken token)
     {
         DiffPrinter printer = new(run, folder);
-        string description = run.Get(_pathArgument) is { } path
-            ? await CompareFilesAsync(run, folder, path, readOptions.CreateRequest(run, Consistency.Global), printer, token)
-            : await CompareStatesAsync(run, folder, readOptions.CreateRequest(run, Consistency.Site), printer, token);
+        string description;
+        if (run.Get(_pathArgument) is { } path)
+            description = await CompareFilesAsync(run, folder, path, readOptions.CreateRequest(run, Consistency.Global), printer, token);
+        else
+            description = await CompareStatesAsync(run, folder, readOptions.CreateRequest(run, Consistency.Site), printer, token);
+
         if (!printer.HasChanges)
             return ExitCode.Ok;
         await run.Context.StandardError.WriteLineAsync($"{description}: {printer.ChangeCountsText}");

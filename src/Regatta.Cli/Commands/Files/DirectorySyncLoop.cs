@@ -146,7 +146,11 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
     private async Task<bool> PassesCheckAsync(Dictionary<string, ByteString> files, ulong revision, CancellationToken token)
     {
         bool areLive = _directory.Matches(files);
-        _checkFailure = areLive && _liveFilesPassedCheck is true ? null : await CheckAsync(files, revision, token);
+        if (areLive && _liveFilesPassedCheck is true)
+            _checkFailure = null;
+        else
+            _checkFailure = await CheckAsync(files, revision, token);
+
         if (areLive)
             _liveFilesPassedCheck = _checkFailure is null;
         return _checkFailure is null;
@@ -265,14 +269,20 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
     /// </remarks>
     private async Task RerunHooksBeforeRollbackAsync(ulong nextRevision, CancellationToken token)
     {
-        if (!_options.AnswersReleases || _checkFailure is not null || LoadWorkingState() is not { } state || state.Revision == nextRevision
-            || await _acknowledger.ReportAcceptedAsync(state.Revision, token) is not { PrecedesRollback: true })
+        if (!_options.AnswersReleases || _checkFailure is not null)
             return;
-        string? failure;
+        if (LoadWorkingState() is not { } state || state.Revision == nextRevision)
+            return;
+        if (await _acknowledger.ReportAcceptedAsync(state.Revision, token) is not { PrecedesRollback: true })
+            return;
+
+        string? failure = null;
         try
         {
-            failure = _options.Check is null ? null : await CheckAsync(_directory.ReadFiles(), state.Revision, token);
-            failure ??= _options.Exec is { } exec ? await exec.RunAsync(_directory.Root, state.Revision, token) : null;
+            if (_options.Check is not null)
+                failure = await CheckAsync(_directory.ReadFiles(), state.Revision, token);
+            if (failure is null && _options.Exec is { } exec)
+                failure = await exec.RunAsync(_directory.Root, state.Revision, token);
         }
         // A hook that cannot run must not keep the rollback's files out.
         catch (Exception e) when (e is CommandException or IOException)

@@ -76,7 +76,9 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
     /// <summary>A node sees one batch at a time, so it would refuse only when the table is half imported and full.</summary>
     private async Task ThrowIfOverQuotaAsync(ImportDiffPlan plan, CancellationToken token)
     {
-        SizeQuota? quota = plan.PeakGrowthBytes > 0 ? await FindQuotaAsync(token) : null;
+        if (plan.PeakGrowthBytes <= 0)
+            return;
+        SizeQuota? quota = await FindQuotaAsync(token);
         if (quota is null)
             return;
         // The plan has not seen the keys outside a prefix. UsedBytes includes them, but is 0 if the node has not measured the table.

@@ -98,7 +98,8 @@ internal sealed class ImportWithReplace(WholeTableImport import, ReplaceResponse
 
         string Describe()
         {
-            if (Volatile.Read(ref _sentRecordCount) is var sent && (sent < records.KeyCountUpperBound || isDryRun))
+            long sent = Volatile.Read(ref _sentRecordCount);
+            if (sent < records.KeyCountUpperBound || isDryRun)
                 return string.Create(CultureInfo.InvariantCulture, $"sending: {sent:N0} records");
             return "installing the table at the leader site";
         }

@@ -43,7 +43,14 @@ internal sealed class KeyPrefixOptions
     /// Returns the selected folder. The prefix must end with a slash, or <c>--prefix app --prune</c> would also delete the keys under
     /// <c>apple/</c>.
     /// </summary>
-    public KeyFolder GetFolder(CommandInvocation run, bool escaped = false) => run.Get(_prefixOption) is [.., not '/'] text
-        ? throw CommandException.UsageError("--prefix must end with a slash, because it stands for a directory", $"write --prefix {text}/")
-        : new KeyFolder(run.TableNameUtf8, GetPrefix(run, escaped));
+    public KeyFolder GetFolder(CommandInvocation run, bool escaped = false)
+    {
+        if (run.Get(_prefixOption) is [.., not '/'] text)
+        {
+            throw CommandException.UsageError(
+                "--prefix must end with a slash, because it stands for a directory", $"write --prefix {text}/");
+        }
+
+        return new KeyFolder(run.TableNameUtf8, GetPrefix(run, escaped));
+    }
 }

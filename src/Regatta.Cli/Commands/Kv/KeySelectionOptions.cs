@@ -26,9 +26,8 @@ internal sealed class KeySelectionOptions
     {
         command.Add(_keyArgument);
         command.Add(_rangeEndArgument);
-        foreach (Option option in isReadOnly
-            ? (Option[])[_prefixOption, _fromKeyOption, _allKeysFlag, _escapedFlag]
-            : [_prefixOption, _escapedFlag])
+        Option[] options = isReadOnly ? [_prefixOption, _fromKeyOption, _allKeysFlag, _escapedFlag] : [_prefixOption, _escapedFlag];
+        foreach (Option option in options)
             command.Add(option);
         _syntaxHint = isReadOnly
             ? "`KEY`, `KEY RANGE_END`, `--prefix PREFIX`, `--from KEY` or `--all`"

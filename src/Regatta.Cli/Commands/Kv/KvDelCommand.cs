@@ -41,10 +41,17 @@ internal static class KvDelCommand
                 PrevKv = run.Get(prevKv),
                 Count = run.Get(count),
             };
-            DeleteRangeResponse? reply = keys.RangeEnd.IsEmpty && !confirmation.IsDryRun(run)
-                ? await DeleteKeyAsync(run, request, modRevision, token)
-                : await TableIncarnationPin.RunAsync(
+            DeleteRangeResponse? reply;
+            if (keys.RangeEnd.IsEmpty && !confirmation.IsDryRun(run))
+            {
+                reply = await DeleteKeyAsync(run, request, modRevision, token);
+            }
+            else
+            {
+                reply = await TableIncarnationPin.RunAsync(
                     run, "the delete", "check the table's new content before you run the command again", PlanAndDeleteAsync, token);
+            }
+
             if (reply is null)
                 return;
             WriteResultPrinter result = new(reply.Header, request.Count || request.PrevKv ? reply.Deleted : null, reply.PrevKvs);

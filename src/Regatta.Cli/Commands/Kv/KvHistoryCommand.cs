@@ -38,10 +38,10 @@ internal static class KvHistoryCommand
     private static object?[] ToRow(KeyChange change, OutputFormat format) =>
     [
         change.Revision,
-        change.TimeMs > 0 ? ResultPrinter.FormatTime(DateTimeOffset.FromUnixTimeMilliseconds(change.TimeMs)) : null,
-        change.Author.Length > 0 ? change.Author : null,
+        ResultPrinter.FormatUnixTime(change.TimeMs),
+        ResultPrinter.NullIfEmpty(change.Author),
         change.Kv is null ? "delete" : "put",
         ResultPrinter.TruncateValue(change.Kv?.Value, format),
-        change.Message.Length > 0 ? change.Message : null,
+        ResultPrinter.NullIfEmpty(change.Message),
     ];
 }

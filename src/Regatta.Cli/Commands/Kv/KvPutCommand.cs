@@ -41,7 +41,10 @@ internal static class KvPutCommand
         });
         return common.SetAction(command, async (run, token) =>
         {
-            if (run.Get(edit) == run.Get(value) is not null)
+            bool opensEditor = run.Get(edit);
+            bool hasValue = run.Get(value) is not null;
+            bool hasOneSource = opensEditor != hasValue;
+            if (!hasOneSource)
                 throw CommandException.UsageError("specify either VALUE or --edit (which opens an editor)");
             ByteString bytes = await ReadValueAsync(run.Get(value) ?? "", run.Get(literal), run.Get(escaped), run.Context, token);
             PutRequest request = new()
@@ -54,9 +57,12 @@ internal static class KvPutCommand
                 TtlSeconds = run.Get(ttl) is { } duration ? LeaseArguments.ParseTtlSeconds(duration, "--ttl") : 0,
             };
             await siteWait.ValidateOptionsAsync(run, token);
-            WriteResultPrinter? reply = run.Get(edit)
-                ? await ValueEditor.EditAsync(run, request.Key, request.PrevKv, token)
-                : await PutAsync(run, request, run.Get(ifAbsent) ? 0 : run.Get(ifRevision), token);
+            WriteResultPrinter? reply;
+            if (opensEditor)
+                reply = await ValueEditor.EditAsync(run, request.Key, request.PrevKv, token);
+            else
+                reply = await PutAsync(run, request, run.Get(ifAbsent) ? 0 : run.Get(ifRevision), token);
+
             if (reply is null)
                 return;
             await run.Context.PrintAsync(output => reply.Write(output, run.GetFormat()));

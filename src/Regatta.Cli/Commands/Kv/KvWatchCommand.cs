@@ -84,9 +84,13 @@ internal static class KvWatchCommand
         else
         {
             string value = isPut ? "\t" + ByteEscaping.Escape(change.Kv.Value.Span) : "";
-            string previousValue = change.PrevKv is { } previous
-                ? (isPut ? "\t" : "\t\t") + (IsValueRetained(previous) ? ByteEscaping.Escape(previous.Value.Span) : "(not kept)")
-                : "";
+            string previousValue = "";
+            if (change.PrevKv is { } previous)
+            {
+                string separator = isPut ? "\t" : "\t\t";
+                previousValue = separator + (IsValueRetained(previous) ? ByteEscaping.Escape(previous.Value.Span) : "(not kept)");
+            }
+
             output.WriteLine(
                 $"{change.Kv.ModRevision}\t{(isPut ? "PUT" : "DELETE")}\t{ByteEscaping.Escape(change.Kv.Key.Span)}{value}{previousValue}");
         }

@@ -57,10 +57,10 @@ internal sealed class SiteWaiter
         RevisionAtSite[] missing = [.. reply.Sites.Where(static site => site.Presence is Presence.Absent or Presence.Unknown)];
         string reasons = string.Join("; ", missing.GroupBy(static site => site.Reason, static site => site.Name)
             .Select(static names => $"{string.Join(", ", names)} ({names.Key})"));
-        throw UnconfirmedError(reply.Revision, missing.Length == 0
-            ? "this site could not get the list of all sites"
-            : $"{missing.Length} of {UnitFormatter.FormatCount(reply.Sites.Count - excluded.Length, "site")} did not confirm "
-                + $"it: {reasons}");
+        if (missing.Length == 0)
+            throw UnconfirmedError(reply.Revision, "this site could not get the list of all sites");
+        string allSites = UnitFormatter.FormatCount(reply.Sites.Count - excluded.Length, "site");
+        throw UnconfirmedError(reply.Revision, $"{missing.Length} of {allSites} did not confirm it: {reasons}");
     }
 
     private static CommandException UnconfirmedError(ulong revision, string problem) => new(

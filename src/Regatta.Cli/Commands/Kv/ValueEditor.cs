@@ -30,7 +30,8 @@ internal static class ValueEditor
         try
         {
             await RunEditorAsync(run.Context, file);
-            if (ReadEditedValue(file, oldValue) is var newValue && newValue == oldValue)
+            ByteString newValue = ReadEditedValue(file, oldValue);
+            if (newValue == oldValue)
             {
                 run.Warn("no changes; nothing was written");
                 return null;
@@ -62,8 +63,11 @@ internal static class ValueEditor
     private static ByteString ReadEditedValue(string file, ByteString oldValue)
     {
         ReadOnlySpan<byte> text = File.Exists(file) ? File.ReadAllBytes(file) : oldValue.Span;
-        int newlineLength = oldValue.Span.EndsWith("\n"u8) ? 0 : text.EndsWith("\r\n"u8) ? 2 : text.EndsWith("\n"u8) ? 1 : 0;
-        return ByteString.CopyFrom(text[..^newlineLength]);
+        if (oldValue.Span.EndsWith("\n"u8))
+            return ByteString.CopyFrom(text);
+        if (text.EndsWith("\r\n"u8))
+            return ByteString.CopyFrom(text[..^2]);
+        return ByteString.CopyFrom(text.EndsWith("\n"u8) ? text[..^1] : text);
     }
 
     /// <summary>Runs the editor through the shell, as git does, so that $VISUAL or $EDITOR can include arguments.</summary>

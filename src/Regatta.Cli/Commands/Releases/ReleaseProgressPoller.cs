@@ -89,8 +89,9 @@ internal sealed class ReleaseProgressPoller(CommandInvocation run, TableReleaseC
             await Task.Delay(PollInterval, run.Context.Clock, token);
             try
             {
+                ReleaseStatus status = await table.GetStatusAsync(token);
                 // Ignore an older status: a lagging follower site may not know yet that the release has started.
-                if (await table.GetStatusAsync(token) is var status && status.Revision >= last.Revision)
+                if (status.Revision >= last.Revision)
                     return status;
             }
             catch (RegattaException e) when (e.Kind is FailureKind.Unreachable or FailureKind.TimedOut)

@@ -65,12 +65,17 @@ internal static class ReleaseStartCommands
             // Name the release to roll back to explicitly. The default, the release before the latest, can change while the user reviews
             // the plan.
             RollbackRequest request = new() { Table = table.TableName, To = diff.FirstPage.RollbackTo, Now = run.Get(now) };
-            List<string> notes =
-            [
-                diff.Changes.Count > 0 ? $"roll back to release {status.NameOf(request.To)}{(request.Now ? ", in all rings at once" : "")}"
-                    : $"nothing to roll back: the table has the content of release {status.NameOf(request.To)}, apart from hotfixes; "
-                        + "--to selects an earlier release",
-            ];
+            List<string> notes = [];
+            if (diff.Changes.Count > 0)
+            {
+                notes.Add($"roll back to release {status.NameOf(request.To)}{(request.Now ? ", in all rings at once" : "")}");
+            }
+            else
+            {
+                notes.Add($"nothing to roll back: the table has the content of release {status.NameOf(request.To)}, apart from hotfixes; "
+                    + "--to selects an earlier release");
+            }
+
             if (status.Release != 0 && ReleaseSummary.GetLatestRelease(status).RollbackTo == 0)
                 notes.Add($"warning: this aborts release {status.NameOf(status.Release)}; "
                     + $"to take back only that one, use `{table.FormatCommand("abort")}`");

@@ -60,11 +60,10 @@ internal static class ReleaseStatusCommands
     private static object?[] ToRow(ReleaseEvent entry, object release) =>
     [
         ResultPrinter.FormatTime(DateTimeOffset.FromUnixTimeMilliseconds(entry.TimeMs)), entry.Release > 0 ? release : null,
-        StateNames.ToSnakeCase(entry.Kind), NullIfEmpty(entry.Ring), entry.HasAuthor ? NullIfEmpty(entry.Author) : "(automatic)",
-        NullIfEmpty(entry.Message),
+        StateNames.ToSnakeCase(entry.Kind), ResultPrinter.NullIfEmpty(entry.Ring),
+        entry.HasAuthor ? ResultPrinter.NullIfEmpty(entry.Author) : "(automatic)",
+        ResultPrinter.NullIfEmpty(entry.Message),
     ];
-
-    private static string? NullIfEmpty(string text) => text.Length > 0 ? text : null;
 
     private static async Task<bool> IsAbortedAndResetAsync(TableReleaseClient table, ReleaseStatus status, CancellationToken token)
     {

@@ -48,8 +48,7 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
 
     private bool NeedsApproval => status is { Phase: ReleasePhase.AwaitingApproval, IsApproved: false };
 
-    private string? DeadlineText =>
-        status.DeadlineMs > 0 ? ResultPrinter.FormatTime(DateTimeOffset.FromUnixTimeMilliseconds(status.DeadlineMs)) : null;
+    private string? DeadlineText => ResultPrinter.FormatUnixTime(status.DeadlineMs);
 
     private IEnumerable<object?[]> HealthEvidenceRows => (status.Judgement?.Evidence ?? []).Select(static item =>
         (object?[])
@@ -157,9 +156,7 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
         ("Reason", _summary.AbortEvent?.Message ?? ""),
         ("Message", _latestRelease.Message == _latestRelease.Subject() ? "" : _latestRelease.Message),
         ("Author", _latestRelease.Author),
-        ("Changes", _latestRelease.Counts is { } keys && keys.Added + keys.Changed + keys.Deleted > 0
-            ? $"{keys.Added} created, {keys.Changed} updated, {keys.Deleted} deleted"
-            : ""),
+        ("Changes", DescribeChangeCounts()),
         ("Rollback", _latestRelease.RollbackTo > 0 ? $"to release {status.NameOf(_latestRelease.RollbackTo)}" : ""),
         .. _latestRelease.Overridden.Select(static guard => ("Overridden", guard)),
         ("Webhook", ReleaseWebhookStatusView.DescribeProblems(status.Webhook)),
@@ -168,6 +165,13 @@ internal sealed class ReleaseStatusView(ReleaseStatus status, TableReleaseClient
         ("Hotfixes", string.Join(", ", GetHotfixKeys(lifted: false).Select(static key => key.ToStringUtf8()))),
         ("Lifted", string.Join(", ", GetHotfixKeys(lifted: true).Select(static key => key.ToStringUtf8()))),
     ];
+
+    private string DescribeChangeCounts()
+    {
+        if (_latestRelease.Counts is { } keys && keys.Added + keys.Changed + keys.Deleted > 0)
+            return $"{keys.Added} created, {keys.Changed} updated, {keys.Deleted} deleted";
+        return "";
+    }
 
     private IEnumerable<ByteString> GetHotfixKeys(bool lifted) =>
         status.Hotfixes.Where(fix => fix.IsLifted == lifted).Select(static fix => fix.Key);

@@ -1,3 +1,4 @@
+using Regatta.Cli.Output;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Releases;
@@ -5,9 +6,12 @@ namespace Regatta.Cli.Commands.Releases;
 /// <summary>Formats the status of a release plan's webhook. The status is null if the plan has no webhook.</summary>
 internal static class ReleaseWebhookStatusView
 {
-    public static (string, object?)[]? ToFields(WebhookStatus? webhook) => webhook is null
-        ? null
-        : [("pending", webhook.Pending), ("dropped", webhook.Dropped), ("problem", webhook.Problem.Length > 0 ? webhook.Problem : null)];
+    public static (string, object?)[]? ToFields(WebhookStatus? webhook)
+    {
+        if (webhook is null)
+            return null;
+        return [("pending", webhook.Pending), ("dropped", webhook.Dropped), ("problem", ResultPrinter.NullIfEmpty(webhook.Problem))];
+    }
 
     public static string DescribeProblems(WebhookStatus? webhook)
     {
