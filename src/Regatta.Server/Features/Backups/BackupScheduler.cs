@@ -51,11 +51,8 @@ internal sealed partial class BackupScheduler(
     public string? PruneError { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
     /// <summary>The damaged tables that the last backup has left out. Thread-safe.</summary>
-    public IReadOnlyList<string> SkippedDamagedTables
-    {
-        get => Volatile.Read(ref field); private set =>
-        Volatile.Write(ref field, value);
-    } = [];
+    public IReadOnlyList<string> SkippedDamagedTables { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+        = [];
 
     private TimeSpan Uptime => time.GetElapsedTime(_startedAt);
 
@@ -112,7 +109,7 @@ internal sealed partial class BackupScheduler(
                 LogIncomplete(created.Backup.Id, table);
             foreach (string file in created.RepairedFiles)
                 LogRepaired(file, _options.Storage);
-            PruneError = _options.Keep > 0 ? await PruneAsync(backups, token) : null;
+            PruneError = await PruneAsync(backups, token);
             if (PruneError is { } problem)
                 LogNotPruned(_options.Storage, problem);
             LastError = null;
@@ -138,11 +135,12 @@ internal sealed partial class BackupScheduler(
     /// <returns>Why old backups remain, or null.</returns>
     private async Task<string?> PruneAsync(BackupRepository backups, CancellationToken token)
     {
+        if (_options.Keep <= 0)
+            return null;
         try
         {
-            if ((await backups.PruneAsync((int)_options.Keep, scheduledOnly: true, token)).KeptBackupWarnings is not [var first, ..])
-                return null;
-            return first;
+            BackupPruneResult pruned = await backups.PruneAsync((int)_options.Keep, scheduledOnly: true, token);
+            return pruned.KeptBackupWarnings is [var first, ..] ? first : null;
         }
         catch (Exception e) when (!token.IsCancellationRequested)
         {
@@ -157,16 +155,14 @@ internal sealed partial class BackupScheduler(
         ulong epoch = (ulong)catalogue.Group.Reader.Epoch.Number;
         string[] damaged = tables.GetDamagedTables();
         (StoredBackup? last, StoredBackup? newest) = await backups.FindLatestScheduledAsync(catalogue.HistoryId, epoch, damaged, token);
-        StoredBackup? complete = newest is { Manifest.IsComplete: false }
-            ? (await backups.FindLatestScheduledAsync(catalogue.HistoryId, epoch, optionalTables: [], token)).Newest
-            : newest;
+        StoredBackup? complete = newest;
+        if (newest is { Manifest.IsComplete: false })
+            (_, complete) = await backups.FindLatestScheduledAsync(catalogue.HistoryId, epoch, optionalTables: [], token);
         SkippedDamagedTables = last?.Manifest.MissingTables ?? [];
         if (last?.Manifest.Node != tables.NodeName)
             PruneError = null;
         DateTimeOffset now = time.GetUtcNow();
-        TimeSpan? localRemaining = _lastLocalBackup is { } local && !local.Missing.Except(damaged).Any()
-            ? _options.Interval - time.GetElapsedTime(local.StartedAt)
-            : null;
+        TimeSpan? localRemaining = RemainingAfterLocalBackup(damaged);
         bool isMisdated = last?.Manifest.Created > now + stagger;
         if (isMisdated)
             LogMisdated(last!.Id, now);
@@ -176,16 +172,33 @@ internal sealed partial class BackupScheduler(
             return localRemaining ?? (rank * stagger) - Uptime;
         if (complete is not null && complete.Id != NewestBackup?.Id)
             _newestBackup = new(complete, now > complete.Manifest.AsOf ? now - complete.Manifest.AsOf : TimeSpan.Zero, time.GetTimestamp());
-        // An up-to-date node schedules by the age of the backed-up data, so that another node's recent backup of old data does not delay
-        // it. A stale node schedules by when the last backup was made instead. It has only old data to back up, so the first rule would
-        // make it back up continuously.
-        bool isFresh = tables.IsFresherThan(_options.Interval);
-        BackupManifest reference = (isFresh ? newest : last).Manifest;
-        DateTimeOffset since = reference.Node == tables.NodeName
-            ? reference.Created
-            : (isFresh ? reference.AsOf : reference.Created) + (rank + 1) * stagger;
-        TimeSpan remaining = since + _options.Interval - now;
+        TimeSpan remaining = StartOfInterval(last.Manifest, newest.Manifest, turn: (rank + 1) * stagger) + _options.Interval - now;
         return localRemaining > remaining ? localRemaining.Value : remaining;
+    }
+
+    /// <returns>Null if this node has made no backup, or can now supply a table that its last one lacks.</returns>
+    private TimeSpan? RemainingAfterLocalBackup(string[] damaged)
+    {
+        if (_lastLocalBackup is not { } local || local.Missing.Except(damaged).Any())
+            return null;
+        return _options.Interval - time.GetElapsedTime(local.StartedAt);
+    }
+
+    /// <summary>
+    /// An up-to-date node schedules by the age of the backed-up data, so that another node's recent backup of old data does not delay it. A
+    /// stale node schedules by when the last backup was made instead. It has only old data to back up, so the first rule would make it
+    /// back up continuously.
+    /// </summary>
+    /// <param name="turn">How much longer this node waits after another node's backup.</param>
+    private DateTimeOffset StartOfInterval(BackupManifest last, BackupManifest newest, TimeSpan turn)
+    {
+        bool isFresh = tables.IsFresherThan(_options.Interval);
+        BackupManifest reference = isFresh ? newest : last;
+        if (reference.Node == tables.NodeName)
+            return reference.Created;
+        if (isFresh)
+            return reference.AsOf + turn;
+        return reference.Created + turn;
     }
 
     /// <summary>A backup, and the age of its data at a timestamp. From then on it ages by the monotonic clock.</summary>

@@ -42,9 +42,9 @@ internal static class SnapshotManifestMessages
     {
         if (FormatVersion.DescribeMismatch("the backup", message.FormatVersion) is { } mismatch)
             throw new InvalidDataException($"{mismatch}: {FormatVersion.MigrationAdvice}");
-        Guid history = message.HistoryId.Length == HashBytes
-            ? new Guid(message.HistoryId.Span, bigEndian: true)
-            : throw new InvalidDataException("the backup's history_id must have 16 bytes");
+        if (message.HistoryId.Length != HashBytes)
+            throw new InvalidDataException("the backup's history_id must have 16 bytes");
+        Guid history = new(message.HistoryId.Span, bigEndian: true);
         AppliedState state = new(
             ToInt64(message.LogIndex), ToInt64(message.LogTerm), ToInt64(message.Revision),
             new Incarnation(history, ToInt64(message.Incarnation)), new ChainHash(ReadHash(message.ChainHash)));
@@ -71,6 +71,6 @@ internal static class SnapshotManifestMessages
     {
         if (value <= long.MaxValue)
             return (long)value;
-        throw new InvalidDataException($"the backup's metadata contains the number {value}, " + "which is too large");
+        throw new InvalidDataException($"the backup's metadata contains the number {value}, which is too large");
     }
 }

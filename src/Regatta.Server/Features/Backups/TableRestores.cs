@@ -37,8 +37,9 @@ internal sealed class TableRestores(
     {
         call.AuditDetail = table.DryRun ? "dry run" : null;
         Action reauthorize = AdmitAndGetReauthorizer(call, table.Name);
-        SnapshotManifest manifest = SnapshotManifestMessages.ToManifest(table.Files ?? throw ServerError.Invalid(
-            "the restore request does not list the backup's files; set the field 'files'").ToException());
+        if (table.Files is null)
+            throw ServerError.Invalid("the restore request does not list the backup's files; set the field 'files'").ToException();
+        SnapshotManifest manifest = SnapshotManifestMessages.ToManifest(table.Files);
         await using ClientBackupFiles files = new(manifest, ReadAsync);
         return await InstallAsync(table, files, reauthorize, cancellationToken);
 

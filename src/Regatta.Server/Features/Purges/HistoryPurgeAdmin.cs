@@ -52,9 +52,10 @@ internal sealed class HistoryPurgeAdmin(
             PurgeResponse reply = new() { Through = (ulong)next.Through, WasOrdered = wasRequested };
             if (table is not null)
                 reply.Revision = (ulong)table.Group.Reader.Revision;
-            reply.Remnants.AddRange(request.DryRun && wasRequested
-                ? await FindRemnantsAsync(next, orders[^1].Id, call.Cancellation)
-                : ListRemnants(next, next.Id, differing: []));
+            if (request.DryRun && wasRequested)
+                reply.Remnants.AddRange(await FindRemnantsAsync(next, orders[^1].Id, call.Cancellation));
+            else
+                reply.Remnants.AddRange(ListRemnants(next, next.Id, differing: []));
             return reply;
         }
     }
@@ -62,12 +63,13 @@ internal sealed class HistoryPurgeAdmin(
     /// <returns>The table to purge, or null if it has been deleted.</returns>
     private async Task<ServedTable?> GetPurgeableTableAsync(PurgeRequest request, CallDeadline deadline)
     {
-        (string name, CatalogueState state) = (request.Table, catalogue.Read());
-        ServedTable? table = !state.HasTable(name) && catalogue.WasDeleted(name) ? null : served.Get(ByteString.CopyFromUtf8(name));
+        string name = request.Table;
+        CatalogueState state = catalogue.Read();
+        bool isDeleted = !state.HasTable(name) && catalogue.WasDeleted(name);
+        ServedTable? table = isDeleted ? null : served.Get(ByteString.CopyFromUtf8(name));
         if (table is not null)
             await gate.GetWritable(table).Group.BarrierBeforeWriteAsync(deadline);
-        if (table is { Group.Reader.RevisionScheme.IsStaged: true }
-            || state.TablesIncludingRestores.Any(other => other.FinalName != name && StagedTableNames.TableOf(other.FinalName) == name))
+        if (table is { Group.Reader.RevisionScheme.IsStaged: true } || HasDraftOrRing(state, name))
         {
             throw ServerError.FailedPrecondition(
                 $"cannot purge table '{name}': it uses staged releases, which keep old values for rollbacks; "
@@ -82,19 +84,27 @@ internal sealed class HistoryPurgeAdmin(
         return table;
     }
 
-    private static string? ValidateRevision(ServedTable table, PurgeRequest request) => request.Through switch
+    private static bool HasDraftOrRing(CatalogueState state, string name) =>
+        state.TablesIncludingRestores.Any(other => other.FinalName != name && StagedTableNames.TableOf(other.FinalName) == name);
+
+    private static string? ValidateRevision(ServedTable table, PurgeRequest request)
     {
-        _ when !request.HasThrough =>
-            $"name the last revision to purge, such as the one that deleted the value; the table is at {table.Group.Reader.Revision}",
-        0 => null,
-        var through when through > (ulong)table.Group.Reader.Revision =>
-            $"the table is at revision {table.Group.Reader.Revision}, and has no revision {through} yet",
-        var through when through < (ulong)table.FirstRevision || table.Group.Reader.MayHaveDiscarded((long)through) =>
-            $"the table was restored, recreated or recovered after revision {through}, so a deleted value may be back; "
-                + $"check that, "
-                + $"then purge through revision {Math.Max(table.FirstRevision, table.Group.Reader.Break.Revision)} or a later one",
-        _ => null,
-    };
+        ITableReader reader = table.Group.Reader;
+        ulong through = request.Through;
+        if (!request.HasThrough)
+            return $"name the last revision to purge, such as the one that deleted the value; the table is at {reader.Revision}";
+        if (through == 0)
+            return null;
+        if (through > (ulong)reader.Revision)
+            return $"the table is at revision {reader.Revision}, and has no revision {through} yet";
+        if (through < (ulong)table.FirstRevision || reader.MayHaveDiscarded((long)through))
+        {
+            return $"the table was restored, recreated or recovered after revision {through}, so a deleted value may be back; "
+                + $"check that, then purge through revision {Math.Max(table.FirstRevision, reader.Break.Revision)} or a later one";
+        }
+
+        return null;
+    }
 
     private async Task<bool> TryWriteAsync(TxnCommand order, CallDeadline deadline)
     {
@@ -142,9 +152,9 @@ internal sealed class HistoryPurgeAdmin(
         foreach (SiteReport site in siteReports)
         {
             Remnant[] reported = [.. PurgeReports.RemnantsAt(site, order.Table, CommandProtoMapper.Id(latestOrderId))];
-            foreach (Remnant remnant in reported.Any(static remnant => !remnant.NeedsOperator)
-                ? reported
-                : reported.Concat(unconfirmed[site.Id]))
+            bool isUnfinished = reported.Any(static remnant => !remnant.NeedsOperator);
+            IEnumerable<Remnant> remnants = isUnfinished ? reported : reported.Concat(unconfirmed[site.Id]);
+            foreach (Remnant remnant in remnants)
                 yield return new Remnant(remnant) { Site = site.Name, Table = "" };
         }
 

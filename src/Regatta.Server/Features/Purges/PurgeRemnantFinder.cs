@@ -28,7 +28,8 @@ internal sealed partial class PurgeRemnantFinder(
     /// <returns>Null if no purge was ever requested, or this node has not processed the latest request yet.</returns>
     public PurgeReport? CreateReport()
     {
-        if (catalogue.Read(PurgeOrder.ReadAll) is not [.., var latest] orders || served.Snapshot.CatalogueRevision < latest.ModRevision)
+        PurgeOrder[] orders = catalogue.Read(PurgeOrder.ReadAll);
+        if (orders is not [.., var latest] || served.Snapshot.CatalogueRevision < latest.ModRevision)
             return null;
         CatalogueState state = catalogue.Read();
         PurgeReport report = new() { Order = CommandProtoMapper.Id(latest.Id) };
@@ -90,8 +91,12 @@ internal sealed partial class PurgeRemnantFinder(
         if (listing.OrphanedFiles.Length > 0)
             yield return $"files of pruned or unfinished backups: {FormatNames(listing.OrphanedFiles)}";
 
-        bool HasHistory(BackedUpTable copy) => order.AppliesTo(copy.Name)
-            && !(isAllowed && copy.Incarnation == (ulong)order.Incarnation && copy.PurgedThrough >= (ulong)order.Through);
+        bool HasHistory(BackedUpTable copy)
+        {
+            bool isPurged = copy.Incarnation == (ulong)order.Incarnation && copy.PurgedThrough >= (ulong)order.Through;
+            bool mayBeKept = isAllowed && isPurged;
+            return order.AppliesTo(copy.Name) && !mayBeKept;
+        }
     }
 
     private async Task<TimeSpan> ListBackupsAsync(CancellationToken stopping)

@@ -9,17 +9,21 @@ internal static class PurgeReports
 {
     /// <param name="local">This node's report. If null, the result is null too.</param>
     /// <param name="nodes">All nodes of the site with their reports. The report is null if the node did not provide one.</param>
-    public static PurgeReport? MergeNodes(PurgeReport? local, IEnumerable<(long Id, PurgeReport? Report)> nodes) =>
-        local is null ? null : new()
+    public static PurgeReport? MergeNodes(PurgeReport? local, IEnumerable<(long Id, PurgeReport? Report)> nodes)
+    {
+        if (local is null)
+            return null;
+        PurgeReport merged = new() { Order = local.Order };
+        foreach ((long id, PurgeReport? report) in nodes)
         {
-            Order = local.Order,
-            Remnants =
-            {
-                nodes.SelectMany(node => node.Report is { } report && report.Order == local.Order
-                    ? report.Remnants
-                    : [new Remnant { NodeId = (ulong)node.Id, What = "the node has not confirmed the purge" }]),
-            },
-        };
+            if (report is not null && report.Order == local.Order)
+                merged.Remnants.AddRange(report.Remnants);
+            else
+                merged.Remnants.Add(new Remnant { NodeId = (ulong)id, What = "the node has not confirmed the purge" });
+        }
+
+        return merged;
+    }
 
     /// <summary>Lists the places at a site that might still hold a table's purged history.</summary>
     /// <param name="orderId">The id of the most recent purge request across all tables.</param>

@@ -1,3 +1,4 @@
+using System.Collections.Immutable;
 using System.Runtime.CompilerServices;
 using Microsoft.Extensions.Logging;
 using Regatta.Server.Catalogue;
@@ -47,21 +48,31 @@ internal sealed partial class TablePurger(
             yield break;
         ServedTableSet tables = served.Snapshot;
         ServedTable? excluded = tables.ExcludedByPlacement.FirstOrDefault(table => table.Incarnation.Number == order.Incarnation);
-        if ((excluded ?? tables.Find(order.Incarnation)) is not { Group.GroupId: var group } target)
-            yield return "the table is not open; see `regatta status`";
-        else if (excluded is not null || order.Through > 0)
+        ServedTable? target = excluded ?? tables.Find(order.Incarnation);
+        if (target is null)
         {
-            // List the table's inactive copies on disk before checking the live copy. In the opposite order, a snapshot that became the
-            // live copy between the two checks would be missed.
-            string[] inactiveCopies = [.. host.Purges.ListExtraCopies(group)];
-            long through = excluded is null ? order.Through : 0;
-            if (GetBlockReason(target, through) is { } reason)
-                yield return reason;
-            else if (!IsPurged(target, through))
-                yield return _errorsByGroup.GetValueOrDefault(group, UnfinishedMessage);
-            else if (inactiveCopies.Length > 0)
-                yield return $"former state or snapshot in {string.Join(", ", inactiveCopies)}";
+            yield return "the table is not open; see `regatta status`";
+            yield break;
         }
+
+        if (excluded is null && order.Through <= 0)
+            yield break;
+        if (GetUnfinishedReason(target, through: excluded is null ? order.Through : 0) is { } reason)
+            yield return reason;
+    }
+
+    private string? GetUnfinishedReason(ServedTable table, long through)
+    {
+        // List the table's inactive copies on disk before checking the live copy. In the opposite order, a snapshot that became the live
+        // copy between the two checks would be missed.
+        string[] inactiveCopies = [.. host.Purges.ListExtraCopies(table.Group.GroupId)];
+        if (GetBlockReason(table, through) is { } reason)
+            return reason;
+        if (!IsPurged(table, through))
+            return _errorsByGroup.GetValueOrDefault(table.Group.GroupId, UnfinishedMessage);
+        if (inactiveCopies.Length > 0)
+            return $"former state or snapshot in {string.Join(", ", inactiveCopies)}";
+        return null;
     }
 
     private async Task<TimeSpan> RunOnceAsync(CancellationToken stopping)
@@ -70,14 +81,16 @@ internal sealed partial class TablePurger(
         Dictionary<long, string> errors = [];
         foreach ((ServedTable table, long through) in GetTablesToPurge(orders, served.Snapshot))
         {
-            if ((GetBlockReason(table, through) ?? await PurgeAsync(table, through, stopping)) is { } error)
+            string? error = GetBlockReason(table, through) ?? await PurgeAsync(table, through, stopping);
+            if (error is not null)
                 errors[table.Group.GroupId] = error;
         }
 
         // Purge only the Raft groups that the reconciler knows to be deleted. The catalogue can be ahead of it, and list a group as deleted
         // while the reconciler is still opening that group.
-        if (reconciled.CatalogueRevision > 0 && reconciled.DroppedGroups is var dropped)
+        if (reconciled.CatalogueRevision > 0)
         {
+            ImmutableHashSet<long> dropped = reconciled.DroppedGroups;
             string? error = await host.Purges.PurgeDeletedAsync(dropped.Except(host.GroupsOnDisk), stopping);
             foreach (long groupId in dropped.Where(id => !host.Purges.IsDeletedGroupPurged(id)))
                 errors[groupId] = error ?? "its files are still in use";
@@ -113,14 +126,23 @@ internal sealed partial class TablePurger(
     /// Returns the reason why the table must not be purged yet, or null. This copy must first be known to match the leader site's, because
     /// in a diverged copy the same revision numbers refer to different writes.
     /// </summary>
-    private string? GetBlockReason(ServedTable table, long through) => table.Group.Reader.Revision switch
+    private string? GetBlockReason(ServedTable table, long through)
     {
-        > 0 when !leadership.IsInLatestEpoch(table) => "this copy of the table predates the current leader site, "
-            + "and may have surplus writes (writes that the leader site lacks)",
-        > 0 when through == 0 => "the site is no longer allowed to have the table, but has not erased it yet",
-        var revision when revision < through => $"the table has not reached revision {through}",
-        _ => table.Group.UnavailableReason is null ? null : "this node's copy of the table has not been verified against its Raft leader's",
-    };
+        long revision = table.Group.Reader.Revision;
+        if (revision > 0 && !leadership.IsInLatestEpoch(table))
+        {
+            return "this copy of the table predates the current leader site, "
+                + "and may have surplus writes (writes that the leader site lacks)";
+        }
+
+        if (revision > 0 && through == 0)
+            return "the site is no longer allowed to have the table, but has not erased it yet";
+        if (revision < through)
+            return $"the table has not reached revision {through}";
+        if (table.Group.UnavailableReason is not null)
+            return "this node's copy of the table has not been verified against its Raft leader's";
+        return null;
+    }
 
     private async Task<string?> PurgeAsync(ServedTable table, long through, CancellationToken stopping)
     {

@@ -31,8 +31,9 @@ internal sealed class QuotaCheck(
         if (quotaSet.IsEmpty)
             return default;
         long writtenBytes = WriteGrowth.WrittenBytes(command, table.Group.Reader);
+        bool countsAgainstRate = writtenBytes > 0 || command is GrantLeaseCommand;
         // A dry run must not use up the rate that the real write needs.
-        if (!quotaSet.Rates.IsEmpty && !call.IsDryRun && (writtenBytes > 0 || command is GrantLeaseCommand))
+        if (!quotaSet.Rates.IsEmpty && !call.IsDryRun && countsAgainstRate)
             ThrowIfRateExceeded(quotaSet, access.GetCaller(call).Name, writtenBytes);
         if (writtenBytes == 0 || quotaSet.MaxBytesOf(table.Name) is not { } maxBytes)
             return default;
@@ -90,10 +91,10 @@ internal sealed class QuotaCheck(
         if (retryDelay == TimeSpan.Zero)
             return;
         Interlocked.Increment(ref _rateRefusalCount);
+        string subject = identity.Length > 0 ? $"'{identity}' has exceeded its" : "anonymous clients have exceeded their";
         throw new ServerException(
             ErrorKind.Overloaded,
-            $"{(identity.Length > 0 ? $"'{identity}' has exceeded its" : "anonymous clients have exceeded their")} write rate limit; wait "
-                + $"{(long)retryDelay.TotalMilliseconds} ms, "
+            $"{subject} write rate limit; wait {(long)retryDelay.TotalMilliseconds} ms, "
                 + "or ask an administrator to raise the limit with `regatta limit set write-rate`",
             WriteOutcome.NotApplied);
     }

@@ -28,7 +28,8 @@ internal sealed class WriteRateLimiter(TimeProvider time)
                 Sweep(now);
             if (!_buckets.TryGetValue(identity, out LeakyBucket bucket) || bucket.Rate != rate)
                 bucket = default;
-            if (bucket.EmptyAt - now - BurstSeconds is > 0 and var wait)
+            double wait = bucket.EmptyAt - now - BurstSeconds;
+            if (wait > 0)
                 return TimeSpan.FromMilliseconds(Math.Ceiling(wait * 1000));
             _buckets[identity] = new LeakyBucket(
                 rate,

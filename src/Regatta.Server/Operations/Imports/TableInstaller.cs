@@ -21,7 +21,8 @@ internal sealed partial class TableInstaller(
         RestoreTable table, ISnapshotFileSet files, Action reauthorize, Func<PrefilledTableSpec, PrefilledTableSpec> customize,
         CancellationToken cancellationToken)
     {
-        (string name, bool replaces, SnapshotManifest manifest) = (table.Name, table.Replace, files.Manifest);
+        string name = table.Name;
+        SnapshotManifest manifest = files.Manifest;
         breaks.ThrowIfClockIsWrong(table.BumpRevision);
         long incarnation = await creator.CreateAsync(PlanAsync, preemptedName: null, cancellationToken);
         if (!table.DryRun)
@@ -30,11 +31,13 @@ internal sealed partial class TableInstaller(
 
         async Task<PrefilledTableSpec?> PlanAsync()
         {
-            if (!replaces && catalogue.Find(name) is not null)
+            if (!table.Replace && catalogue.Find(name) is not null)
                 throw AlreadyExistsError(name).ToException();
             long firstRevision =
                 breaks.GetBreakRevision(Math.Max(manifest.Applied.Revision, HighestKnownRevision(name)), table.BumpRevision);
-            if (table.DryRun && !await guard.ProtectsAsync(catalogue.Find(name), cancellationToken))
+            // A dry run needs the files only if the guard must compare them with the existing table.
+            bool needsFiles = !table.DryRun || await guard.ProtectsAsync(catalogue.Find(name), cancellationToken);
+            if (!needsFiles)
             {
                 await creator.ThrowIfCannotCreateAsync(name, cancellationToken);
                 return null;
