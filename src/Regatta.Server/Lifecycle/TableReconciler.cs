@@ -37,13 +37,6 @@ internal sealed partial class TableReconciler(
 
     private readonly TableCountLimit _tableCountLimit = new(options.RaftNodeId, options.OpenFiles);
 
-    public long ReconciledRevision => reconciled.CatalogueRevision;
-
-    public bool IsReconciled => reconciled.IsCurrent;
-
-    public Task WaitForCatalogueRevisionAsync(long revision, CancellationToken token) =>
-        reconciled.WaitForCatalogueRevisionAsync(revision, token);
-
     /// <summary>
     /// Runs a reconciliation pass after every catalogue change, until cancelled. Call <see cref="ReconcileAsync"/> once before this.
     /// </summary>
