@@ -1,7 +1,7 @@
 using Regatta.Cli;
 using Regatta.Cli.Nodes;
 using Regatta.Cli.Running;
-using Regatta.Server.Releases.Guards;
+using Regatta.Server.Features.Releases.Guards;
 
 if (args is [SchemaWorker.CommandLineArgument])
     return SchemaWorker.Run();

@@ -74,7 +74,6 @@ let private areas =
       "Promotions"
       "Membership"
       "Kv"
-      "Releases"
       "Operations"
       "Features" ]
 
@@ -85,18 +84,6 @@ let private serverAreas =
         let folders = List.map _.FolderNamespace (named "Regatta.Server").Files |> List.distinct
         Expect.equal (List.filter (areaOf >> Option.isNone) folders) [ "Regatta.Server" ] "the folders outside the areas"
         forbid "Regatta.Server" (fun dependency -> areaOf dependency.To > areaOf dependency.From))
-
-let private releases =
-    testCase "below Releases, only the resolution of names and the observation of readers read a release's records" (fun () ->
-        let records =
-            [ for name in [ "StagedTables"; "StagedView"; "ReleaseMessageExtensions" ] -> $"Regatta.Server.Catalogue.{name}" ]
-
-        let users =
-            [ for dependency in ofProject (named "Regatta.Server") do
-                  if List.contains dependency.Used records && areaOf dependency.From < areaOf "Regatta.Server.Releases" then
-                      if dependency.From = "Regatta.Server.Kv.Readers" then dependency.From else dependency.User ]
-
-        Expect.equal (set users - set records) (set [ "Regatta.Server.Catalogue.RingAlias"; "Regatta.Server.Kv.Readers" ]) "the users")
 
 let private api =
     testCase "Regatta.Api uses neither Regatta.Storage nor Regatta.Tables" (fun () ->
@@ -214,7 +201,6 @@ let all =
              lineLength
              server
              serverAreas
-             releases
              api
              protocols
              nativeCalls

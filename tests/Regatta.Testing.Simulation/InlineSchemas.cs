@@ -1,4 +1,4 @@
-using Regatta.Server.Releases.Guards;
+using Regatta.Server.Features.Releases.Guards;
 
 namespace Regatta.Testing.Simulation;
 

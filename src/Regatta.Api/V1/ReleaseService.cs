@@ -2,8 +2,8 @@ using Google.Protobuf.Reflection;
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Kv.Readers;
-using Regatta.Server.Releases;
+using Regatta.Server.Features.Releases;
+using Regatta.Server.Features.Releases.Readers;
 
 namespace Regatta.Api.V1;
 

@@ -10,9 +10,9 @@ using Regatta.Server.Features.Backups;
 using Regatta.Server.Features.GoRegatta;
 using Regatta.Server.Features.Purges;
 using Regatta.Server.Features.Quotas;
+using Regatta.Server.Features.Releases.Judging;
+using Regatta.Server.Features.Releases.Webhooks;
 using Regatta.Server.Leadership;
-using Regatta.Server.Releases.Judging;
-using Regatta.Server.Releases.Webhooks;
 
 namespace Regatta.Node.Composition;
 

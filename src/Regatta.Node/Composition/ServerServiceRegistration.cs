@@ -15,7 +15,6 @@ using Regatta.Server.Kv;
 using Regatta.Server.Kv.Conditional;
 using Regatta.Server.Kv.History;
 using Regatta.Server.Kv.Leases;
-using Regatta.Server.Kv.Readers;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Kv.Watches;
 using Regatta.Server.Kv.Writes;
@@ -32,7 +31,6 @@ using Regatta.Server.Options;
 using Regatta.Server.Peers;
 using Regatta.Server.Promotions;
 using Regatta.Server.Promotions.Gossip;
-using Regatta.Server.Releases;
 using Regatta.Server.Replication.Feed;
 using Regatta.Server.Replication.FollowerSite;
 using Regatta.Server.Replication.Relays;
@@ -336,34 +334,6 @@ internal static class ServerServiceRegistration
         .AddLoop<LeaseFormatCheck>(static check => check.RunAsync)
         .AddLoop<Lessor>(static lessor => lessor.RunAsync);
 
-    private static IServiceCollection AddReleases(this IServiceCollection services) => services
-        .Add<ReleaseAuthorizer>()
-        .Add<ReleaseAdmission>()
-        .AddAs<IWriteGuard, StagedWriteGuard>()
-        .Add<ReleaseRouter>()
-        .Add<ReleaseHealthSummarizer>()
-        .Add<ReleaseHealth>()
-        .AddSiteFindings<ReleaseHealth>()
-        .AddReportPart<ReleaseHealth>()
-        .AddSingleton<IRevisionVisibility, RingRevisionVisibility>()
-        .AddSingleton<ITimelineSource, ReleaseTimelineSource>()
-        .Add<StagedTables>()
-        .Add<ReleaseStateCommitter>()
-        .Add<RingTableUpdater>()
-        .Add<RingTableReconciler>()
-        .Add<ReleaseController>()
-        .Add<ReleaseOperations>()
-        .Add<ReleaseQueries>()
-        .Add<ReleaseStarter>()
-        .Add<DraftComparison>()
-        .AddAs<IReadSources, RingAlias>()
-        .AddAs<IRedirectCheck, RingRedirectCheck>()
-        .AddAs<IReadObserver, ReleaseFeedbackCollector>()
-        .Add<ReleaseAckHandler>()
-        .AddLoop<RingAlias>(static alias => alias.MonitorRedirectsAsync)
-        .AddLoop<RingTableReconciler>(static tables => tables.RunAsync)
-        .AddLoop<ReleaseController>(static controller => controller.RunAsync);
-
     private static IServiceCollection AddAdministration(this IServiceCollection services, NodeOptions options)
     {
         return services
@@ -375,7 +345,6 @@ internal static class ServerServiceRegistration
             .Add<NodeStatusHandler>()
             .AddAs<IPeerRequestHandler, HealthPeerHandler>()
             .Add<SiteHealthQueries>()
-            .AddAs<IRestoreGuard, StagedTableRestoreGuard>()
             .Add<PrefilledTableCreator>()
             .AddAs<IPeerRequestHandler, TableDeletionFence>()
             .Add<TablePositionTracker>()

@@ -3,9 +3,9 @@ using System.Text.Json;
 using Regatta.Node.Startup;
 using Regatta.Server.Access;
 using Regatta.Server.Features.Backups;
+using Regatta.Server.Features.Releases;
 using Regatta.Server.Health;
 using Regatta.Server.Leadership;
-using Regatta.Server.Releases;
 using Regatta.Server.Replication.Staleness;
 
 namespace Regatta.Node.Metrics;

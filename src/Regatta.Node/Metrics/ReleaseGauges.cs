@@ -1,6 +1,6 @@
 using System.Diagnostics.Metrics;
-using Regatta.Server.Releases;
-using Regatta.Server.Releases.Steps;
+using Regatta.Server.Features.Releases;
+using Regatta.Server.Features.Releases.Steps;
 
 namespace Regatta.Node.Metrics;
 

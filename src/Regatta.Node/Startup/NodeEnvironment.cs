@@ -3,8 +3,8 @@ using Microsoft.Extensions.Logging;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Channels;
 using Regatta.Security.Connections;
+using Regatta.Server.Features.Releases.Guards;
 using Regatta.Server.Options;
-using Regatta.Server.Releases.Guards;
 
 namespace Regatta.Node.Startup;
 

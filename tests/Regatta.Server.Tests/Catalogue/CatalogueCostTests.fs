@@ -7,6 +7,7 @@ open Regatta.Core
 open Regatta.Core.Apply
 open Regatta.Server
 open Regatta.Server.Catalogue
+open Regatta.Server.Features.Releases.Records
 open Regatta.Server.Kv
 open Regatta.Server.Tests.FakeGroups
 open Regatta.Testing.Tables

@@ -1,8 +1,9 @@
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Features.Releases.Records;
+using Regatta.Server.Features.Releases.Steps;
 using Regatta.Server.Operations.Diagnostics;
-using Regatta.Server.Releases.Steps;
 
 namespace Regatta.Server.Features.Releases;
 
