@@ -9,6 +9,9 @@ namespace Regatta.Server.Catalogue;
 /// <summary>A table that is deleted and created again gets a new object and a new incarnation id. Thread-safe.</summary>
 internal sealed class ServedTable(string name, Incarnation incarnation, ITableGroup group, long nodeId)
 {
+    /// <summary>For this long after a table is opened, reads wait for its initial sync. That is enough for a small table.</summary>
+    public static readonly TimeSpan ReadGracePeriod = TimeSpan.FromSeconds(5);
+
     private volatile ServedTable? _predecessor;
 
     public string Name { get; } = name;
@@ -95,6 +98,9 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     }
 
     private long InitialSyncRevision => Math.Max(FirstRevision, InitialSync.TargetRevision);
+
+    /// <summary>How much longer a read should wait for the initial sync instead of failing. Zero or negative if it should not.</summary>
+    public TimeSpan RemainingReadGrace(TimeProvider time) => ReadGracePeriod - time.GetElapsedTime(OpenedAt);
 
     public Task WaitForInitialSyncAsync(TimeProvider time, CancellationToken cancellationToken)
     {

@@ -17,7 +17,7 @@ namespace Regatta.Server.Health;
 /// </summary>
 internal sealed class NodeReadiness(
     ServedTables served, IGroupHost groups, SiteFollower follower, InitialSyncTracker initialSync, StartupStatus progress,
-    SiteLeadership leadership, WriteGate gate, ReconciledTables reconciled, NodeStallDetector stalls)
+    SiteLeadership leadership, WriteGate gate, ReconciledTables reconciled, NodeStallDetector stalls, TimeProvider time)
 {
     private const int MaxListedTables = 10;
 
@@ -86,7 +86,7 @@ internal sealed class NodeReadiness(
 
     private static bool IsLeaderless(ServedTable table) => FaultOf(table) is null && table.Group.LeaderNodeId == 0;
 
-    private bool IsOverdue(ServedTable table) => initialSync.RemainingGrace(table) <= TimeSpan.Zero;
+    private bool IsOverdue(ServedTable table) => table.RemainingReadGrace(time) <= TimeSpan.Zero;
 
     private NodeProblem[] FindLifecycleProblems()
     {

@@ -7,7 +7,6 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Replication.FollowerSite;
 using Regatta.Server.Replication.Staleness;
 
 namespace Regatta.Server.Kv.Reads;
@@ -15,7 +14,7 @@ namespace Regatta.Server.Kv.Reads;
 /// <summary>Answers reads from this node's replica, once it is as fresh as the read requires. Thread-safe.</summary>
 internal sealed class LocalReads(
     ServedTables tables, WriteGate gate, ReadFreshnessGate freshness, ReadScheduler scheduler, SortedReads sorted, TxnWorkLimiter cost,
-    InitialSyncTracker initialSync, CallDeadlinePool deadlines, ServerOptions options, TimeProvider time)
+    CallDeadlinePool deadlines, ServerOptions options, TimeProvider time)
 {
     // The page size of etcd's streams. It is small because Kubernetes opens one stream for each kind of resource at once.
     private const int EtcdStreamPageBytes = 256 << 10;
@@ -140,7 +139,7 @@ internal sealed class LocalReads(
 
         if (table.IsInitialSyncDone)
             return table;
-        TimeSpan grace = initialSync.RemainingGrace(table);
+        TimeSpan grace = table.RemainingReadGrace(time);
         if (requirement.MinRevision > 0 || grace > TimeSpan.Zero)
         {
             using CallDeadline deadline = deadlines.Start(call);

@@ -19,9 +19,6 @@ internal sealed class InitialSyncTracker(
     InitialSyncStore store, ServedTables served, TableCatalogue catalogue, SiteFollower follower, SiteLeadership leadership, WriteGate gate,
     PeerRpcClient rpc, TimeProvider time, ILogger<InitialSyncTracker> logger)
 {
-    // For this long after a table is opened, reads wait for its initial fetch instead of failing. That is enough for a small table.
-    private static readonly TimeSpan ReadGracePeriod = TimeSpan.FromSeconds(5);
-
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromMilliseconds(500);
     private static readonly TimeSpan FastPollInterval = TimeSpan.FromMilliseconds(10);
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(200);
@@ -46,9 +43,6 @@ internal sealed class InitialSyncTracker(
             _wasReady = true;
         return missing;
     }
-
-    /// <summary>How much longer a read should wait for a table's initial fetch. Zero or negative if it should not wait.</summary>
-    public TimeSpan RemainingGrace(ServedTable table) => ReadGracePeriod - time.GetElapsedTime(table.OpenedAt);
 
     public Task RunAsync(CancellationToken cancellationToken) =>
         WorkLoop.RunAsync(PollAsync, [served.TablesPublished, leadership.Changed], time, logger, cancellationToken);
@@ -95,8 +89,8 @@ internal sealed class InitialSyncTracker(
 
         if (store.IsInitialSyncPending && served.HasCatalogue && GetTablesBlockingReadiness().Count == 0)
             store.MarkAllTablesSynced();
-        bool isInGracePeriod = missing.Any(table => RemainingGrace(table) > TimeSpan.Zero)
-            || (!served.HasCatalogue && time.GetElapsedTime(_startedAt) < ReadGracePeriod);
+        bool isInGracePeriod = missing.Any(table => table.RemainingReadGrace(time) > TimeSpan.Zero)
+            || (!served.HasCatalogue && time.GetElapsedTime(_startedAt) < ServedTable.ReadGracePeriod);
         if (targets.Count > 0)
             return isInGracePeriod ? FastPollInterval : PollInterval;
         // Every initial fetch has finished, but keep polling. Installing an older snapshot can put a table back below its target revision,
