@@ -13,6 +13,7 @@ let private tests =
       SiteStateTests.tests
       RecoveryStateTests.tests
       TableCopyRankingTests.tests
+      PeerStartupFactsTests.tests
       WorkLoopTests.tests
       VerdictTests.tests
       IntervalTreeTests.tests

@@ -12,6 +12,7 @@ namespace Regatta.Server.Promotions;
 /// </summary>
 internal sealed record PeerStartupFacts(bool AnyNodeAcceptsWrites = false, bool IsDirectoryCopy = false, bool KnowsNewerData = false)
 {
+    // Part of the protocol between nodes, and frozen: 1.0.0-rc.2 sends and recognizes this fact only as this message.
     private const string CopyMessage = "its data directory is a copy, and may lack writes";
 
     /// <summary>Returns the findings of a starting node that <see cref="Merge"/> reads at its peers.</summary>
@@ -23,8 +24,7 @@ internal sealed record PeerStartupFacts(bool AnyNodeAcceptsWrites = false, bool 
             yield return HealthFindings.Of(Kind.Other, CopyMessage);
     }
 
-    public static PeerStartupFacts Merge(
-        PeerStartupFacts facts, NodeHealth peer)
+    public static PeerStartupFacts Merge(PeerStartupFacts facts, NodeHealth peer)
     {
         if (peer.AcceptsWrites)
             return facts with { AnyNodeAcceptsWrites = true };

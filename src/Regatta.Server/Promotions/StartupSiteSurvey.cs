@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using System.Text;
 using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.Replication;
@@ -12,7 +11,6 @@ using Regatta.Server.Lifecycle;
 using Regatta.Server.Options;
 using Regatta.Server.Peers;
 using Regatta.Storage.DataDirectory;
-using Regatta.Storage.Files;
 using Regatta.Tables;
 
 namespace Regatta.Server.Promotions;
@@ -35,8 +33,7 @@ internal sealed class StartupSiteSurvey(
 
     // Nodes that have answered with a higher revision of a table that has no Raft leader here yet. They are not silent, and never time out.
     private readonly ConcurrentDictionary<SiteNodeRecord, bool> _awaitingComparison = new();
-    private HashSet<string> _storedObjections =
-        [.. File.Exists(directory.LeadershipObjectionsPath) ? File.ReadAllLines(directory.LeadershipObjectionsPath) : []];
+    private readonly ObjectionFile _objections = new(directory.LeadershipObjectionsPath);
     private volatile PeerStartupFacts _peers = new();
     private Polling? _polling;
     private long _epochNumber;
@@ -90,26 +87,27 @@ internal sealed class StartupSiteSurvey(
     }
 
     /// <exception cref="IOException">The caller must try again.</exception>
-    public void StoreObjections()
-    {
-        HashSet<string> lines = [.. _responses.Where(static pair => pair.Value is { IsAhead: true } or { Refusal: not null })
-            .Select(pair => pair.Value.IsAhead ? FormatNodeAheadLine(pair.Key) : pair.Key.Address)];
-        if (!lines.SetEquals(_storedObjections))
-            MirroredFile.Write(directory.LeadershipObjectionsPath, Encoding.UTF8.GetBytes(string.Join('\n', lines)));
-        _storedObjections = lines;
-    }
+    public void StoreObjections() => _objections.Replace(GetObjections());
 
-    // The epoch makes the line void once an operator has decided, even if this node was down then.
-    private string FormatNodeAheadLine(SiteNodeRecord node) => $"{node.Address} is ahead in epoch {_epochNumber}";
+    private IEnumerable<Objection> GetObjections()
+    {
+        foreach ((SiteNodeRecord node, Response response) in _responses)
+        {
+            if (response.IsAhead)
+                yield return new Objection.IsAhead(node.Address, _epochNumber);
+            else if (response.Refusal is not null)
+                yield return new Objection.Refuses(node.Address);
+        }
+    }
 
     private Polling Start(CancellationToken stopping)
     {
         _epochNumber = catalogue.Epoch.Number;
         foreach (SiteNodeRecord node in PromotableNodes)
         {
-            if (_storedObjections.Contains(FormatNodeAheadLine(node)))
+            if (_objections.Contains(new Objection.IsAhead(node.Address, _epochNumber)))
                 _responses[node] = new Response(Refusal: null, IsAhead: true);
-            else if (_storedObjections.Contains(node.Address))
+            else if (_objections.Contains(new Objection.Refuses(node.Address)))
                 _responses[node] = Response.Refused("it objected before this node restarted, and has not answered since");
         }
 

@@ -73,6 +73,37 @@ let private choice (name: string, isAtStandby: bool, options: string, expected: 
             do! Fleet.Start home
         })
 
+/// `line` makes a line of the file `refusals` from the standby site's address, as 1.0.0-rc.2 does. `hold` is part of the write's error.
+let private storedByRc2 (name: string, line: string -> string, hold: string option) =
+    onlySimulated $"an objection in the format of 1.0.0-rc.2 {name}" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            let! _ = rollBack home standby true []
+            let leader = home.Head
+            let path = IO.Path.Combine(leader.Data, "refusals")
+            leader.Launch()
+            do! untilPrints "site standby has newer data" (fun () -> leader.Run "status")
+            do! until "the objection is stored" (fun () -> Threading.Tasks.Task.FromResult(IO.File.Exists path))
+            do! leader.Stop()
+            let stored = IO.File.ReadAllText path
+            let address = stored.Split(' ')[0]
+            Expect.equal stored $"{address} is ahead in epoch 0" "what 1.0.0-rc.2 looks for after a downgrade"
+
+            Regatta.Storage.Files.MirroredFile.Write(path, Text.Encoding.UTF8.GetBytes(line address))
+            standby.Link.Close()
+
+            match hold with
+            | Some reason ->
+                leader.Launch()
+                do! untilPrints reason (fun () -> leader.Run "status")
+                let! refused = leader.Run "kv put key refused --timeout 15s"
+                Expect.stringContains refused.Errors reason "the write"
+                Expect.equal (IO.File.ReadAllText path) (line address) "the file"
+            | None ->
+                do! Fleet.Start home
+                do! leader.Run "kv put key accepted" |> succeeds
+        })
+
 let private noFork =
     onlySimulated "a site that holds writes changes nothing, for any API, a new site or tables.names, so it can catch up" (fun fleet ->
         task {
@@ -649,6 +680,9 @@ let tests =
             "lets the site catch up", false, "", "newer"
             "discards the newer writes", false, " --skip-sites standby", "old" ] do
           yield! List.map (choice decision) [ 1, true; 3, false ]
+      storedByRc2 ("holds writes if a silent site was ahead", sprintf "%s is ahead in epoch 0", Some "newer data")
+      storedByRc2 ("holds writes if a silent site has refused", id, Some "objected before this node restarted")
+      storedByRc2 ("is void if it names another epoch", sprintf "%s is ahead in epoch 7", None)
       noFork
       configuredTable
       reusedId 1
