@@ -107,12 +107,13 @@ internal sealed class HealthReportCache(TimeProvider time, long maxBytes)
     /// The ids of the sites whose reports must be resent in full, because this node lacks the version that their delta refers to.
     /// </returns>
     /// <exception cref="InvalidDataException">A site's id is malformed.</exception>
-    public List<ByteString> AddPushed(ReportBatch batch, TimeSpan timeout, UnprivilegedReportSender? source) => Add(
-        batch.Delta,
-        batch.NotBefore is { } reading && reading.Clock == _clockId
-            ? TimeSpan.FromMilliseconds(Math.Clamp(reading.Ms, 0, (long)Uptime.TotalMilliseconds))
-            : Uptime - timeout,
-        shouldForward: true, source);
+    public List<ByteString> AddPushed(ReportBatch batch, TimeSpan timeout, UnprivilegedReportSender? source)
+    {
+        TimeSpan sentAt = Uptime - timeout;
+        if (batch.NotBefore is { } reading && reading.Clock == _clockId)
+            sentAt = TimeSpan.FromMilliseconds(Math.Clamp(reading.Ms, 0, (long)Uptime.TotalMilliseconds));
+        return Add(batch.Delta, sentAt, shouldForward: true, source);
+    }
 
     /// <summary>
     /// Returns a copy of a report that accounts for the time that has passed. Its age is raised to the given value, and its staleness and

@@ -33,23 +33,27 @@ internal sealed partial class NodeStallMonitor(
     private async Task CheckAsync(CancellationToken stopping)
     {
         progress.Observe();
-        (long Node, NodeResponse Response)[] peers = progress.SustainedImpairment == default
-            ? []
-            : await rpc.CallPeersAsync(new NodeRequest { Health = new HealthRequest() }, CheckInterval, stopping);
+        (long Node, NodeResponse Response)[] peers = [];
+        if (progress.SustainedImpairment != default)
+            peers = await rpc.CallPeersAsync(new NodeRequest { Health = new HealthRequest() }, CheckInterval, stopping);
+
         ImpairmentRank localRank = progress.SustainedImpairment;
         long[] healthierPeers =
             [.. peers.Where(peer => IsPeerHealthier(peer.Response.Health?.Progress, localRank)).Select(static peer => peer.Node)];
         // A node that reaches no peer has no Raft leader, and so is not ready. While its Raft thread hangs, it cannot notice that itself.
-        bool isOutranked = healthierPeers.Length > 0 || (progress.HasStalledLog && peers.Length == 0 && rpc.PeerIds.Any());
+        bool hangsAlone = progress.HasStalledLog && peers.Length == 0 && rpc.PeerIds.Any();
+        bool isOutranked = healthierPeers.Length > 0 || hangsAlone;
 
         // Change only after two equal results. When a whole site recovers, some node is always first, and a busy peer can miss a request.
-        if (isOutranked != progress.HasHealthierPeer && (isOutranked == _hadHealthierPeer || localRank == default))
+        bool isConfirmed = isOutranked == _hadHealthierPeer || localRank == default;
+        if (isConfirmed && isOutranked != progress.HasHealthierPeer)
             SetYieldingToHealthierPeer(isOutranked);
         _hadHealthierPeer = isOutranked;
         if (localRank == default)
             _leaderTransferBackoff.RecordSuccess();
-        if (progress.HasHealthierPeer && healthierPeers.Length > 0 && !progress.HasStalledLog
-            && progress.GetImpairments().Any(ImpairsLeadership))
+
+        bool canTransfer = healthierPeers.Length > 0 && !progress.HasStalledLog;
+        if (progress.HasHealthierPeer && canTransfer && progress.GetImpairments().Any(ImpairsLeadership))
             await TransferLeadershipAsync(healthierPeers, stopping);
     }
 
@@ -72,11 +76,14 @@ internal sealed partial class NodeStallMonitor(
     /// At a follower site, one whose link is too slow or whose upstream is stale makes the whole site lag.
     /// One that cannot apply entries answers no writes.
     /// </summary>
-    private bool ImpairsLeadership(Impairment impairment) =>
-        impairment.Cause is StallCause.Disk or StallCause.NoLeader
-        || (leadership.IsLeaderSite
-            ? impairment.Cause == StallCause.CutOff
-            : impairment.Cause is StallCause.CutOff or StallCause.Stale && _leaderTransferBackoff.CanRetry(time));
+    private bool ImpairsLeadership(Impairment impairment)
+    {
+        if (impairment.Cause is StallCause.Disk or StallCause.NoLeader)
+            return true;
+        if (leadership.IsLeaderSite)
+            return impairment.Cause == StallCause.CutOff;
+        return (impairment.Cause is StallCause.CutOff or StallCause.Stale) && _leaderTransferBackoff.CanRetry(time);
+    }
 
     /// <summary>The next check repeats a transfer that fails.</summary>
     private async Task TransferLeadershipAsync(long[] successors, CancellationToken stopping)

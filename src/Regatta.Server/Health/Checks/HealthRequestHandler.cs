@@ -35,9 +35,7 @@ internal sealed class HealthRequestHandler(
 
         SiteReport local = HealthReportCache.WithAge(site.Report, latest.Uptime - startedAt);
         SiteHealthQueries.RemoveInternalFields(local);
-        IEnumerable<HealthFinding> revocations = canReadAll
-            ? HealthFindings.Of(Kind.Access, accessFindings.PendingRevocationWarnings())
-            : [HealthFindings.Of(Kind.NotPermitted, "checking for pending revocations needs the right to read all tables")];
+        IEnumerable<HealthFinding> revocations = CheckRevocations(canReadAll);
         SitesResponse fleet = reports.ListCached();
         IEnumerable<HealthFinding> clones = ClonedNodeDetector.FindingsIn(fleet.Sites[0])
             .ExceptBy(site.Report.Findings.Select(static finding => finding.Message), static finding => finding.Message);
@@ -71,6 +69,13 @@ internal sealed class HealthRequestHandler(
         }
 
         return null;
+    }
+
+    private IEnumerable<HealthFinding> CheckRevocations(bool canReadAll)
+    {
+        if (!canReadAll)
+            return [HealthFindings.Of(Kind.NotPermitted, "checking for pending revocations needs the right to read all tables")];
+        return HealthFindings.Of(Kind.Access, accessFindings.PendingRevocationWarnings());
     }
 
     private IEnumerable<TableHealth> DescribeTables(Call call, FollowingResponse replication)

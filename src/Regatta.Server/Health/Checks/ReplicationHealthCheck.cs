@@ -75,6 +75,10 @@ internal sealed class ReplicationHealthCheck(IReadOnlyList<FollowedTable> tables
         table.Following.State != State.Following || table.Following.StalenessMs > _lagThresholdMs;
 
     /// <summary>Catching up is normal under load, as long as the staleness stays within the limit.</summary>
-    private bool IsUnhealthy(FollowedTable table) =>
-        table.Following is not { Reason: "", State: State.Following or State.CatchingUp } || table.Following.StalenessMs > _lagThresholdMs;
+    private bool IsUnhealthy(FollowedTable table)
+    {
+        bool isReplicating = table.Following.State is State.Following or State.CatchingUp;
+        bool hasError = table.Following.Reason.Length > 0;
+        return !isReplicating || hasError || table.Following.StalenessMs > _lagThresholdMs;
+    }
 }
