@@ -1,4 +1,3 @@
-using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
 using Regatta.Server.Lifecycle;

@@ -1,4 +1,3 @@
-using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Features.Releases.Records;

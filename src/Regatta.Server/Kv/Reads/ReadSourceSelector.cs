@@ -1,5 +1,4 @@
 using Google.Protobuf;
-using Regatta.Core;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
