@@ -281,4 +281,18 @@ let private firstRules =
             do! untilPrints "newcomer" (fun () -> tokens.Run(leader, "root", "access list"))
         })
 
-let tests = testList "access rules" (leases :: List.map Tier.medium [ renewals; revocations; firstRules ])
+let private rights =
+    simulated "a rule that grants one right lists exactly that right" (fun fleet ->
+        task {
+            let tokens = Tokens fleet
+            let! leader = fleet.Leader()
+            do! tokens.Bootstrap(leader, [])
+
+            for right in [ "read"; "write"; "admin"; "release"; "hotfix"; "reject"; "follow"; "forward"; "promote" ] do
+                do! tokens.Run(leader, "root", $"access grant someone * {right}") |> succeeds
+                let! rules = tokens.Run(leader, "root", "access list -o jsonl") |> output
+                let rule = rules.Split '\n' |> Array.find _.Contains("someone")
+                Expect.stringContains rule $"\"{right}\"" "the rule"
+        })
+
+let tests = testList "access rules" (leases :: rights :: List.map Tier.medium [ renewals; revocations; firstRules ])

@@ -154,4 +154,17 @@ let private releases =
             do! waitForOutput "saved" shop.Run "kv get key"
         })
 
-let tests = testList "calls through relays" (List.map Tier.medium [ calls; rights; releases ])
+let private malformed =
+    testCase "a relay header is refused if one of its five parts is missing or malformed" (fun () ->
+        let read (parts: string list) =
+            let headers = Microsoft.AspNetCore.Http.HeaderDictionary()
+            headers["regatta-relay"] <- Microsoft.Extensions.Primitives.StringValues(String.concat "." parts)
+            Regatta.Api.Transport.ForwardedCallHeaders.ReadRelayOptions headers |> ignore
+
+        let valid = List.ofArray ((relayHeader 1).Split '.')
+        read valid
+
+        for parts in List.take 4 valid :: [ for index in [ 0; 2; 3; 4 ] -> List.updateAt index "-1" valid ] do
+            Expect.throwsC (fun () -> read parts) (fun e -> Expect.stringContains e.Message "is malformed" $"{parts}"))
+
+let tests = testList "calls through relays" (malformed :: List.map Tier.medium [ calls; rights; releases ])
