@@ -1,7 +1,7 @@
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Replication;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Leadership;
 using Regatta.Server.Membership;
 using Regatta.Server.Membership.Joining;

@@ -11,6 +11,7 @@ using Regatta.Server.Features.Releases;
 using Regatta.Server.Health;
 using Regatta.Server.Health.Checks;
 using Regatta.Server.Health.Findings;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Kv;
 using Regatta.Server.Kv.Conditional;
 using Regatta.Server.Kv.History;

@@ -5,6 +5,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Features.Backups;
 using Regatta.Server.Features.Releases;
 using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Leadership;
 using Regatta.Server.Replication.Staleness;
 

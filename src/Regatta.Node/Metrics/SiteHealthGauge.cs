@@ -1,6 +1,6 @@
 using System.Diagnostics.Metrics;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Leadership;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 

@@ -13,7 +13,7 @@ internal interface IReportPart
     }
 
     /// <summary>Adds to the site's report, which other sites and clients receive.</summary>
-    /// <remarks>List a field that can reveal stored values in <see cref="SiteHealthQueries.RemoveInternalFields"/>.</remarks>
+    /// <remarks>List a field that can reveal stored values in <c>SiteHealthQueries.RemoveInternalFields</c>.</remarks>
     void AddToSiteReport(SiteReport report, NodeReports nodes)
     {
     }

@@ -5,6 +5,7 @@ using Regatta.Replication;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Leadership;
 using Regatta.Storage.DataDirectory;
 

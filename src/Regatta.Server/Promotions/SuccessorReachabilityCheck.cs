@@ -1,6 +1,6 @@
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Leadership;
 using Regatta.Server.Options;
 using Regatta.Server.Promotions.Gossip;

@@ -7,7 +7,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
 using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using MetadataClient = Regatta.Protocol.Replication.Metadata.MetadataClient;
 
 namespace Regatta.Benchmarks.Fleet;

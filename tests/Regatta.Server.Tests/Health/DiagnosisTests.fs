@@ -6,8 +6,8 @@ open Expecto
 open Regatta.Protocol.Replication
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
-open Regatta.Server.Health
 open Regatta.Server.Health.Checks
+open Regatta.Server.Health.Reports
 
 let private bytes (text: string) = Google.Protobuf.ByteString.CopyFromUtf8 text
 

@@ -11,7 +11,7 @@ open Expecto
 open Regatta.Protocol.Replication
 open Regatta.Protocol.V1Ext
 open Regatta.Replication
-open Regatta.Server.Health
+open Regatta.Server.Health.Reports
 open Regatta.Server.Promotions.Gossip
 open Regatta.Server.Tests.SampleReports
 

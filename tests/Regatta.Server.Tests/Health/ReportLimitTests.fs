@@ -9,7 +9,7 @@ open Google.Protobuf.Reflection
 open Regatta.Server.Tests.SampleReports
 open Regatta.Protocol.Replication
 open Regatta.Protocol.V1Ext
-open Regatta.Server.Health
+open Regatta.Server.Health.Reports
 open Regatta.Server.Leadership
 
 let private frozenClock =

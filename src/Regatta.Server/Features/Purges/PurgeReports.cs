@@ -1,6 +1,6 @@
 using Google.Protobuf;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 
 namespace Regatta.Server.Features.Purges;
 

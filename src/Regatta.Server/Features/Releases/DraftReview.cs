@@ -6,7 +6,7 @@ using Regatta.Server.Features.Releases.Judging;
 using Regatta.Server.Features.Releases.Readers;
 using Regatta.Server.Features.Releases.Records;
 using Regatta.Server.Features.Releases.Steps;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 
 namespace Regatta.Server.Features.Releases;
 

@@ -4,7 +4,7 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Features.Releases.Guards;
 using Regatta.Server.Features.Releases.Webhooks;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Options;
 using Regatta.Server.Peers;

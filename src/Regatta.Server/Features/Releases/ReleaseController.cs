@@ -8,7 +8,7 @@ using Regatta.Server.Features.Releases.Judging;
 using Regatta.Server.Features.Releases.Records;
 using Regatta.Server.Features.Releases.Steps;
 using Regatta.Server.Features.Releases.Webhooks;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Leadership;
 using Regatta.Server.Options;
 

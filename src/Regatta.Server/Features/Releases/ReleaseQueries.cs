@@ -6,7 +6,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Features.Releases.Judging;
 using Regatta.Server.Features.Releases.Records;
 using Regatta.Server.Features.Releases.Steps;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Leadership;
 
 namespace Regatta.Server.Features.Releases;

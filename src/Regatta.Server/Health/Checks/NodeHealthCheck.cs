@@ -1,6 +1,7 @@
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Peers;
 using Regatta.Server.Replication.Staleness;
 using Regatta.Storage.DataDirectory;

@@ -3,6 +3,7 @@ using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Leadership;
 using Regatta.Server.Options;
 using Regatta.Server.Peers;

@@ -5,7 +5,7 @@ using Regatta.Replication;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Leadership;
 using Regatta.Server.Options;
 using static Regatta.Server.NameList;

@@ -3,7 +3,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Leadership;
 using static Regatta.Server.NameList;
 

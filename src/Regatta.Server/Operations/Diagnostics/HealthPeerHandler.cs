@@ -1,5 +1,5 @@
-using Regatta.Server.Health;
 using Regatta.Server.Health.Checks;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Peers;
 using Kind = Regatta.Protocol.Peer.NodeRequest.RequestOneofCase;
 

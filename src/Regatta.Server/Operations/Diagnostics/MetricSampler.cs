@@ -1,5 +1,5 @@
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Kv;
 
 namespace Regatta.Server.Operations.Diagnostics;

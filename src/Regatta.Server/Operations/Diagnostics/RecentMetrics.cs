@@ -1,6 +1,6 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Kv;
 
 namespace Regatta.Server.Operations.Diagnostics;

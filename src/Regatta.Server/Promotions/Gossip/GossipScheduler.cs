@@ -3,7 +3,7 @@ using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Replication;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Leadership;
 using Regatta.Server.Options;
 

@@ -7,8 +7,8 @@ open Regatta.Core
 open Regatta.Node.Tests.Followers
 open Regatta.Protocol.V1Ext
 open Regatta.Server
-open Regatta.Server.Health
 open Regatta.Server.Health.Checks
+open Regatta.Server.Health.Reports
 open Regatta.Testing
 
 type private Presence = RevisionAtSite.Types.Presence

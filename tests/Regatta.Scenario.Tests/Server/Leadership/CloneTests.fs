@@ -6,7 +6,7 @@ open System.IO
 open Expecto
 open Regatta.Scenario.Tests.Inviting
 open Regatta.Protocol
-open Regatta.Server.Health
+open Regatta.Server.Health.Reports
 open Regatta.Testing
 open Regatta.Testing.Sites
 

@@ -5,7 +5,7 @@ open System
 open Expecto
 open Microsoft.Extensions.Time.Testing
 open Regatta.Protocol.V1Ext
-open Regatta.Server.Health
+open Regatta.Server.Health.Reports
 open Regatta.Server.Kv
 open Regatta.Server.Operations.Diagnostics
 

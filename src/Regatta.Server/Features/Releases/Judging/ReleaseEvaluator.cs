@@ -1,6 +1,6 @@
 using Regatta.Protocol.Peer;
 using Regatta.Server.Features.Releases.Records;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using Regatta.Server.Leadership;
 
 namespace Regatta.Server.Features.Releases.Judging;

@@ -2,7 +2,7 @@ using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Features.Releases.Readers;
 using Regatta.Server.Features.Releases.Records;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 using static Regatta.Protocol.V1Ext.ReleaseVerdict;
 using Kind = Regatta.Protocol.V1Ext.Evidence.Types.Kind;
 

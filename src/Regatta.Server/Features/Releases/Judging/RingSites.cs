@@ -1,7 +1,7 @@
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Features.Releases.Records;
-using Regatta.Server.Health;
+using Regatta.Server.Health.Reports;
 
 namespace Regatta.Server.Features.Releases.Judging;
 

@@ -8,6 +8,7 @@ open Regatta.Backups
 open Regatta.Protocol.V1Ext
 open Regatta.Scenario.Tests.BackupTests
 open Regatta.Server.Health
+open Regatta.Server.Health.Reports
 open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Testing.Sites

@@ -10,7 +10,7 @@ open Expecto
 open Regatta.Scenario.Tests.Inviting
 open Regatta.Protocol.V1Ext
 open Regatta.Security
-open Regatta.Server.Health
+open Regatta.Server.Health.Reports
 open Regatta.Testing
 open Regatta.Testing.Sites
 

@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using Regatta.Server.Options;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>A node without the right <c>promote</c> that sends reports. Its reports may fill only a part of the store.</summary>
 /// <param name="Identity">The names in its certificate.</param>

@@ -5,7 +5,7 @@ using static Regatta.Protocol.V1.Following.Types;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 using static Regatta.Protocol.V1Ext.HealthResponse.Types;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>Derives an overall health verdict from the reports of all sites. Pure functions.</summary>
 internal static class HealthDiagnosis

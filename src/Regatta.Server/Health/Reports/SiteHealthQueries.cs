@@ -4,7 +4,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
 using Regatta.Server.Options;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>
 /// Lists the sites with their latest health reports. Routinely, a site receives only the reports of its downstream sites and of those on

@@ -3,7 +3,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
 using Regatta.Tables;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>
 /// Provides the table positions (revision and chain hash) for this site's health report. Positions change with every write, so a table is

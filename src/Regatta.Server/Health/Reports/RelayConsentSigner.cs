@@ -8,7 +8,7 @@ using Regatta.Server.Calls;
 using Regatta.Server.Leadership;
 using Regatta.Server.Options;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>
 /// Signs and verifies relay consents. A consent is a site's signed list of the relays that can pass on its health reports. Thread-safe.

@@ -3,7 +3,7 @@ using Regatta.Core;
 using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>
 /// Sends this site's health report and those of its downstream sites to the upstream, as deltas. The upstream keeps no state per sender,

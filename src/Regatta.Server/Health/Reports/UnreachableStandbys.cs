@@ -1,7 +1,7 @@
 using Google.Protobuf;
 using Regatta.Protocol.V1Ext;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>Tells from the sites' reports which of them cannot reach a standby. Silent sites do not count. Immutable.</summary>
 internal sealed class UnreachableStandbys(IEnumerable<SiteReport> sites)

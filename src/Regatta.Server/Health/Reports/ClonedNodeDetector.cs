@@ -2,7 +2,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Security;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>
 /// Finds two processes that run as the same node, such as two machines from one disk image. All times use the clock of

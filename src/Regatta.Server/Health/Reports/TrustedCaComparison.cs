@@ -4,7 +4,7 @@ using Regatta.Replication;
 using Regatta.Security;
 using Regatta.Server.Leadership;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>Compares the CAs that nodes trust for connections between sites with those of the leader site. Thread-safe.</summary>
 internal sealed class TrustedCaComparison(CertificateStore certificates, HealthReportCache latest, SiteLeadership leadership)

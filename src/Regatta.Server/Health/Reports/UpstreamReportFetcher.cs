@@ -4,7 +4,7 @@ using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>
 /// Fetches the reports of all sites from the upstream, which in turn asks its own upstream. Concurrent callers share one request, so

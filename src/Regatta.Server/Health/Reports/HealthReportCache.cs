@@ -4,7 +4,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
 using Regatta.Server.Replication.Staleness;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>The report is shared, so do not modify it.</summary>
 /// <param name="CreatedAt">

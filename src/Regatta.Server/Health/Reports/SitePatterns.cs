@@ -2,7 +2,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
 using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>
 /// Selects sites by pattern. A pattern is a site name, or a prefix followed by <c>*</c>. An empty list selects all sites. A pattern that

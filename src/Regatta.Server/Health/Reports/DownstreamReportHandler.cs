@@ -7,7 +7,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Leadership;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>Receives health reports from downstream sites, and answers their queries about other sites. Thread-safe.</summary>
 /// <remarks>

@@ -2,7 +2,7 @@ using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Replication.Staleness;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>
 /// Encodes health reports as deltas. A report keeps its version number (<c>Edition</c>) while only its age, staleness, backup age and lag

@@ -2,7 +2,7 @@ using Google.Protobuf;
 using Regatta.Protocol.V1Ext;
 using static Regatta.Security.UntrustedText;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>Makes another node's health report safe to keep, to show and to pass on. All methods are pure.</summary>
 /// <remarks>A test walks the report's descriptor, and fails if a text or a list is missing here.</remarks>

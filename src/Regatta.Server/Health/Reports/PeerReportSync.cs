@@ -6,7 +6,7 @@ using Regatta.Server.Leadership;
 using Regatta.Server.Peers;
 using Scope = Regatta.Protocol.Replication.ReportQuery.Types.Scope;
 
-namespace Regatta.Server.Health;
+namespace Regatta.Server.Health.Reports;
 
 /// <summary>
 /// Shares health reports among the nodes of this site, because each downstream site sends its report to only one node. Thread-safe.
