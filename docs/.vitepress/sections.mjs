@@ -87,6 +87,7 @@ export const sections = {
   'For contributors': {
     'CONTRIBUTING.md': 'Contributing',
     'docs/design/architecture.md': 'Architecture',
+    'docs/design/files-and-failures.md': 'Files and failures',
     'docs/design/interrupted-operations.md': 'Interrupted operations',
     'docs/design/decisions/readme.md': 'Decision records',
     'docs/contributing/testing.md': 'Testing',
