@@ -40,14 +40,13 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
     /// <exception cref="ServerException">The changes are too many or too large for one release.</exception>
     public static void ThrowIfTooLarge(int keyCount, long bytes)
     {
-        if (keyCount > MaxReleaseKeys || bytes > MaxReleaseBytes)
-        {
-            string excess = keyCount > MaxReleaseKeys
-                ? $"it changes more than {MaxReleaseKeys} keys"
-                : $"its keys and their old and new values exceed {MaxReleaseBytes >> 20} MiB";
-            throw ServerError.FailedPrecondition($"the release is too large: {excess}; split the changes into several releases")
-                .ToException();
-        }
+        if (keyCount > MaxReleaseKeys)
+            throw TooLarge($"it changes more than {MaxReleaseKeys} keys");
+        if (bytes > MaxReleaseBytes)
+            throw TooLarge($"its keys and their old and new values exceed {MaxReleaseBytes >> 20} MiB");
+
+        static ServerException TooLarge(string excess) =>
+            ServerError.FailedPrecondition($"the release is too large: {excess}; split the changes into several releases").ToException();
     }
 
     /// <returns>The staged table's draft, or null if the draft is still being created or the table was restored without it.</returns>
@@ -125,11 +124,19 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
     /// can be missing if the disk was full when it was written, or if it was lost in a history break.
     /// </summary>
     private static IEnumerable<string> LostHotfixes(
-        Decision decision, List<ValueChange> changes, ITableView draft, HistoryBreak historyBreak) =>
-        decision.Hotfixes.Where(fix => (fix.MissedDraft || historyBreak.MaySkip(fix.DraftRevision))
-                && changes.Exists(change => change.Key == fix.Key)
-                && !(draft.TryGetHeader(fix.Key.Span, out RecordHeader header) && header.ModRevision > fix.DraftRevision))
-            .Select(
-                static fix => $"the draft lost the hotfix of {TextExcerpt.Quoted(fix.Key)}, so releasing it would undo the hotfix; write "
-                    + "that key to the draft again");
+        Decision decision, List<ValueChange> changes, ITableView draft, HistoryBreak historyBreak)
+    {
+        return decision.Hotfixes.Where(IsLost).Select(static fix =>
+            $"the draft lost the hotfix of {TextExcerpt.Quoted(fix.Key)}, so releasing it would undo the hotfix; "
+            + "write that key to the draft again");
+
+        bool IsLost(Hotfix fix)
+        {
+            bool mayBeMissing = fix.MissedDraft || historyBreak.MaySkip(fix.DraftRevision);
+            if (!mayBeMissing || !changes.Exists(change => change.Key == fix.Key))
+                return false;
+            bool wasWrittenSince = draft.TryGetHeader(fix.Key.Span, out RecordHeader header) && header.ModRevision > fix.DraftRevision;
+            return !wasWrittenSince;
+        }
+    }
 }

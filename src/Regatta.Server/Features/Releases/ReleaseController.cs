@@ -108,10 +108,8 @@ internal sealed partial class ReleaseController(
         if (decision.IsOverdue(time.GetUtcNow()) && !decision.IsReportedStuck)
             decision =
                 await CommitStepAsync(table, decision, BakeTimer.ReasonOf(decision.Judgement), static next => next.ReportStuck(), deadline);
-        if ((decision.Ring.Length > 0 || (decision.Phase == ReleasePhase.Interrupted && ReleaseVerdictRules.ReachedRings(decision).Any()))
-            && await evaluator.EvaluateAsync(decision, stopping) is { NextAction: not BakeAction.None } bake
-            && (bake.NextAction != BakeAction.Pass
-                || rings.IsUpToDate(table, decision, decision.Rings.First(ring => ring.Name == decision.Ring))))
+        BakeTimer? bake = await FindDueStepAsync(table, decision, evaluator, stopping);
+        if (bake is not null)
         {
             decision = await CommitStepAsync(table, decision, BakeTimer.ReasonOf(bake.Judgement), bake.ApplyTo, deadline);
             if (bake.NextAction is BakeAction.Pass or BakeAction.Abort)
@@ -120,6 +118,25 @@ internal sealed partial class ReleaseController(
 
         await rings.TryUpdateOverdueAsync(table, decision, deadline.Token);
     }
+
+    /// <returns>Null if the release's health calls for no step now.</returns>
+    private async Task<BakeTimer?> FindDueStepAsync(
+        ServedTable table, Decision decision, ReleaseEvaluator evaluator, CancellationToken stopping)
+    {
+        if (!HasRingToEvaluate(decision))
+            return null;
+        BakeTimer bake = await evaluator.EvaluateAsync(decision, stopping);
+        if (bake.NextAction == BakeAction.None)
+            return null;
+        if (bake.NextAction != BakeAction.Pass)
+            return bake;
+        // A release passes a ring only after the ring's table has applied the latest step.
+        RingTarget currentRing = decision.Rings.First(ring => ring.Name == decision.Ring);
+        return rings.IsUpToDate(table, decision, currentRing) ? bake : null;
+    }
+
+    private static bool HasRingToEvaluate(Decision decision) =>
+        decision.Ring.Length > 0 || (decision.Phase == ReleasePhase.Interrupted && ReleaseVerdictRules.ReachedRings(decision).Any());
 
     private Task<Decision> CommitStepAsync(
         ServedTable table, Decision expected, string reason, Action<ReleaseStateMachine> step, CallDeadline deadline)

@@ -27,9 +27,10 @@ internal sealed class ReleaseHealthSummarizer(
     {
         try
         {
-            return staged.GetDecision(table) is { } decision && !RingTableReconciler.IsBeingRemoved(table, decision)
-                ? new(decision, decision.Rings.FirstOrDefault(ring => !rings.IsUpToDate(table, decision, ring))?.Name, time.GetUtcNow())
-                : null;
+            if (staged.GetDecision(table) is not { } decision || RingTableReconciler.IsBeingRemoved(table, decision))
+                return null;
+            string? laggingRing = decision.Rings.FirstOrDefault(ring => !rings.IsUpToDate(table, decision, ring))?.Name;
+            return new(decision, laggingRing, time.GetUtcNow());
         }
         catch (TableClosedException)
         {

@@ -257,17 +257,21 @@ internal sealed class ReleaseOperations(
                     + $"see `regatta release status {decision.Table}`");
     }
 
-    private ServerError? CheckCanStage(ServedTable table) =>
-        table.IsReadOnlyForImport ? ServerError.FailedPrecondition(
-            $"cannot turn on staged releases while table '{table.Name}' is being imported; run `regatta migrate finish` first")
-        : table.Group.Reader.LeaseCount > 0 ? ServerError.FailedPrecondition(
-            $"cannot turn on staged releases: table '{table.Name}' has leases, which staged tables do not support; "
-            + "move locks and expiring keys to another table, then revoke the leases or let them expire")
-        : drafts.FindDraft(table.Name) is { } draft
-            ? new(ErrorKind.DraftExists,
+    private ServerError? CheckCanStage(ServedTable table)
+    {
+        if (table.IsReadOnlyForImport)
+            return ServerError.FailedPrecondition(
+                $"cannot turn on staged releases while table '{table.Name}' is being imported; run `regatta migrate finish` first");
+        if (table.Group.Reader.LeaseCount > 0)
+            return ServerError.FailedPrecondition(
+                $"cannot turn on staged releases: table '{table.Name}' has leases, which staged tables do not support; "
+                + "move locks and expiring keys to another table, then revoke the leases or let them expire");
+        if (drafts.FindDraft(table.Name) is { } draft)
+            return new(ErrorKind.DraftExists,
                 $"cannot turn on staged releases: an old draft, '{draft.Name}', still exists; "
-                + $"delete it first with `regatta table delete {draft.Name}`")
-        : null;
+                + $"delete it first with `regatta table delete {draft.Name}`");
+        return null;
+    }
 
     private ReleaseStepAuthor ActorOf(Call call) => new(access.GetCallerName(call), call.CommitMessage, time.GetUtcNow());
 

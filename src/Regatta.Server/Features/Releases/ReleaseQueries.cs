@@ -40,29 +40,38 @@ internal sealed class ReleaseQueries(
     {
         bool awaitsRecovery = decision.Release != 0 && decision.NeedsRecovery(table.Group.Reader);
         IReadOnlyList<SiteReport> sites = reports.ListWithPositions().Sites;
-        return new ReleaseStatus
+        ReleaseStatus status = new()
         {
             Table = table.Name,
             Revision = decision.Mark,
             Plan = decision.Plan,
-            Phase = awaitsRecovery ? ReleasePhase.Interrupted : decision.Phase,
+            Phase = decision.Phase,
             Stable = decision.Stable,
             Release = decision.Release,
-            Ring = awaitsRecovery ? "" : decision.Ring,
-            Judgement = awaitsRecovery ? null : decision.Judgement,
+            Ring = decision.Ring,
+            Judgement = decision.Judgement,
             Rings =
             {
                 decision.Rings.Select(ring => RingSites.GetStatus(decision, ring, sites, placements.SitesAllowedToStore(table.Name))),
             },
             BakeMs = decision.Ring.Length > 0 ? (ulong)decision.BakeTime().TotalMilliseconds : 0,
             DeadlineMs = decision.DeadlineMs,
-            IsStuck = awaitsRecovery || decision.Phase == ReleasePhase.Interrupted || decision.IsOverdue(time.GetUtcNow()),
+            IsStuck = decision.Phase == ReleasePhase.Interrupted || decision.IsOverdue(time.GetUtcNow()),
             IsApproved = decision.IsApproved,
             Releases = { decision.Releases },
             Hotfixes = { decision.Hotfixes },
             Log = { ReleaseTimeline.GetEvents(decision) },
             Webhook = WebhookQueue.GetStatus(decision),
         };
+        if (awaitsRecovery)
+        {
+            status.Phase = ReleasePhase.Interrupted;
+            status.Ring = "";
+            status.Judgement = null;
+            status.IsStuck = true;
+        }
+
+        return status;
     }
 
     public async Task<ReleaseDiff> DiffAsync(Call call, ReleaseDiffRequest request)

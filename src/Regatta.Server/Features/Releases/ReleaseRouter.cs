@@ -60,9 +60,7 @@ internal sealed class ReleaseRouter(
             ServedTable? table = served.Snapshot.Find(name);
             return reply switch
             {
-                ReleaseStatus status => table is not null && staged.GetDecision(table) is { } decision && decision.Mark >= status.Revision
-                    && decision.Rings.All(ring => rings.IsUpToDate(table, decision, ring))
-                    && served.Snapshot.Find(StagedTableNames.DraftOf(name)) is not { IsInitialSyncDone: false },
+                ReleaseStatus status => table is not null && HasApplied(table, status),
                 RemoveReleasesResponse => table is not { Group.Reader.RevisionScheme.IsStaged: true },
                 _ => true,
             };
@@ -72,5 +70,15 @@ internal sealed class ReleaseRouter(
             // A snapshot is replacing the table.
             return false;
         }
+    }
+
+    private bool HasApplied(ServedTable table, ReleaseStatus status)
+    {
+        if (staged.GetDecision(table) is not { } decision || decision.Mark < status.Revision)
+            return false;
+        if (!decision.Rings.All(ring => rings.IsUpToDate(table, decision, ring)))
+            return false;
+        ServedTable? draft = served.Snapshot.Find(StagedTableNames.DraftOf(table.Name));
+        return draft is null || draft.IsInitialSyncDone;
     }
 }

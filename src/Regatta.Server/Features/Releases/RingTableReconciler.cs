@@ -80,9 +80,11 @@ internal sealed partial class RingTableReconciler(
         // expected to be restored too. If that never happens, the next `release init` creates the draft.
         if (decision?.Planned > table.FirstRevision && catalogue.Find(StagedTableNames.DraftOf(table.Name)) is null)
             return () => CreateDraftOrRingTableAsync(table, StagedTableNames.DraftSuffix, slot: 0, deadline.Token);
-        return decision?.Rings.FirstOrDefault(ring => catalogue.Find(StagedTableNames.RingOf(table.Name, ring.Name)) is null) is { } missing
-            ? () => CreateDraftOrRingTableAsync(table, missing.Name, missing.Slot, deadline.Token)
-            : null;
+        RingTarget? missing =
+            decision?.Rings.FirstOrDefault(ring => catalogue.Find(StagedTableNames.RingOf(table.Name, ring.Name)) is null);
+        if (missing is null)
+            return null;
+        return () => CreateDraftOrRingTableAsync(table, missing.Name, missing.Slot, deadline.Token);
 
         bool IsPlanned(ServedTable ring) => decision?.Rings.Any(target => staged.FindRing(table, target) == ring) == true;
     }

@@ -63,9 +63,10 @@ internal sealed class StagedTableRestoreGuard(
         if (table is not { IsInitialSyncDone: true })
         {
             string cause = table is null ? "this node cannot open the table" : "the table has not been replicated to this node yet";
-            string lastResort = table is null
-                ? $". If no node can open it, discard its keys, plan and hotfixes with `regatta table delete {existing.Name}`, then restore"
-                : "";
+            string lastResort = "";
+            if (table is null)
+                lastResort = ". If no node can open it, discard its keys, plan and hotfixes with "
+                    + $"`regatta table delete {existing.Name}`, then restore";
             throw ServerError.FailedPrecondition(
                 $"cannot restore staged table '{existing.Name}': "
                     + $"the restore must read the existing table to keep its release plan and hotfixes, but {cause}; "
@@ -119,10 +120,14 @@ internal sealed class StagedTableRestoreGuard(
     /// Whether a release was rolled back after the backup was taken, so that restoring the backup would undo the rollback. A release that
     /// was aborted before it completed does not count, because the ring tables record the abort, and that record survives a restore.
     /// </summary>
-    private static bool IsRolledBackSince(Decision current, Release old) =>
-        old is { IsRolledBack: false, RollbackTo: 0 } && !current.Aborted.Contains(old.Id)
-            && (current.Failures.Any(failure => failure.Id == old.Id)
-                || (current.IsRollingBack() && old.Id > current.FindRelease(current.Release)!.RollbackTo));
+    private static bool IsRolledBackSince(Decision current, Release old)
+    {
+        if (old.IsRolledBack || old.RollbackTo != 0 || current.Aborted.Contains(old.Id))
+            return false;
+        if (current.Failures.Any(failure => failure.Id == old.Id))
+            return true;
+        return current.IsRollingBack() && old.Id > current.FindRelease(current.Release)!.RollbackTo;
+    }
 
     private static IEnumerable<string> DescribeLosses(Decision current, Decision? backup)
     {

@@ -38,8 +38,10 @@ internal sealed class LocalReads(
         ServedTable table = tables.GetEvenIfSyncing(name);
         if (requirement.ReplacedGroupId != 0 || !table.IsInitialSyncDone)
             return FindAndReadAsync(call, name, query, requirement);
-        if (!IsPointRead(query) || !ReadFreshnessGate.CanReadImmediately(requirement, table)
-            || (!query.IsGoCompatible() && table.Group.Reader.Revision == 0))
+        if (!IsPointRead(query) || !ReadFreshnessGate.CanReadImmediately(requirement, table))
+            return WaitAndReadAsync(call, table, query, requirement);
+        bool needsFirstRevision = !query.IsGoCompatible() && table.Group.Reader.Revision == 0;
+        if (needsFirstRevision)
             return WaitAndReadAsync(call, table, query, requirement);
         ThrowIfOverLimits(query, table.RequestLimits);
         long timestamp = table.Freshness.FreshAsOf;
@@ -105,7 +107,9 @@ internal sealed class LocalReads(
         {
             sentCount += page.Count;
             bool isPartial = page.More && sentCount != range.Limit;
-            long count = page.More && !isPartial ? (await scheduler.CountAsync(view, range.Keys, call.Cancellation)).Count : sentCount;
+            long count = sentCount;
+            if (page.More && !isPartial)
+                count = (await scheduler.CountAsync(view, range.Keys, call.Cancellation)).Count;
             return new ReadResult(header, page with { Count = count }) { HasMorePages = isPartial };
         });
     }
@@ -159,23 +163,29 @@ internal sealed class LocalReads(
 
     private static ReadResult ReadPoint(ServedTable table, Query query)
     {
-        EtcdRangeQuery point = query is Query.Paged { Range: var range }
-            ? new EtcdRangeQuery(range.Keys, KeysOnly: range.KeysOnly, CountOnly: range.CountOnly)
-            {
-                MinModRevision = range.MinModRevision,
-                MaxModRevision = range.MaxModRevision,
-                MinCreateRevision = range.MinCreateRevision,
-                MaxCreateRevision = range.MaxCreateRevision,
-            }
-            : ((Query.Sorted)query).EtcdRange;
+        EtcdRangeQuery point = ToEtcdRange(query);
         bool withValue = !point.KeysOnly && !point.CountOnly;
         PointReadResult read = table.Group.Reader.Get(point.Keys.Start.Span, withValue);
         bool matches = read.Found && point.Matches(read.Header);
-        ImmutableArray<KeyRecord> records =
-            matches && !point.CountOnly ? [new KeyRecord(point.Keys.Start, read.Header, withValue ? read.Value : default)] : [];
+        ImmutableArray<KeyRecord> records = [];
+        if (matches && !point.CountOnly)
+            records = [new KeyRecord(point.Keys.Start, read.Header, withValue ? read.Value : default)];
         // For a sorted (etcd-style) read, the count includes keys that the revision filters exclude.
         bool isCounted = matches || (read.Found && query is Query.Sorted);
         return new ReadResult(table.Header(read.Revision), new RangePage(records, More: false, isCounted ? 1 : 0));
+    }
+
+    private static EtcdRangeQuery ToEtcdRange(Query pointRead)
+    {
+        if (pointRead is not Query.Paged { Range: var range })
+            return ((Query.Sorted)pointRead).EtcdRange;
+        return new EtcdRangeQuery(range.Keys, KeysOnly: range.KeysOnly, CountOnly: range.CountOnly)
+        {
+            MinModRevision = range.MinModRevision,
+            MaxModRevision = range.MaxModRevision,
+            MinCreateRevision = range.MinCreateRevision,
+            MaxCreateRevision = range.MaxCreateRevision,
+        };
     }
 
     /// <param name="revision">The revision to read, which this node must already have applied, or 0 for the newest.</param>
@@ -210,9 +220,12 @@ internal sealed class LocalReads(
         using ITableView view = OpenView(table.Group.Reader, query.Revision);
         try
         {
-            RangePage page = await (query.Range.IsUnfilteredRangeCount
-                ? scheduler.CountAsync(view, query.Range.Keys, deadline.Token)
-                : scheduler.ReadAsync(() => new RangeReader(view, query.Range, _pageBytes), false, query.IsCount(), deadline.Token));
+            RangePage page;
+            if (query.Range.IsUnfilteredRangeCount)
+                page = await scheduler.CountAsync(view, query.Range.Keys, deadline.Token);
+            else
+                page = await scheduler.ReadAsync(
+                    () => new RangeReader(view, query.Range, _pageBytes), isLarge: false, query.IsCount(), deadline.Token);
             return new ReadResult(table.Header(view.Revision), page);
         }
         catch (RevisionCompactedException)
@@ -234,9 +247,11 @@ internal sealed class LocalReads(
         using ITableView view = reader.OpenView();
         try
         {
-            CommandResult evaluated = txn.IsEtcd
-                ? TableQueries.EvaluateEtcd(view, txn, reader.CompactRevision)
-                : await scheduler.ReadAsync(
+            CommandResult evaluated;
+            if (txn.IsEtcd)
+                evaluated = TableQueries.EvaluateEtcd(view, txn, reader.CompactRevision);
+            else
+                evaluated = await scheduler.ReadAsync(
                     () => new TxnReader(view, txn, _pageBytes), TxnWorkLimiter.HasManyOperations(txn), txn.IsCount(), deadline.Token);
             if (evaluated is not TxnResult result)
                 throw RaftErrors.FromRefusal(((TxnRefusedResult)evaluated).Reason).ToException();

@@ -36,17 +36,14 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
         if (!keys.Contains(cursor.LastKey.Span))
             throw ServerError.Invalid(
                 "the cursor does not match the requested prefix; send the same prefix with every page").ToException();
-        if ((tables.FindReplaced(table) ?? tables.Find(table)) is { } served
-            && MustRestart(sources.GetReadSource(served), cursor.WatchOrigin))
+        ServedTable? served = tables.FindReplaced(table) ?? tables.Find(table);
+        if (served is not null && MustRestart(sources.GetReadSource(served), cursor.WatchOrigin))
             throw HistoryChangedError.ToException();
         ReadRedirect? redirect = sources.FindRedirect(tables.Find(table));
         if (redirect is not null && redirect.IsForeignRevision(cursor.WatchOrigin.Start.Revision - 1))
             throw new ServerException(ErrorKind.Compacted,
                 $"the listing cannot continue: its earlier pages came from {redirect.ForeignOrigin}; start again at the first page");
-        // The next key is normally LastKey plus a zero byte. If that would exceed the key size limit, increment LastKey instead.
-        ReadOnlyMemory<byte> successor = cursor.LastKey.Length == options.LimitsOf(table.DecodeName()).MaxKeyBytes
-            ? KeyRange.WithPrefix(cursor.LastKey).End
-            : (byte[])[.. cursor.LastKey.Span, 0];
+        ReadOnlyMemory<byte> successor = GetSuccessor(cursor.LastKey, options.LimitsOf(table.DecodeName()).MaxKeyBytes);
         return (keys.StartingAt(successor), requirement with
         {
             MinRevision = Math.Max(requirement.MinRevision, cursor.WatchOrigin.Start.Revision - 1),
@@ -79,6 +76,14 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
         return listedRevision >= Math.Max(source.Break.Revision, source.CompactRevision)
             && source.RevisionScheme.OwnsRevision(listedRevision)
             && Math.Max(listedRevision, 1) >= source.ReadChainHash(source.Revision).OldestRevision;
+    }
+
+    /// <summary>The next key is the key plus a zero byte. If that would exceed the key size limit, it is the incremented key.</summary>
+    private static ReadOnlyMemory<byte> GetSuccessor(ReadOnlyMemory<byte> key, long maxKeyBytes)
+    {
+        if (key.Length == maxKeyBytes)
+            return KeyRange.WithPrefix(key).End;
+        return (byte[])[.. key.Span, 0];
     }
 
     /// <summary>

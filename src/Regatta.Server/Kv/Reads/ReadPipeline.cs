@@ -50,9 +50,7 @@ internal sealed class ReadPipeline(
                     ByteString source = GetSourceName(table, redirect);
                     effective = await PrepareAsync(call, table, redirect, query, effective);
                     confirmation = redirects.ConfirmAsync(call, redirect, query, effective);
-                    ReadResult result = effective.Consistency == ReadConsistency.Global || call.IsFromSite
-                        ? await RouteAsync(call, source, query, effective)
-                        : await local.ReadAsync(call, source, query, effective);
+                    ReadResult result = await ReadAsync(call, source, query, effective);
                     await confirmation;
                     redirects.VerifyAfterRead(call, table, redirect, query, effective, result.Header);
                     return FinishAndRecordRead(call, table, redirect, query, effective, result);
@@ -107,13 +105,7 @@ internal sealed class ReadPipeline(
                     return default;
                 }
 
-                if (effective.Consistency == ReadConsistency.Global)
-                    gate.ThrowIfHoldingWrites();
-                bool mustForward = router.MustForward(call) && effective.Consistency == ReadConsistency.Global;
-                ReadOrigin origin = mustForward
-                    ? await leaderSite.IterateAsync(
-                        CreateForwardedCall(call, source, query, effective), paged, effective.RequestedMinRevision, SendAsync)
-                    : await local.IterateAsync(call, source, paged, effective, SendAsync);
+                ReadOrigin origin = await IteratePagesAsync(call, source, paged, effective, SendAsync);
                 return redirect?.ToClientOrigin(origin) ?? origin;
             }
             catch (Exception e) when (!hasSent && sources.FindRetry(call, table, snapshot, new(redirect, effective), e) is { } retry)
@@ -130,6 +122,26 @@ internal sealed class ReadPipeline(
                 return send(FinishAndRecordRead(call, table, redirect, query, effective, page), cancellationToken);
             }
         }
+    }
+
+    private ValueTask<ReadResult> ReadAsync(Call call, ByteString table, Query query, in FreshnessRequirement requirement)
+    {
+        if (requirement.Consistency == ReadConsistency.Global || call.IsFromSite)
+            return RouteAsync(call, table, query, requirement);
+        return local.ReadAsync(call, table, query, requirement);
+    }
+
+    private Task<ReadOrigin> IteratePagesAsync(
+        Call call, ByteString table, Query.Paged query, FreshnessRequirement requirement, Func<ReadResult, CancellationToken, Task> send)
+    {
+        bool isGlobal = requirement.Consistency == ReadConsistency.Global;
+        if (isGlobal)
+            gate.ThrowIfHoldingWrites();
+        // Call this for every read, because it also refuses a forwarded call that this site must not serve.
+        bool mustForward = router.MustForward(call);
+        if (!isGlobal || !mustForward)
+            return local.IterateAsync(call, table, query, requirement, send);
+        return leaderSite.IterateAsync(CreateForwardedCall(call, table, query, requirement), query, requirement.RequestedMinRevision, send);
     }
 
     /// <summary>
@@ -231,9 +243,15 @@ internal sealed class ReadPipeline(
         call,
         table,
         deadline => local.WaitAndReadAsync(call, tables.Get(table), query, requirement, deadline),
-        deadline => query is Query.Sorted { Revision: > 0 }
-            ? ReadPastAsync(call, table, query, requirement, deadline)
-            : ForwardAsync(call, table, query, requirement, deadline));
+        deadline => ReadThroughLeaderSiteAsync(call, table, query, requirement, deadline));
+
+    private Task<ReadResult> ReadThroughLeaderSiteAsync(
+        Call call, ByteString table, Query query, FreshnessRequirement requirement, CallDeadline deadline)
+    {
+        if (query is Query.Sorted { Revision: > 0 })
+            return ReadPastAsync(call, table, query, requirement, deadline);
+        return ForwardAsync(call, table, query, requirement, deadline);
+    }
 
     /// <summary>
     /// Reads an earlier revision from this node's replica, after asking the leader site for the newest one. The leader site cannot answer

@@ -46,10 +46,12 @@ internal sealed class ReplyMemoryReserver(ServedTables tables, ReadScheduler sch
         await ReserveAsync(call, bytes);
     }
 
-    private static ValueTask ReserveAsync(Call call, long bytes) =>
-        bytes > IReplyMemoryBudget.MaxUnreservedBytes
-            ? call.ReplyMemory.ReserveAsync(Math.Min(bytes, call.ReplyMemory.MaxReplyBytes), call.Cancellation)
-            : default;
+    private static ValueTask ReserveAsync(Call call, long bytes)
+    {
+        if (bytes <= IReplyMemoryBudget.MaxUnreservedBytes)
+            return default;
+        return call.ReplyMemory.ReserveAsync(Math.Min(bytes, call.ReplyMemory.MaxReplyBytes), call.Cancellation);
+    }
 
     /// <returns>The operations of both branches, or none if the command returns no records.</returns>
     private static TxnOp[] OperationsOf(TableCommand command) => command switch
@@ -79,20 +81,29 @@ internal sealed class ReplyMemoryReserver(ServedTables tables, ReadScheduler sch
         {
             if (GetQueryForReturnedRecords(operation) is { } read)
             {
-                using ITableView? past = read.Revision > 0 && read.Revision >= table.CompactRevision && read.Revision < newest.Revision
-                    && table.RevisionScheme.OwnsRevision(read.Revision) ? table.OpenViewAt(read.Revision) : null;
+                using ITableView? past = TryOpenPastView(table, read.Revision, newest.Revision);
                 foreach (long size in RecordSizes(past ?? newest, read))
                     yield return size;
                 // A read also sees the transaction's earlier puts.
                 for (int i = 0; operation is TxnOp.Select && i < puts.Count; i++)
-                    yield return read.Keys.Contains(puts[i].Key.Span)
-                        ? EstimateRecordBytes(read, puts[i].Key.Length, puts[i].Value.Length)
-                        : 0;
+                {
+                    TxnOp.Put earlier = puts[i];
+                    bool isRead = read.Keys.Contains(earlier.Key.Span);
+                    yield return isRead ? EstimateRecordBytes(read, earlier.Key.Length, earlier.Value.Length) : 0;
+                }
             }
 
             if (operation is TxnOp.Put put)
                 puts.Add(put);
         }
+    }
+
+    private static ITableView? TryOpenPastView(ITableReader table, long revision, long newestRevision)
+    {
+        bool isPast = revision > 0 && revision < newestRevision;
+        if (!isPast || revision < table.CompactRevision || !table.RevisionScheme.OwnsRevision(revision))
+            return null;
+        return table.OpenViewAt(revision);
     }
 
     private static IEnumerable<long> RecordSizes(ITableView view, EtcdRangeQuery read)
@@ -113,10 +124,12 @@ internal sealed class ReplyMemoryReserver(ServedTables tables, ReadScheduler sch
     private static long EstimateRecordBytes(EtcdRangeQuery read, long keyBytes, long valueBytes) =>
         PageSize.RecordOverheadBytes + keyBytes + (read.KeysOnly ? 0 : valueBytes);
 
-    private ValueTask<long> EstimateBytesAsync(Call call, ByteString name, TxnOp[] operations, long maxBytes) =>
-        operations.Length > 0 && tables.Find(name) is { } table
-            ? SumAsync(RecordSizes(table.Group.Reader, operations), maxBytes, call.Cancellation)
-            : default;
+    private ValueTask<long> EstimateBytesAsync(Call call, ByteString name, TxnOp[] operations, long maxBytes)
+    {
+        if (operations.Length == 0 || tables.Find(name) is not { } table)
+            return default;
+        return SumAsync(RecordSizes(table.Group.Reader, operations), maxBytes, call.Cancellation);
+    }
 
     private async ValueTask<long> SumAsync(IEnumerable<long> sizes, long maxBytes, CancellationToken cancellationToken)
     {

@@ -29,8 +29,12 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
         try
         {
             // Count first, so that no records wait in memory meanwhile.
-            RangePage? total = selection.NeedsRangeCount() ? await scheduler.CountAsync(view, selection.Keys, deadline.Token) : null;
-            RangePage page = total is not null && (selection.CountOnly || total.Count == 0) ? total : await scheduler.ReadAsync(
+            RangePage? total = null;
+            if (selection.NeedsRangeCount())
+                total = await scheduler.CountAsync(view, selection.Keys, deadline.Token);
+            if (total is not null && (selection.CountOnly || total.Count == 0))
+                return new ReadResult(table.Header(revision), total);
+            RangePage page = await scheduler.ReadAsync(
                 () => new EtcdRangeReader(view, selection, MaxResponseBytes) { TotalCount = total?.Count }, isLarge: false, deadline.Token);
             return new ReadResult(table.Header(revision), page);
         }

@@ -206,11 +206,15 @@ internal sealed partial class Watch
     private void RecordBatch(WatchItem.Events events)
     {
         (_lastBatchStart, _isMidRevision) = (_lastBatchEnd, !events.IsRevisionComplete);
-        int partialCount = events.IsRevisionComplete ? 0 : events.Items.Count(change => change.Revision == events.Revision);
-        _lastBatchEnd =
-            events.IsRevisionComplete
-                ? default
-                : (events.Revision, partialCount + (_lastBatchStart.Revision == events.Revision ? _lastBatchStart.EventCount : 0));
+        if (events.IsRevisionComplete)
+        {
+            _lastBatchEnd = default;
+            return;
+        }
+
+        int partialCount = events.Items.Count(change => change.Revision == events.Revision);
+        long earlierCount = _lastBatchStart.Revision == events.Revision ? _lastBatchStart.EventCount : 0;
+        _lastBatchEnd = (events.Revision, partialCount + earlierCount);
     }
 
     private WatchItem? NextEvents()
@@ -243,9 +247,8 @@ internal sealed partial class Watch
         {
             ImmutableArray<WatchEvent> eligible =
                 events.Revision <= maxRevision ? events.Items : [.. events.Items.TakeWhile(change => change.Revision <= maxRevision)];
-            ImmutableArray<WatchEvent> fragment = _previousValueReader is null
-                ? TakeFitting(eligible)
-                : WithPrevious(eligible, _previousValueReader);
+            ImmutableArray<WatchEvent> fragment =
+                _previousValueReader is null ? TakeFitting(eligible) : WithPrevious(eligible, _previousValueReader);
             // The previous values were read later than the events. Check that a snapshot with a different history has not replaced the
             // table in between.
             WatchedRevision last = fragment[^1].RevisionInfo;
@@ -525,10 +528,9 @@ internal sealed partial class Watch
     {
         lock (_gate)
         {
-            (long revision, ChainHash? previousChain) =
-                _undeliveredBatches.TryPeek(out EventBatch? unsent)
-                    ? (unsent.FirstRevision.Number, unsent.FirstRevision.PreviousChain)
-                    : (decoder.Revision, decoder.PreviousChain);
+            (long revision, ChainHash? previousChain) = (decoder.Revision, decoder.PreviousChain);
+            if (_undeliveredBatches.TryPeek(out EventBatch? unsent))
+                (revision, previousChain) = (unsent.FirstRevision.Number, unsent.FirstRevision.PreviousChain);
             if (revision > _nextRevision || (revision == _nextRevision && _previousChain is null))
                 (_nextRevision, _previousChain) = (revision, previousChain);
             _isSynced = false;
@@ -559,8 +561,10 @@ internal sealed partial class Watch
     {
         lock (_gate)
         {
-            if (!_isProgressDue || !_isSynced || IsClosed || _undeliveredBatches.Count > 0
-                || Math.Max(next, _nextRevision) <= _minProgressRevision)
+            if (!_isProgressDue || IsClosed)
+                return null;
+            bool hasDeliveredAll = _isSynced && _undeliveredBatches.Count == 0;
+            if (!hasDeliveredAll || Math.Max(next, _nextRevision) <= _minProgressRevision)
                 return null;
             _isProgressDue = false;
             if (next >= _nextRevision)

@@ -171,50 +171,60 @@ internal sealed class WatchHub(
             ?? tables.Snapshot.CheckAllowed(watch.Request.Table.Span);
     }
 
-    public WatchMessage.Ended CreateEndMessage(OpenWatch watch, WatchEndReason end) => end switch
+    public WatchMessage.Ended CreateEndMessage(OpenWatch watch, WatchEndReason end)
     {
-        _ when tables.Snapshot.CheckAllowed(watch.Request.Table.Span) is { } exclusion => new(watch.Id, exclusion),
-        _ when LatestBreakRevision(watch.Table) is var breakRevision && watch.Start.Revision < breakRevision => new(
-            watch.Id,
-            new ServerError(
-                ErrorKind.Compacted,
-                $"the watch cannot continue: the table was recovered, restored or recreated, and its revision jumped to {breakRevision}; "
-                + $"{ReadAgainHint}"),
-            Math.Max(breakRevision, (end as WatchEndReason.Compacted)?.OldestRevision ?? 0)),
-        _ when (end is WatchEndReason.OtherRing || (watch.SourceTable != watch.Table && watch.HasSourceChanged))
-            && tables.Snapshot.Find(watch.Table.Name) is { } table => new(
-                watch.Id,
-                new ServerError(ErrorKind.Compacted,
-                    "the watch cannot continue: this site has moved to another ring, "
-                    + $"or the watch's revision does not belong to this ring's copy of the table; {ReadAgainHint}"),
-                Math.Max(1, sources.LatestHeader(table).Revision)),
-        WatchEndReason.Compacted { OldestRevision: var oldest } =>
-            new(watch.Id,
-                new ServerError(
-                    ErrorKind.Compacted,
-                    $"the watch cannot continue: the changes up to revision {oldest - 1} were compacted; {ReadAgainHint}"),
+        if (tables.Snapshot.CheckAllowed(watch.Request.Table.Span) is { } exclusion)
+            return new(watch.Id, exclusion);
+
+        long breakRevision = LatestBreakRevision(watch.Table);
+        if (watch.Start.Revision < breakRevision)
+        {
+            long oldest = Math.Max(breakRevision, (end as WatchEndReason.Compacted)?.OldestRevision ?? 0);
+            return EndAsCompacted(
+                watch, $"the table was recovered, restored or recreated, and its revision jumped to {breakRevision}", oldest);
+        }
+
+        bool hasLostSource = end is WatchEndReason.OtherRing || (watch.SourceTable != watch.Table && watch.HasSourceChanged);
+        if (hasLostSource && tables.Snapshot.Find(watch.Table.Name) is { } table)
+        {
+            return EndAsCompacted(
+                watch, "this site has moved to another ring, or the watch's revision does not belong to this ring's copy of the table",
+                Math.Max(1, sources.LatestHeader(table).Revision));
+        }
+
+        return end switch
+        {
+            WatchEndReason.Compacted { OldestRevision: var oldest } => EndAsCompacted(
+                watch, $"the changes up to revision {oldest - 1} were compacted",
                 watch.SourceTable.Group.Reader.RevisionScheme.CanWatchFrom(oldest) ? oldest : watch.LatestHeader.Revision),
-        WatchEndReason.OtherHistory =>
-            new(watch.Id, ServerError.FailedPrecondition(
-                "the watch cannot continue: the events that you received earlier do not match this table's history; "
-                + ReadAgainHint)),
-        WatchEndReason.Failed failed => new(watch.Id, new ServerError(ErrorKind.DataLoss, failed.Cause.Message)),
-        _ when tables.Snapshot.Find(watch.Table.Name)?.Incarnation == watch.Table.Incarnation =>
-            new(watch.Id, ServerError.Unavailable(
-                "the watch was interrupted because this node reloaded the table from a snapshot; "
-                + "watch again from the revision after the last one that you received in full")),
-        _ when watch is { StartedInFuture: true, LastSentRevision: 0 } =>
-            new(watch.Id, ServerError.Unavailable(
-                "the table was removed or replaced on this node while the watch was waiting for its start revision; "
-                + "if the table still exists, start the watch again")),
-        _ => new(watch.Id, ServerError.TableNotFound(watch.Table.Name)),
-    };
+            WatchEndReason.OtherHistory => new(watch.Id, ServerError.FailedPrecondition(
+                $"the watch cannot continue: the events that you received earlier do not match this table's history; {ReadAgainHint}")),
+            WatchEndReason.Failed failed => new(watch.Id, new ServerError(ErrorKind.DataLoss, failed.Cause.Message)),
+            _ => new(watch.Id, ClosedTableError(watch)),
+        };
+    }
 
     public async ValueTask DisposeAsync()
     {
         // In a fixed order, so that the simulator can repeat a run.
         foreach ((_, TableWatches watches) in _watchesByGroup.ToArray().OrderBy(static pair => pair.Key.GroupId))
             await watches.DisposeAsync();
+    }
+
+    private static WatchMessage.Ended EndAsCompacted(OpenWatch watch, string reason, long oldestRevision) =>
+        new(watch.Id, new ServerError(ErrorKind.Compacted, $"the watch cannot continue: {reason}; {ReadAgainHint}"), oldestRevision);
+
+    private ServerError ClosedTableError(OpenWatch watch)
+    {
+        if (tables.Snapshot.Find(watch.Table.Name)?.Incarnation == watch.Table.Incarnation)
+            return ServerError.Unavailable(
+                "the watch was interrupted because this node reloaded the table from a snapshot; "
+                + "watch again from the revision after the last one that you received in full");
+        if (watch is { StartedInFuture: true, LastSentRevision: 0 })
+            return ServerError.Unavailable(
+                "the table was removed or replaced on this node while the watch was waiting for its start revision; "
+                + "if the table still exists, start the watch again");
+        return ServerError.TableNotFound(watch.Table.Name);
     }
 
     private static RequiredAccess GetRequiredAccess(WatchCommand.Create watch) =>

@@ -55,10 +55,12 @@ internal sealed class WatchLimit(long maxWatches, long heapBytes)
             long heldCount = _countByConnection.GetValueOrDefault(connection);
             if (heldCount >= (maxWatches - _openCount) * MaxConnectionWatchesPerFreeSlot)
             {
-                throw new ServerException(ErrorKind.ResourceExhausted, _openCount >= maxWatches
-                    ? $"{maxWatches} watches are open on this node, which is the limit; cancel some, or use another node"
-                    : $"this connection has {heldCount} of the node's {maxWatches} watches, and the rest is kept for other clients; "
-                        + "cancel some, use another node, or raise limits.max-watches");
+                if (_openCount >= maxWatches)
+                    throw new ServerException(ErrorKind.ResourceExhausted,
+                        $"{maxWatches} watches are open on this node, which is the limit; cancel some, or use another node");
+                throw new ServerException(ErrorKind.ResourceExhausted,
+                    $"this connection has {heldCount} of the node's {maxWatches} watches, and the rest is kept for other clients; "
+                    + "cancel some, use another node, or raise limits.max-watches");
             }
 
             (_countByConnection[connection], _openCount) = (heldCount + Weight(keys), _openCount + Weight(keys));

@@ -24,8 +24,14 @@ internal sealed class WatchStartCheck(
             await histories.WaitForRecoveryAsync(request.Table, () => HasEpoch(request), deadline);
         }
 
-        if (!IsFromEarlierEpoch(request) && MustCatchUp(request) && !await TryCatchUpAsync(call, request))
-            return Refuse(request, $"the leader site does not have revision {request.Start.Revision - 1}, so that is from another history");
+        if (!IsFromEarlierEpoch(request) && MustCatchUp(request))
+        {
+            bool hasCaughtUp = await TryCatchUpAsync(call, request);
+            if (!hasCaughtUp)
+                return Refuse(
+                    request, $"the leader site does not have revision {request.Start.Revision - 1}, so that is from another history");
+        }
+
         // The wait might have brought a later epoch.
         return IsFromEarlierEpoch(request) ? Refuse(request, "a forced promotion has replaced the history that it comes from") : null;
     }

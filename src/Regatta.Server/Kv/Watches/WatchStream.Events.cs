@@ -1,3 +1,4 @@
+using Regatta.Core;
 using Regatta.Server.Calls;
 using Regatta.Server.Events;
 
@@ -114,13 +115,14 @@ internal sealed partial class WatchStream
         }
     }
 
-    private static WatchMessage.Changes ToChangesMessage(OpenWatch watch, WatchItem.Events events) =>
-        new(watch.Id, watch.Table.Header(events.Revision), events.Items, HasMore: !events.IsRevisionComplete, watch.IncludesChainHash
-            ? events.Chain
-            : null)
+    private static WatchMessage.Changes ToChangesMessage(OpenWatch watch, WatchItem.Events events)
+    {
+        ChainHash? chain = watch.IncludesChainHash ? events.Chain : null;
+        return new(watch.Id, watch.Table.Header(events.Revision), events.Items, HasMore: !events.IsRevisionComplete, chain)
         {
             EncodingCache = events.EncodingCache,
         };
+    }
 
     /// <summary>Returns the bytes to reserve for a message with these events, or 0 if it is too small to need a reservation.</summary>
     private static long ReservationBytes(WatchItem.Events events)

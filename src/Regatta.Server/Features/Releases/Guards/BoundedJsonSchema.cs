@@ -164,11 +164,10 @@ internal sealed class BoundedJsonSchema
             {
                 KeywordData keyword = node.Keywords[i];
                 Array.ForEach(keyword.Subschemas, pending.Push);
-                string? replacement = keyword.Handler.Name is "minLength" or "maxLength" ? length.Name
-                    : PrepareAndCheckNeedsLimiter(keyword) ? _limiter.Name
-                    : null;
-                if (replacement is null)
+                bool isLength = keyword.Handler.Name is "minLength" or "maxLength";
+                if (!isLength && !PrepareAndCheckNeedsLimiter(keyword))
                     continue;
+                string replacement = isLength ? length.Name : _limiter.Name;
                 // Only JsonSchema.Net can construct a KeywordData, so get one by parsing a one-keyword schema.
                 node.Keywords[i] = JsonSchema.FromText($$"""{"{{replacement}}": true}""", options).Root.Keywords[0];
                 node.Keywords[i].Value = keyword;

@@ -51,9 +51,7 @@ internal static class ReleasePlanValidator
             .Append(ErrorAt(plan.Webhook?.Line, ValidateWebhook(plan.Webhook)))
             .Append(ErrorAt(plan.Thresholds?.Line, ValidatePercent("min-sites", plan.Thresholds?.MinSitesPercent)))
             .Append(ErrorAt(plan.Thresholds?.Line, ValidatePercent("max-lost-watchers", plan.Thresholds?.MaxLostWatchersPercent)))
-            .Append(ErrorAt(plan.Thresholds?.Line, plan.Thresholds?.MaxRejections >= ReleaseAckTracker.MaxRejections
-                ? $"max-rejections is too high; use less than {ReleaseAckTracker.MaxRejections}"
-                : null))
+            .Append(ErrorAt(plan.Thresholds?.Line, ValidateMaxRejections(plan)))
             .Append(ErrorAt(plan.Guards?.Line, ValidatePercent("max-deleted", plan.Guards?.MaxDeletedPercent)))
             .FirstOrDefault(static problem => problem is not null);
     }
@@ -121,15 +119,27 @@ internal static class ReleasePlanValidator
         static bool Covers(string pattern, string other) => Placement.Matches(pattern, other);
     }
 
+    private static bool HasValidUrl(ReleaseCheck check)
+    {
+        string url = check.HasHttp ? check.Http : check.Prometheus;
+        // Replace '$' before parsing, because variables such as $ring are allowed in the host name.
+        return IsWebUrl(url.Replace('$', 'x'));
+    }
+
+    private static string? ValidateMaxRejections(ReleasePlan plan)
+    {
+        if (plan.Thresholds?.MaxRejections >= ReleaseAckTracker.MaxRejections)
+            return $"max-rejections is too high; use less than {ReleaseAckTracker.MaxRejections}";
+        return null;
+    }
+
     // The messages do not quote the URL, which may contain a password.
     private static string? ValidateCheck(ReleaseCheck check) => check switch
     {
         { HasHttp: false, HasPrometheus: false } => "a check has no URL; add http or prometheus",
         _ when (check.Http + check.Prometheus + check.Query).AsSpan().Count('$') > MaxVariables =>
             $"a check can use $ at most {MaxVariables} times; shorten it",
-        // Replace '$' before parsing, because variables such as $ring are allowed in the host name.
-        _ when !IsWebUrl((check.HasHttp ? check.Http : check.Prometheus).Replace('$', 'x')) =>
-            "the check's URL is not valid; use the form http://HOST:PORT/PATH, or https",
+        _ when !HasValidUrl(check) => "the check's URL is not valid; use the form http://HOST:PORT/PATH, or https",
         { HasPrometheus: true } when string.IsNullOrWhiteSpace(check.Query) =>
             "a Prometheus check has no query; add one, with min or max",
         { HasHttp: true } when check.Query.Length > 0 || check.HasMin || check.HasMax =>

@@ -25,11 +25,12 @@ internal sealed class StringLengthKeyword : IKeywordHandler
         bool isMinimum = original.Handler.Name == "minLength";
         int length = context.Instance.GetString()!.EnumerateRunes().Count();
         bool isValid = isMinimum ? length >= original.RawValue.GetDouble() : length <= original.RawValue.GetDouble();
+        string bound = isMinimum ? "least" : "most";
         return new KeywordEvaluation
         {
             Keyword = original.Handler.Name,
             IsValid = isValid,
-            Error = isValid ? null : $"Value should be at {(isMinimum ? "least" : "most")} {original.RawValue} characters",
+            Error = isValid ? null : $"Value should be at {bound} {original.RawValue} characters",
         };
     }
 }

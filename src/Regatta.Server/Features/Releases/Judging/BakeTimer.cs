@@ -38,10 +38,6 @@ internal sealed record BakeTimer(
     public static BakeTimer Next(
         BakeTimer? previous, Decision decision, ReleaseHealthAssessment assessment, TimeSpan now, DateTimeOffset wallClock)
     {
-        // Keep the bake timer running only if the health verdict is unchanged and is still stored in the release state. Entering a ring or
-        // resuming the release clears the stored verdict, and so restarts the timer.
-        bool isSameVerdict = previous is not null && decision.Judgement is { } recorded && recorded.SinceMs == previous.Judgement.SinceMs
-            && recorded.Verdict == assessment.Verdict && previous.Judgement.Verdict == assessment.Verdict;
         Judgement judgement = new()
         {
             Verdict = assessment.Verdict,
@@ -52,22 +48,26 @@ internal sealed record BakeTimer(
         if (assessment.Verdict == ReleaseVerdict.Fail)
             return new BakeTimer(judgement, assessment.EvidenceToStore, BakeAction.Abort, now, now);
         if (decision.Phase == ReleasePhase.Interrupted)
-            return new BakeTimer(judgement, assessment.EvidenceToStore, assessment.EvidenceToStore.Equals(decision.CloneEvidence())
-                ? BakeAction.None
-                : BakeAction.RecordVerdict, now, now);
-        if (!isSameVerdict)
+        {
+            bool isStored = assessment.EvidenceToStore.Equals(decision.CloneEvidence());
+            return new BakeTimer(judgement, assessment.EvidenceToStore, isStored ? BakeAction.None : BakeAction.RecordVerdict, now, now);
+        }
+
+        if (previous is null || !previous.IsVerdictUnchanged(decision, assessment.Verdict))
             return new BakeTimer(judgement, assessment.EvidenceToStore, BakeAction.RecordVerdict, now, now);
 
-        judgement.SinceMs = previous!.Judgement.SinceMs;
+        judgement.SinceMs = previous.Judgement.SinceMs;
         bool hasBaked = assessment.Verdict == ReleaseVerdict.Pass
             && assessment.OldestEvidenceAt >= previous.VerdictChangedAt + decision.BakeTime();
         bool canAdvance = decision is { Phase: ReleasePhase.Baking } or { Phase: ReleasePhase.AwaitingApproval, IsApproved: true };
         bool hasChanges = !assessment.EvidenceToStore.Equals(decision.Kept)
             || (!judgement.Equals(decision.Judgement) && now - previous.LastVerdictCommitAt >= DetailCommitInterval);
-        BakeAction step = hasBaked && canAdvance ? BakeAction.Pass : hasChanges ? BakeAction.RecordVerdict : BakeAction.None;
+        if (hasBaked && canAdvance)
+            return new BakeTimer(judgement, assessment.EvidenceToStore, BakeAction.Pass, previous.VerdictChangedAt, now);
+        if (hasChanges)
+            return new BakeTimer(judgement, assessment.EvidenceToStore, BakeAction.RecordVerdict, previous.VerdictChangedAt, now);
         return new BakeTimer(
-            judgement, assessment.EvidenceToStore, step, previous.VerdictChangedAt,
-            step == BakeAction.None ? previous.LastVerdictCommitAt : now);
+            judgement, assessment.EvidenceToStore, BakeAction.None, previous.VerdictChangedAt, previous.LastVerdictCommitAt);
     }
 
     /// <param name="next">The release state to update. It must be based on the state from which the verdict was computed.</param>
@@ -78,5 +78,16 @@ internal sealed record BakeTimer(
             next.AdvancePastRing();
         else if (NextAction == BakeAction.Abort)
             next.Abort();
+    }
+
+    /// <summary>
+    /// The timer keeps running only if the health verdict is unchanged and is still stored in the release state. Entering a ring or
+    /// resuming the release clears the stored verdict, and so restarts the timer.
+    /// </summary>
+    private bool IsVerdictUnchanged(Decision decision, ReleaseVerdict verdict)
+    {
+        if (decision.Judgement is not { } stored || stored.SinceMs != Judgement.SinceMs)
+            return false;
+        return stored.Verdict == verdict && Judgement.Verdict == verdict;
     }
 }

@@ -27,8 +27,8 @@ internal sealed class CheckFailureStreaks
 
         long failures = _failureCounts[(result.Ring, checkIndex)] = _failureCounts.GetValueOrDefault((result.Ring, checkIndex)) + 1;
         Evidence evidence = new(result) { Detail = $"{result.Detail} (failure {failures} in a row, {allowed} allowed)" };
-        return failures > allowed
-            ? new(evidence, now)
-            : new(new Evidence(evidence) { Verdict = ReleaseVerdict.Pass }, ReleaseVerdictRules.NotObserved);
+        if (failures > allowed)
+            return new(evidence, now);
+        return new(new Evidence(evidence) { Verdict = ReleaseVerdict.Pass }, ReleaseVerdictRules.NotObserved);
     }
 }

@@ -72,11 +72,11 @@ internal sealed record ExternalCheckResult(ReleaseVerdict Verdict, string Detail
             return new(ReleaseVerdict.Fail, Invariant($"returned {low[0].Value}, below min {check.Min}, for {FormatLabels(low)}"));
         if (Array.FindAll(series, static item => double.IsNaN(item.Value)) is [_, ..] undefined)
             return new(ReleaseVerdict.Unknown, $"returned NaN for {FormatLabels(undefined)}");
+        if (series.Length == 0)
+            return new(ReleaseVerdict.Unknown, "returned no data");
         // Leave the measured values out of a passing result. They vary from one check to the next, and every change to this text is
         // committed and replicated to all sites.
-        return series.Length == 0
-            ? new(ReleaseVerdict.Unknown, "returned no data")
-            : new(ReleaseVerdict.Pass, $"is within bounds for {series.Length} series");
+        return new(ReleaseVerdict.Pass, $"is within bounds for {series.Length} series");
 
         static string FormatLabels(PrometheusSeries[] subset) =>
             subset.Length == 1 ? subset[0].Labels : $"{subset[0].Labels} and {subset.Length - 1} more";

@@ -45,9 +45,7 @@ internal static class ReleaseVerdictRules
         DatedEvidence[] observations = [.. ReachedRings(decision)
             .Select(ring =>
                 new RingHealthEvaluator(decision, ring, RingSites.GetReports(decision.Plan, ring.Name, reports, hasTable), stored, now))
-            .SelectMany(ring => isRollback ? ring.EvaluateRollback()
-                : decision.Phase == ReleasePhase.Interrupted ? ring.EvaluateInterruptedRelease()
-                : ring.EvaluateRelease(checks, wallClock))];
+            .SelectMany(EvaluateRing)];
         Evidence[] evidence = [.. observations
             .Select(static item => new Evidence(item.Evidence) { IsPending = item.ObservedAt == NotObserved })
             .Where(item => item.Ring == decision.Ring || item.Verdict != ReleaseVerdict.Pass || item.IsPending)];
@@ -56,10 +54,24 @@ internal static class ReleaseVerdictRules
         // are none.
         if (isRollback && decision.IsInLastRing())
             return new ReleaseHealthAssessment(ReleaseVerdict.Pass, evidence, now, stored, IsHeld: false);
-        ReleaseVerdict verdict = evidence.Any(static item => item.Verdict == ReleaseVerdict.Fail) ? ReleaseVerdict.Fail
-            : evidence.All(static item => item.Verdict == ReleaseVerdict.Pass) ? ReleaseVerdict.Pass
-            : ReleaseVerdict.Unknown;
+        ReleaseVerdict verdict = CombineVerdicts(evidence);
         bool isHeld = verdict == ReleaseVerdict.Unknown && (isRollback || stored.Readers.Any(static group => group.Missing > 0));
         return new ReleaseHealthAssessment(verdict, evidence, observations.Min(static item => item.ObservedAt), stored, isHeld);
+
+        IEnumerable<DatedEvidence> EvaluateRing(RingHealthEvaluator ring)
+        {
+            if (isRollback)
+                return ring.EvaluateRollback();
+            if (decision.Phase == ReleasePhase.Interrupted)
+                return ring.EvaluateInterruptedRelease();
+            return ring.EvaluateRelease(checks, wallClock);
+        }
+    }
+
+    private static ReleaseVerdict CombineVerdicts(Evidence[] evidence)
+    {
+        if (evidence.Any(static item => item.Verdict == ReleaseVerdict.Fail))
+            return ReleaseVerdict.Fail;
+        return evidence.All(static item => item.Verdict == ReleaseVerdict.Pass) ? ReleaseVerdict.Pass : ReleaseVerdict.Unknown;
     }
 }

@@ -43,10 +43,11 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
         // Wait until every node has reported before judging whether the release made clients disconnect. Clients that seem to be gone might
         // be connected to a node that did not answer.
         yield return current.IsPartial ? PendingEvidence(Kind.Readers, "waiting for a node that did not answer") : EvaluateReaders(current);
-        if (decision.Plan.Checks.Count == 0 && !HasReleasePassedRing && !IsLastRing && !current.IsPartial)
+        bool canJudgeProof = !HasReleasePassedRing && !current.IsPartial;
+        if (canJudgeProof && decision.Plan.Checks.Count == 0 && !IsLastRing)
             yield return EvaluateMinReaders(current.Proof);
-        if (IsFirstRing && !HasReleasePassedRing && MinReaders > 0 && !current.IsPartial
-            && KeySpan.KeysOutside(current.ReadRanges, stored.Suspects) is [_, ..])
+        bool needsSuspectsRead = canJudgeProof && IsFirstRing && MinReaders > 0;
+        if (needsSuspectsRead && KeySpan.KeysOutside(current.ReadRanges, stored.Suspects) is [_, ..])
             yield return NewEvidence(Kind.Proof, Unknown,
                 "a change to one of these keys has failed before, and that key's readers have not come back since");
 
@@ -73,9 +74,17 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
     /// qualifies only if it was already known to be silent when the release started. In later rings, it is enough that the site's last
     /// report predates the start.
     /// </remarks>
-    private bool WasSilentBefore(SiteReport site, DateTimeOffset wallClock) => HealthDiagnosis.IsSilent(site) && !HasRelease(site)
-        && (stored.SilentSites.Contains(site.Name) || (!IsFirstRing && site.HasAgeMs
-            && wallClock.ToUnixTimeMilliseconds() - (long)site.AgeMs < decision.FindRelease(decision.Release)!.StartedMs));
+    private bool WasSilentBefore(SiteReport site, DateTimeOffset wallClock)
+    {
+        if (!HealthDiagnosis.IsSilent(site) || HasRelease(site))
+            return false;
+        if (stored.SilentSites.Contains(site.Name))
+            return true;
+        if (IsFirstRing || !site.HasAgeMs)
+            return false;
+        long reportedMs = wallClock.ToUnixTimeMilliseconds() - (long)site.AgeMs;
+        return reportedMs < decision.FindRelease(decision.Release)!.StartedMs;
+    }
 
     private bool HasRelease(SiteReport site) => RingSites.HasRelease(site, decision.Table, ring);
 
@@ -175,9 +184,8 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
         // Wait for applications that have not answered yet, because any of them could still reject the release.
         if (current.Proof.Unanswered > 0)
             unproven ??= "applications";
-        string turnover = reporting.Values.Any(static readers => readers.LeftEarly > Math.Max(readers.Before, 1))
-            ? "; new readers keep leaving within the bake time: they crash, or reconnect too often"
-            : "";
+        bool hasTurnover = reporting.Values.Any(static readers => readers.LeftEarly > Math.Max(readers.Before, 1));
+        string turnover = hasTurnover ? "; new readers keep leaving within the bake time: they crash, or reconnect too often" : "";
         if (lost is not null && !HasReleasePassedRing)
             return NewEvidence(Kind.Readers, Fail, $"{lost} were lost{turnover}");
         if (missing is not null)
@@ -188,10 +196,11 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
     }
 
     /// <summary>Null if the share of lost readers is within the plan's limit.</summary>
-    private string? DescribeExcessReaderLoss(long count, long total) =>
-        count * 100 > total * (_thresholds.HasMaxLostWatchersPercent ? _thresholds.MaxLostWatchersPercent : DefaultMaxLostReadersPercent)
-            ? $"{count} of {total} readers of a changed key"
-            : null;
+    private string? DescribeExcessReaderLoss(long count, long total)
+    {
+        long maxPercent = _thresholds.HasMaxLostWatchersPercent ? _thresholds.MaxLostWatchersPercent : DefaultMaxLostReadersPercent;
+        return count * 100 > total * maxPercent ? $"{count} of {total} readers of a changed key" : null;
+    }
 
     private DatedEvidence EvaluateMinReaders(ProofCounts proof)
     {

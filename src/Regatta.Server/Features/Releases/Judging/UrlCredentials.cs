@@ -14,9 +14,12 @@ internal static partial class UrlCredentials
     public static string RedactToOrigin(string url) =>
         new Uri(url).GetComponents(UriComponents.SchemeAndServer, UriFormat.UriEscaped) + "/***";
 
-    public static AuthenticationHeaderValue? ToBasicAuth(Uri url) => url.UserInfo.Length == 0
-        ? null
-        : new("Basic", Convert.ToBase64String(Encoding.UTF8.GetBytes(Uri.UnescapeDataString(url.UserInfo))));
+    public static AuthenticationHeaderValue? ToBasicAuth(Uri url)
+    {
+        if (url.UserInfo.Length == 0)
+            return null;
+        return new("Basic", Convert.ToBase64String(Encoding.UTF8.GetBytes(Uri.UnescapeDataString(url.UserInfo))));
+    }
 
     // Matches a URL's "user:password" part and its query string. System.Uri is not used, because it cannot parse a host that contains a
     // variable such as $ring.

@@ -78,7 +78,11 @@ internal sealed class ReaderLivenessTracker
         reader.OnWatchClosed(reason == WatchCloseReason.ByServer, now);
         if (id.IsWholeHost && reason == WatchCloseReason.Abandoned)
             reader.RestartBake(now);
-        if (reader.WatchCount == 0 && (!(IsReleaseInProgress || reader.IsLongPoller) || (IsFull && !reader.PredatesRelease)))
+        if (reader.WatchCount != 0)
+            return;
+        bool isUseful = IsReleaseInProgress || reader.IsLongPoller;
+        bool mustMakeRoom = IsFull && !reader.PredatesRelease;
+        if (!isUseful || mustMakeRoom)
             Remove(id);
     }
 
@@ -112,7 +116,8 @@ internal sealed class ReaderLivenessTracker
             bool isUseful = reader.MayResume(now) || (IsReleaseInProgress && (reader.IsWatcher || reader.IsPoller));
             // At the memory limit, also drop clients that have stopped polling or have read at most once. Keep those that have read a few
             // times but are not yet known to poll, because their next reads might show that they do.
-            if (!isNeeded && (!isUseful || (wasFull && (reader.IsPoller || reader.PollCount < 2))))
+            bool mustMakeRoom = wasFull && (reader.IsPoller || reader.PollCount < 2);
+            if (!isNeeded && (!isUseful || mustMakeRoom))
                 Remove(id);
         }
     }

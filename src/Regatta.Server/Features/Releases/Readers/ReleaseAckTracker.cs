@@ -14,10 +14,11 @@ internal sealed record ReleaseAck(string Application, string? RejectionReason, s
     public static string SanitizeName(string application) =>
         application.Length == 0 ? "" : UntrustedText.SanitizeLine(application, MaxTextLength);
 
-    public static ReleaseAck FromRequest(AcknowledgeRequest request, string connection, bool canReject) =>
-        new(SanitizeName(request.Application), request.Rejected
-            ? UntrustedText.SanitizeLine(request.Reason, MaxTextLength)
-            : null, connection, canReject);
+    public static ReleaseAck FromRequest(AcknowledgeRequest request, string connection, bool canReject)
+    {
+        string? rejectionReason = request.Rejected ? UntrustedText.SanitizeLine(request.Reason, MaxTextLength) : null;
+        return new(SanitizeName(request.Application), rejectionReason, connection, canReject);
+    }
 }
 
 internal enum ReleaseAckState

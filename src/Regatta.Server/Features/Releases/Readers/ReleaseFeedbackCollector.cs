@@ -177,9 +177,9 @@ internal sealed class ReleaseFeedbackCollector(
         try
         {
             ServedTable? table = served.Snapshot.Find(name);
-            Decision? decision = table is { IsInitialSyncDone: true, Group.Reader.RevisionScheme.IsStaged: true }
-                ? staged.GetDecision(table)
-                : null;
+            Decision? decision = null;
+            if (table is { IsInitialSyncDone: true, Group.Reader.RevisionScheme.IsStaged: true })
+                decision = staged.GetDecision(table);
             ServedTable? ring = decision is null ? null : alias.Resolve(table)?.Target;
             (long?, long?, long?) version = (decision?.Mark, ring?.Group.GroupId, ring?.Group.Reader.Revision);
             if (entry.LastAppliedVersion != version)

@@ -31,13 +31,18 @@ internal sealed class TableFeedbackTracker(string site)
     /// <param name="ring">The state of that copy, or null if no ring's copy serves the reads.</param>
     public void SetServedRelease(Decision? decision, string source, RingState? ring, TimeSpan now)
     {
-        ServedRelease? served = decision is null ? null : new()
+        ServedRelease? served = null;
+        if (decision is not null)
         {
-            Table = StagedTableNames.TableOf(source),
-            Source = source,
-            Release = ring?.Release.Id ?? decision.Stable,
-            Hotfix = (ring?.Hotfixes ?? decision.Hotfixes).LatestHotfixId(),
-        };
+            served = new()
+            {
+                Table = StagedTableNames.TableOf(source),
+                Source = source,
+                Release = ring?.Release.Id ?? decision.Stable,
+                Hotfix = (ring?.Hotfixes ?? decision.Hotfixes).LatestHotfixId(),
+            };
+        }
+
         if (served?.Release != _servedRelease?.Release)
         {
             Liveness.BeginRelease(now);

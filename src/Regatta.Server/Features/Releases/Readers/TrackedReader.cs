@@ -76,7 +76,10 @@ internal sealed class TrackedReader(TimeSpan firstSeenAt, CancellationToken disc
     public void BeginRelease(TimeSpan now)
     {
         PredatesRelease = IsActive(now) && (WatchCount > 0 || !IsWatcher || _longPollGap > TimeSpan.Zero);
-        ReleaseReceivedAt = !PredatesRelease || !IsWatcher ? null : WatchCount > 0 ? now : now + _longPollGap;
+        if (PredatesRelease && IsWatcher)
+            ReleaseReceivedAt = WatchCount > 0 ? now : now + _longPollGap;
+        else
+            ReleaseReceivedAt = null;
     }
 
     public void RestartBake(TimeSpan now) => ReleaseReceivedAt = ReleaseReceivedAt is null ? null : now;

@@ -19,10 +19,11 @@ internal sealed class StagedTables(ServedTables served)
 
     public static ServerError NotStagedError(string name)
     {
-        string message = StagedTableNames.IsDraftOrRing(name)
-            ? $"'{name}' is a draft or a ring of a table with staged releases; use the name '{StagedTableNames.TableOf(name)}'"
-            : $"table '{name}' does not use staged releases; set them up with `regatta release init {name} --plan FILE`";
-        return new(ErrorKind.TableNotStaged, message);
+        if (StagedTableNames.IsDraftOrRing(name))
+            return new(ErrorKind.TableNotStaged,
+                $"'{name}' is a draft or a ring of a table with staged releases; use the name '{StagedTableNames.TableOf(name)}'");
+        return new(ErrorKind.TableNotStaged,
+            $"table '{name}' does not use staged releases; set them up with `regatta release init {name} --plan FILE`");
     }
 
     /// <param name="ring">The ring's table. It must have finished its initial sync on this node.</param>

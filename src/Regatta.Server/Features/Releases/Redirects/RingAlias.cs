@@ -82,6 +82,14 @@ internal sealed class RingAlias(
         return redirect with { Target = null };
     }
 
+    /// <param name="stagedNames">The names of the tables that have a draft or a ring table.</param>
+    private static bool CanChangeReadSource(ServedTable table, HashSet<string> stagedNames)
+    {
+        if (StagedTableNames.IsRing(table.Name))
+            return !table.IsInitialSyncDone;
+        return stagedNames.Contains(table.Name) || table.Group.Reader.RevisionScheme.IsStaged;
+    }
+
     private Task<TimeSpan> NotifyIfChangedAsync(ChangeWaiter waiter, CancellationToken stopping)
     {
         IReadOnlyList<ServedTable> tables = served.Snapshot.Tables;
@@ -89,7 +97,7 @@ internal sealed class RingAlias(
         // sync. Watch for both.
         HashSet<string> names =
             [.. tables.Select(static table => table.Name).Where(StagedTableNames.IsDraftOrRing).Select(StagedTableNames.TableOf)];
-        ServedTable[] watched = [.. tables.Where(table => CanMoveReads(table, names))];
+        ServedTable[] watched = [.. tables.Where(table => CanChangeReadSource(table, names))];
         Array.ForEach(watched, table => table.SubscribeToInitialSync(waiter));
         (ServedTable, long)[] sources =
             [.. tables.Select(Resolve).OfType<RingRedirect>().Select(static redirect => (redirect.Source, redirect.PlanRevision))];

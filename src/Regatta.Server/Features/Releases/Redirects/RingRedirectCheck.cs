@@ -52,10 +52,9 @@ internal sealed class RingRedirectCheck(
     public void VerifyAfterRead(
         Call call, ByteString name, ReadRedirect? redirect, Query query, in FreshnessRequirement requirement, in ReplyHeader header)
     {
-        bool isRightSource = redirect is null
-            ? IsStillUnstaged(call, name, requirement, header)
-            : IsStillRightRing(call, name, redirect, query, requirement, header);
-        if (!isRightSource)
+        if (redirect is null && !IsStillUnstaged(call, name, requirement, header))
+            throw RingRedirect.RingNotReadyError.ToException();
+        if (redirect is not null && !IsStillRightRing(call, name, redirect, query, requirement, header))
             throw RingRedirect.RingNotReadyError.ToException();
     }
 

@@ -24,12 +24,7 @@ internal sealed record ReleaseProgress(Decision Decision, string? LaggingRing, D
 
     public HealthFinding? GetFinding()
     {
-        // Every site and every caller gets the findings.
-        string name = Decision.NameOf(Decision.Release, withMessage: false);
-        string? problem = IsInterrupted ? $"release {name} was interrupted by a recovery; resume or abort it"
-            : HasOutdatedRing ? $"ring '{LaggingRing}' has not applied the latest step"
-            : IsOverdue ? $"release {name} is stuck: it has missed its deadline"
-            : null;
+        string? problem = DescribeProblem();
         if (problem is null)
             return null;
         return new HealthFinding
@@ -55,6 +50,17 @@ internal sealed record ReleaseProgress(Decision Decision, string? LaggingRing, D
         IsStuck = IsInterrupted || Decision.IsReportedStuck,
         IsApproved = Decision.IsApproved,
     };
+
+    private string? DescribeProblem()
+    {
+        // Every site and every caller gets the findings.
+        string name = Decision.NameOf(Decision.Release, withMessage: false);
+        if (IsInterrupted)
+            return $"release {name} was interrupted by a recovery; resume or abort it";
+        if (HasOutdatedRing)
+            return $"ring '{LaggingRing}' has not applied the latest step";
+        return IsOverdue ? $"release {name} is stuck: it has missed its deadline" : null;
+    }
 
     private TimeSpan ElapsedSince(long unixTimeMs) => Now - DateTimeOffset.FromUnixTimeMilliseconds(unixTimeMs);
 }

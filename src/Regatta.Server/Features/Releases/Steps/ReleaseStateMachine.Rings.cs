@@ -11,9 +11,19 @@ internal sealed partial class ReleaseStateMachine
     private static readonly TimeSpan EvidenceTimeout = TimeSpan.FromMinutes(10);
     private static readonly TimeSpan OperatorTimeout = TimeSpan.FromDays(1);
 
-    private bool NeedsApproval => CurrentRelease.RollbackTo == 0 && !Decision.IsApproved && (Decision.Ring.Length == 0
-        ? Decision.Plan.SecondPerson && (CurrentRelease.Overridden.Count > 0 || CurrentRelease.IsInsisted)
-        : Decision.Plan.Rings.ElementAtOrDefault(Decision.CurrentRingIndex() + 1) is { Approve: true });
+    private bool NeedsApproval
+    {
+        get
+        {
+            if (CurrentRelease.RollbackTo != 0 || Decision.IsApproved)
+                return false;
+            bool isBeforeFirstRing = Decision.Ring.Length == 0;
+            if (isBeforeFirstRing)
+                return Decision.Plan.SecondPerson && (CurrentRelease.Overridden.Count > 0 || CurrentRelease.IsInsisted);
+            RingPlan? nextRing = Decision.Plan.Rings.ElementAtOrDefault(Decision.CurrentRingIndex() + 1);
+            return nextRing is { Approve: true };
+        }
+    }
 
     public void RecordVerdict(Judgement judgement, KeptEvidence evidence)
     {
@@ -118,12 +128,17 @@ internal sealed partial class ReleaseStateMachine
     private void EnterPhase(ReleasePhase phase)
     {
         Decision.Phase = phase;
-        bool needsOperator = phase == ReleasePhase.Paused || (phase == ReleasePhase.AwaitingApproval && !Decision.IsApproved);
+        Decision.DeadlineMs = (_actor.Time + GetPhaseTimeout(phase)).ToUnixTimeMilliseconds();
+        Decision.IsReportedStuck = false;
+    }
+
+    private TimeSpan GetPhaseTimeout(ReleasePhase phase)
+    {
         ulong plannedMs = Decision.Plan.Rings[Math.Max(0, Decision.CurrentRingIndex())].DeadlineMs;
-        TimeSpan timeout = plannedMs > 0 ? TimeSpan.FromMilliseconds((long)plannedMs)
-            : needsOperator ? OperatorTimeout
-            : (2 * Decision.BakeTime()) + EvidenceTimeout;
-        (Decision.DeadlineMs, Decision.IsReportedStuck) = ((_actor.Time + timeout).ToUnixTimeMilliseconds(), false);
+        if (plannedMs > 0)
+            return TimeSpan.FromMilliseconds((long)plannedMs);
+        bool needsOperator = phase == ReleasePhase.Paused || (phase == ReleasePhase.AwaitingApproval && !Decision.IsApproved);
+        return needsOperator ? OperatorTimeout : (2 * Decision.BakeTime()) + EvidenceTimeout;
     }
 
     private void RequireDifferentApprover(string action)

@@ -137,10 +137,11 @@ internal sealed partial class ReleaseStateMachine
     public ReleaseCommand ToCommand()
     {
         PruneOldReleases();
+        StagedRevisionScheme staging = Table.Staging;
+        if (!staging.IsStaged)
+            staging = new StagedRevisionScheme(RingSlot: 0, StagedSinceRevision: Decision.Mark, RingForkRevision: 0);
         ReleaseCommand command = Table.CreateCommand(
-            Decision.Mark, Table.Staging.IsStaged
-                ? Table.Staging
-                : new StagedRevisionScheme(RingSlot: 0, StagedSinceRevision: Decision.Mark, RingForkRevision: 0),
+            Decision.Mark, staging,
             [StagedView.ToStateRecord(Decision), .. _changeRecords.Select(static record => new HiddenRecord(record.Key, record.Value))]);
         return command with { Operations = [.. _pendingWrites], Origin = _actor.Origin };
     }

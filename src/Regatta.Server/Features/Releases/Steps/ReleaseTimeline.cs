@@ -30,13 +30,19 @@ internal static class ReleaseTimeline
     /// <returns>Empty if the release never entered that ring, and its plan has been replaced.</returns>
     private static string FindOpenedRing(Decision decision, ReleaseEvent approval)
     {
-        IEnumerable<ReleaseEvent> later = decision.Log.Where(entry => entry.Sequence > approval.Sequence);
-        bool hasSamePlan = later.All(static entry => entry.Kind != EventKind.Planned);
-        IEnumerable<string> rings = hasSamePlan
-            ? decision.Plan.Rings.Select(static ring => ring.Name)
-            : later.TakeWhile(entry => entry.Release == approval.Release && entry.Kind != EventKind.Interrupted)
-                .Select(static entry => entry.Ring).Prepend(approval.Ring);
+        IEnumerable<string> rings = GetRingOrder(decision, approval);
         // An approval from before the first ring has no ring.
         return rings.Prepend("").SkipWhile(ring => ring != approval.Ring).FirstOrDefault(ring => ring != approval.Ring, "");
+    }
+
+    /// <summary>The rings of the plan. If that was replaced after the approval, the rings that the log shows for the release.</summary>
+    private static IEnumerable<string> GetRingOrder(Decision decision, ReleaseEvent approval)
+    {
+        IEnumerable<ReleaseEvent> later = decision.Log.Where(entry => entry.Sequence > approval.Sequence);
+        bool hasSamePlan = later.All(static entry => entry.Kind != EventKind.Planned);
+        if (hasSamePlan)
+            return decision.Plan.Rings.Select(static ring => ring.Name);
+        return later.TakeWhile(entry => entry.Release == approval.Release && entry.Kind != EventKind.Interrupted)
+            .Select(static entry => entry.Ring).Prepend(approval.Ring);
     }
 }

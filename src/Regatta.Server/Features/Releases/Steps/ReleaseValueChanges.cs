@@ -52,13 +52,13 @@ internal static class ReleaseValueChanges
             return requestedId;
         string name = decision.NameOf(requestedId, withMessage: false);
         string advice = $"choose one of these releases: {string.Join(", ", choices.Select(id => decision.NameOf(id, withMessage: false)))}";
-        string cause = decision.FindRelease(requestedId) is null ? "does not exist or is too old" : "has not completed";
-        throw (decision.FindRelease(requestedId) is { IsRolledBack: true }
-            ? ServerError.FailedPrecondition(
+        Release? requested = decision.FindRelease(requestedId);
+        if (requested is { IsRolledBack: true })
+            throw ServerError.FailedPrecondition(
                 $"cannot roll back to release {name}, because that release was itself rolled back; {advice}. "
-                + $"To get its changes back, put them in the draft and run `regatta release start --insist`")
-            : ServerError.NotFound(
-                $"cannot roll back to release {name}, because it {cause}; {advice}")).ToException();
+                + "To get its changes back, put them in the draft and run `regatta release start --insist`").ToException();
+        string cause = requested is null ? "does not exist or is too old" : "has not completed";
+        throw ServerError.NotFound($"cannot roll back to release {name}, because it {cause}; {advice}").ToException();
     }
 
     private static ByteString? ValueOf(KeyRecord? record) => record is null ? null : WireBytes.Wrap(record.Value);

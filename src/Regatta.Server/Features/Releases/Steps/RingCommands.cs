@@ -116,9 +116,9 @@ internal static class RingCommands
             return new ReleaseStepAuthor(release.Author, release.Message.Length > 0 ? $"{release.Message} - {label}" : label, now);
         }
 
-        (ReleaseEvent.Types.Kind kind, string title) = current.Release.Id == target.Release
-            ? (ReleaseEvent.Types.Kind.Hotfixed, "hotfix")
-            : (ReleaseEvent.Types.Kind.Aborted, $"abort of release {current.Release.Name(withMessage: true)}");
+        bool isHotfix = current.Release.Id == target.Release;
+        ReleaseEvent.Types.Kind kind = isHotfix ? ReleaseEvent.Types.Kind.Hotfixed : ReleaseEvent.Types.Kind.Aborted;
+        string title = isHotfix ? "hotfix" : $"abort of release {current.Release.Name(withMessage: true)}";
         ReleaseEvent? cause = decision.Log.LastOrDefault(entry => entry.Kind == kind);
         // Include the message only if a user wrote it. An automatic step's message can quote any value in the table, and the history would
         // reveal that value to clients that are allowed to read only one key.

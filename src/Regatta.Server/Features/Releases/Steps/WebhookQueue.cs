@@ -27,14 +27,17 @@ internal static class WebhookQueue
     public static WebhookCursor Advance(WebhookCursor cursor, ReleaseEvent entry) =>
         new() { Done = entry.Sequence, Dropped = CountDroppedBefore(cursor, entry) };
 
-    public static WebhookStatus? GetStatus(Decision decision) => decision.Webhook is { } cursor
-        ? new()
+    public static WebhookStatus? GetStatus(Decision decision)
+    {
+        if (decision.Webhook is not { } cursor)
+            return null;
+        return new()
         {
             Pending = UndeliveredEvents(decision).Count(),
             Dropped = CountDroppedBefore(cursor, decision.Log[0]),
             Problem = cursor.Problem,
-        }
-        : null;
+        };
+    }
 
     private static long CountDroppedBefore(WebhookCursor cursor, ReleaseEvent entry) =>
         cursor.Dropped + Math.Max(0, entry.Sequence - cursor.Done - 1);
