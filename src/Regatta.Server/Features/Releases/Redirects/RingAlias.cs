@@ -106,11 +106,4 @@ internal sealed class RingAlias(
         _lastReadSources = sources;
         return Task.FromResult(watched.Length > 0 ? ChangeWaiter.FallbackPollInterval : Timeout.InfiniteTimeSpan);
     }
-
-    private static bool CanMoveReads(ServedTable table, HashSet<string> stagedNames)
-    {
-        if (StagedTableNames.IsRing(table.Name))
-            return !table.IsInitialSyncDone;
-        return stagedNames.Contains(table.Name) || table.Group.Reader.RevisionScheme.IsStaged;
-    }
 }
