@@ -85,6 +85,24 @@ let private serverAreas =
         Expect.equal (List.filter (areaOf >> Option.isNone) folders) [ "Regatta.Server" ] "the folders outside the areas"
         forbid "Regatta.Server" (fun dependency -> areaOf dependency.To > areaOf dependency.From))
 
+/// The folder of a feature, or None for the core.
+let private featureOf (name: string) = captures @"^Regatta\.Server\.Features\.(\w+)" name |> List.tryHead
+
+let private crossesFeature (dependency: Dependency) =
+    featureOf dependency.To |> Option.exists (fun used -> featureOf dependency.From <> Some used)
+
+let private features =
+    testCase "the core of Regatta.Server uses no feature, and no feature uses another" (fun () ->
+        let found = (named "Regatta.Server").Files |> List.choose (fun file -> featureOf file.FolderNamespace)
+        Expect.equal (set found) (set [ "Backups"; "GoRegatta"; "Purges"; "Quotas"; "Releases" ]) "the features"
+
+        for from, isForbidden in [ "Kv.Reads", true; "Features.Quotas", true; "Features.Releases.Judging", false ] do
+            let target = "Regatta.Server.Features.Releases.Steps"
+            let dependency = { From = $"Regatta.Server.{from}"; User = from; To = target; Used = target }
+            Expect.equal (crossesFeature dependency) isForbidden from
+
+        forbid "Regatta.Server" crossesFeature)
+
 let private api =
     testCase "Regatta.Api uses neither Regatta.Storage nor Regatta.Tables" (fun () ->
         forbid "Regatta.Api" (fun dependency -> within "Regatta.Storage" dependency.To || within "Regatta.Tables" dependency.To))
@@ -201,6 +219,7 @@ let all =
              lineLength
              server
              serverAreas
+             features
              api
              protocols
              nativeCalls

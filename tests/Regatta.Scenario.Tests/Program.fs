@@ -75,8 +75,27 @@ let private tests =
 #if QUICK_TIER_ONLY
 let private slowTests: Test list = []
 #else
+// Keys, watches, leases and promotions.
+let private coreTests =
+    [ KeyCommandTests.tests
+      LogTests.tests
+      SessionTests.tests
+      OtherHistoryTests.tests
+      CacheTests.tests
+      HistoryBreakTests.tests
+      TtlTests.tests
+      RenewalTests.tests
+      LockQueueTests.tests
+      PromotionTests.tests
+      ForcedPromotionTests.tests
+      LostLeaderSiteTests.tests
+      WitnessTests.tests ]
+
+let private needsNoFeature (name: string) = [ "release"; "backup"; "restore"; "import"; "falls back" ] |> List.forall (name.Contains >> not)
+
 let private slowTests =
-    [ FencingTests.tests
+    [ Sites.Drills.withoutFeatures needsNoFeature (testList "without features" coreTests)
+      FencingTests.tests
       PromotionTests.tests
       InterruptionTests.tests
       HistoryBreakTests.tests

@@ -10,6 +10,7 @@ using Regatta.Server.Features.Backups;
 using Regatta.Server.Features.GoRegatta;
 using Regatta.Server.Features.Purges;
 using Regatta.Server.Features.Quotas;
+using Regatta.Server.Features.Releases;
 using Regatta.Server.Features.Releases.Judging;
 using Regatta.Server.Features.Releases.Webhooks;
 using Regatta.Server.Leadership;
@@ -34,6 +35,7 @@ internal static class FeatureRegistration
             .AddSingleton<IFeatureService, QuotaService>()
             .Add<QuotaMetrics>();
         services
+            .AddReleases()
             .AddSingleton<IFeatureService, ReleaseService>()
             // Checks never use the proxy, because its failure would count against the release.
             .AddWithHttp<ExternalCheckRunner>(() => environment.NewHttpHandler(null, options.ReleaseHostFilter()))

@@ -4,7 +4,7 @@ using Regatta.Server.Composition;
 namespace Regatta.Server.Health;
 
 /// <summary>Gives a component that is already registered a role in the health checks.</summary>
-internal static class HealthServices
+internal static class HealthRoles
 {
     public static IServiceCollection AddNodeFindings<T>(this IServiceCollection services)
         where T : INodeFindingSource => services.AddSingleton<INodeFindingSource>(static provider => provider.Get<T>());

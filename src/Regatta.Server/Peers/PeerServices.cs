@@ -1,0 +1,21 @@
+using Microsoft.Extensions.DependencyInjection;
+using Regatta.Server.Composition;
+
+namespace Regatta.Server.Peers;
+
+internal static class PeerServices
+{
+    public static IServiceCollection AddPeers(this IServiceCollection services) => services
+        .Add<PeerRpcClient>()
+        .Add<NodeAdminClient>()
+        .Add<NodeAddresses>()
+        .Add<TableHashing>()
+        .AddAs<IPeerRequestHandler, NodeInfoPeerHandler>()
+        .AddAs<IPeerRequestHandler, TableHashPeerHandler>()
+        .Add<ReplicaHashComparison>()
+        .Add<TableCapacityCheck>()
+        .AddSingleton<INodeAdminClient>(static provider => provider.Get<NodeAdminClient>())
+        .Add<SharedAddressForwarder>()
+        .Add<LeaseFormatCheck>()
+        .Add<PeerRequestDispatcher>();
+}
