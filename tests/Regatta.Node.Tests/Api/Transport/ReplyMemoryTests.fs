@@ -138,7 +138,7 @@ let private tables =
 
 /// Accepts everything, but never answers the first call that has a value.
 let private stallingOnce (stalled: TaskCompletionSource) =
-    { new Releases.Guards.ISchemaEvaluator with
+    { new Features.Releases.Guards.ISchemaEvaluator with
         member _.EvaluateAsync(inputs, token) =
             let answers = Channel.CreateUnbounded<string>()
 
