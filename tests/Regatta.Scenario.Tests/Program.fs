@@ -91,7 +91,17 @@ let private coreTests =
       LostLeaderSiteTests.tests
       WitnessTests.tests ]
 
-let private needsNoFeature (name: string) = [ "release"; "backup"; "restore"; "import"; "falls back" ] |> List.forall (name.Contains >> not)
+/// The last two tests make backups, although their names do not say so.
+let private needsNoFeature (name: string) =
+    [ "release"
+      "staged"
+      "backup"
+      "restore"
+      "import"
+      "falls back"
+      "neither forgotten nor limited"
+      "prints a plan, and loses" ]
+    |> List.forall (name.Contains >> not)
 
 let private slowTests =
     [ Sites.Drills.withoutFeatures needsNoFeature (testList "without features" coreTests)
