@@ -103,6 +103,19 @@ let private backups =
             do! node.Run "status" |> expectOutcome ExitCode.Failed [ "none found" ]
         })
 
+let private feedback =
+    onRealNodes "omits the applications' feedback on releases, which can quote stored values" (fun fleet ->
+        task {
+            let! node = fleet.Leader()
+            let! _ = fleet.Follower(node, named "edge")
+            let plan = fleet.Path "plan.yaml"
+            File.WriteAllText(plan, "{ rings: [{ name: canary, sites: [edge], bake: 1h }, { name: world }] }")
+            do! node.Run $"release init default --plan {plan}" |> succeeds
+            let site = V1Ext.Site.SiteClient node.V1
+            let! health = site.HealthAsync(V1Ext.HealthRequest()).ResponseAsync
+            Expect.isEmpty health.Sites[0].Feedback "the feedback"
+        })
+
 let private certificates =
     onRealNodes "names a certificate that expires within a week" (fun fleet ->
         task {
@@ -156,4 +169,4 @@ let private interrupted =
         })
 
 let tests =
-    testList "health status" [ Tier.medium nodes; Tier.medium sites; rights; revoked; interrupted; backups; certificates ]
+    testList "health status" [ Tier.medium nodes; Tier.medium sites; rights; revoked; interrupted; backups; feedback; certificates ]
