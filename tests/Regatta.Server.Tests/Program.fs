@@ -14,6 +14,16 @@ let private tests =
       RecoveryStateTests.tests
       TableCopyRankingTests.tests
       PeerStartupFactsTests.tests
+      SitePlacementTests.tests
+      RestoredAccessTests.tests
+      WitnessRightsTests.tests
+      WitnessAdminTests.tests
+      EpochGossipTests.tests
+      StartupCheckTests.tests
+      ServeGateTests.tests
+      RequireLeaderTests.tests
+      BackupLocationTests.tests
+      CatchUpFailureTests.tests
       WorkLoopTests.tests
       VerdictTests.tests
       IntervalTreeTests.tests

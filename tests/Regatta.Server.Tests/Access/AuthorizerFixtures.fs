@@ -80,7 +80,7 @@ let ruleAt (prefix: string) principal tables rights =
 let rule principal tables rights = ruleAt "" principal tables rights
 let placement sites (tables: string list) = AccessRecords.PutOp(Placement(sites, ImmutableArray.CreateRange tables))
 let revocation (caller: Caller) = AccessRecords.RevokeKeyOp(nonNull caller.KeyHash)
-let private record (key: byte array) (value: byte array) = TxnOp.Put(ReadOnlyMemory key, ReadOnlyMemory value, false)
+let record (key: byte array) (value: byte array) = TxnOp.Put(ReadOnlyMemory key, ReadOnlyMemory value, false)
 
 let token (secret: string) owner (expiresAt: DateTimeOffset option) =
     let id = StoredToken.FormatId(AccessRecords.HashToken secret, Option.toNullable expiresAt)
@@ -114,12 +114,15 @@ type AuthorizingNode(records: TxnOp.Put list, ?options: ServerOptions, ?audit: A
     let authorizer = Authorizer(policies, Option.toObj audit, defaultArg options (ServerOptions(NodeName = "node-a")), time)
     let mutable index = 0L
 
-    let apply (changes: TxnOp list) =
+    let applyCommand (command: TableCommand) =
         let writer = Codecs.EntryWriter()
-        writer.Append(TxnCommand(ImmutableArray.Empty, ImmutableArray.CreateRange changes, ImmutableArray.Empty))
+        writer.Append command
         index <- index + 1L
         TableStateMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(index, 1L, writer.ToPayload(), null) |])
         policies.Load()
+
+    let apply (changes: TxnOp list) =
+        applyCommand (TxnCommand(ImmutableArray.Empty, ImmutableArray.CreateRange changes, ImmutableArray.Empty))
 
     let commit (records: TxnOp.Put list) = apply [ for record in records -> record :> TxnOp ]
 
@@ -129,6 +132,7 @@ type AuthorizingNode(records: TxnOp.Put list, ?options: ServerOptions, ?audit: A
     member _.Time = time
     member _.Policies = policies
     member _.Catalogue: ITableReader = store
+    member _.Apply command = applyCommand command
     member _.Commit records = commit records
     member _.Delete(record: TxnOp.Put) = apply [ TxnOp.DeleteRange(KeyRange.Single record.Key, false, false) ]
 

@@ -32,6 +32,10 @@ let tests =
               let problemOf site = (plan (inventory winner winner "a" 5UL) (inventory site loser "b" 9UL)).Sites[0].Problem
               Expect.stringContains (problemOf loser) "it has led" "the replaced leader site"
               Expect.equal (problemOf Guid.Empty) "" "its follower site")
+          testCase "does not call a site replaced if it is still in epoch 0, which names no leader site" (fun () ->
+              let remote = inventory loser loser "b" 9UL
+              remote.Catalogue.Epoch <- CommandProtoMapper.ToProto(Regatta.Core.SiteEpoch(0L, loser, loser))
+              Expect.equal ((plan (inventory winner winner "a" 5UL) remote).Sites[0].Problem) "" "the warning")
           testCase "does not call a site replaced if it still leads, or has led in the newest epoch" (fun () ->
               let stillLeading = inventory loser loser "b" 9UL
               stillLeading.Leads <- true

@@ -7,14 +7,18 @@ open Regatta.Tables
 
 let private unused () : 'a = raise (NotSupportedException())
 
-/// A group that serves local reads of the store, and nothing else.
-let groupOf (id: int64) (store: ITableReader) =
+/// A group that serves reads of the store, and passes proposals to `apply`. A proposal has no result, and wakes no waiter.
+let writableGroupOf (id: int64) (store: ITableReader) (apply: TableCommand -> unit) =
     { new ITableGroup with
         member _.GroupId = id
         member _.Reader = store
-        member _.ReadBarrierAsync _ = unused ()
-        member _.WaitForRevisionAsync(_, _) = unused ()
-        member _.ProposeAsync(_, _) = unused ()
+        member _.ReadBarrierAsync _ = ValueTask<BarrierOutcome>(BarrierOutcome())
+        member _.WaitForRevisionAsync(_, token) = ValueTask(TaskCompletionSource().Task.WaitAsync token)
+
+        member _.ProposeAsync(command, _) =
+            apply command
+            ValueTask<ProposalOutcome>()
+
         member _.OpenViewAsync(_, _) = unused ()
         member _.WaitForCompactionAsync(_, _) = unused ()
         member _.GetLastQuorumContactAsync _ = unused ()
@@ -25,3 +29,6 @@ let groupOf (id: int64) (store: ITableReader) =
         member _.UnavailableReason = null
         member _.Status = unused ()
         member _.DisposeAsync() = ValueTask.CompletedTask }
+
+/// A group that serves reads of the store, and nothing else.
+let groupOf id store = writableGroupOf id store (fun _ -> unused ())

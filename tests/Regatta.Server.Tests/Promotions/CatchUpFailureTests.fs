@@ -1,0 +1,119 @@
+/// When a forced promotion gives up fetching newer data from another site.
+module Regatta.Server.Tests.CatchUpFailureTests
+
+open System
+open System.Reflection
+open System.Threading
+open System.Threading.Channels
+open System.Threading.Tasks
+open Expecto
+open Microsoft.Extensions.Time.Testing
+open Regatta.Core
+open Regatta.Protocol.Replication
+open Regatta.Replication
+open Regatta.Replication.Feed
+open Regatta.Replication.Pull
+open Regatta.Server.Calls
+open Regatta.Server.Catalogue
+open Regatta.Server.Leadership
+open Regatta.Server.Promotions
+open Regatta.Server.Tests.AuthorizerFixtures
+open Regatta.Server.Tests.SiteFixtures
+open Regatta.Storage.DataDirectory
+open Regatta.Tables.Hosting
+
+let private gaveUp = "site us has revision 9 of table '$catalogue', but this site could catch up only to revision 1"
+let private hangLimit = TimeSpan.FromSeconds 60.
+
+/// A stream that stays open after these items.
+let private sending (items: FeedItem list) () =
+    let channel = Channel.CreateUnbounded<PulledItem>()
+
+    for item in items do
+        channel.Writer.TryWrite(PulledItem(item, 9L, Nullable(Incarnation(Guid.Empty, CatalogueKeys.CatalogueIncarnation))))
+        |> ignore
+
+    channel.Reader
+
+let private failing (error: exn) () =
+    let channel = Channel.CreateUnbounded<PulledItem>()
+    channel.Writer.Complete error
+    channel.Reader
+
+let rec private otherSite (openStream: unit -> ChannelReader<PulledItem>) : IRemoteSiteClient =
+    stub (fun name arguments ->
+        match name with
+        | "GetClientFor" -> Some(otherSite openStream)
+        | "PullAsync" -> Some(openStream().ReadAllAsync(unbox<CancellationToken>(Array.last arguments)))
+        | _ -> None)
+
+/// Pulls the catalogue of the site us, which is at revision 9. The public entry point needs a whole node, so this calls the private step.
+let private pull (site: SiteParts) (deadline: CallDeadline) =
+    let catalogue = site.Get<TableCatalogue>()
+    let row = InventoryTable(Name = "$catalogue", Epoch = CommandProtoMapper.ToProto catalogue.Epoch, Revision = 9UL)
+    let us = InventoryResult(Uri "http://us:8444", "us", null)
+    let step = nonNull (typeof<PromotionCatchUp>.GetMethod("PullAsync", BindingFlags.NonPublic ||| BindingFlags.Instance))
+
+    let arguments: objnull array =
+        [| catalogue.Group; catalogue.Incarnation; TableCopyInfo(us, row); ResizeArray [ us ]; deadline |]
+
+    unbox<Task>(step.Invoke(site.Create<PromotionCatchUp>(), arguments))
+
+/// A catch-up whose snapshots all fail. Its deadline has a clock of its own.
+type private CatchUp(openStream: unit -> ChannelReader<PulledItem>) =
+    let site = new SiteParts(NodeRole.Follower, [ siteNode otherId "us" null ])
+    let deadlineClock = FakeTimeProvider now
+    let deadline = CallDeadlinePool(TimeSpan.FromSeconds 10., deadlineClock).Start(anonymous ())
+    let snapshots = ref 0
+
+    let fetchSnapshot name _ =
+        if name = "StageRemoteSnapshotAsync" then
+            Interlocked.Increment &snapshots.contents |> ignore
+            raise (LeaderSiteException(LeaderSiteFailure.SnapshotFetchFailed, "the snapshot broke off"))
+
+        None
+
+    let running =
+        site.Add(otherSite openStream)
+        site.Add(stub<IGroupHost> fetchSnapshot)
+        (pull site deadline).WaitAsync hangLimit
+
+    member _.SnapshotCount = snapshots.Value
+    member _.Elapsed = site.Time.GetUtcNow() - now
+    member _.ExpireDeadline() = deadlineClock.Advance(TimeSpan.FromMinutes 1.)
+    member _.Finish() = running.GetAwaiter().GetResult()
+
+    member _.RunClock() =
+        while not running.IsCompleted do
+            site.Time.Advance(TimeSpan.FromMilliseconds 100.)
+            Thread.Yield() |> ignore
+
+    interface IDisposable with
+        member _.Dispose() = (site :> IDisposable).Dispose()
+
+let tests =
+    testList
+        "the catch-up of a promotion gives up"
+        [ testCase "at once if the other site refuses" (fun () ->
+              use catchUp = new CatchUp(failing (LeaderSiteException(LeaderSiteFailure.Refused, "no right")))
+              expectAnswer $"{gaveUp} (no right)" catchUp.Finish)
+          testCase "at once if the other site turns out to be behind" (fun () ->
+              use catchUp = new CatchUp(sending [ FeedItem.LeaderBehind() ])
+              expectAnswer gaveUp catchUp.Finish)
+          testCase "at once if its puller fails" (fun () ->
+              use catchUp = new CatchUp(failing (InvalidOperationException()))
+              Expect.throwsT<InvalidOperationException> catchUp.Finish "the puller's error")
+          testCase "after more than three attempts to fetch a snapshot" (fun () ->
+              use catchUp = new CatchUp(sending [ FeedItem.UseSnapshot() ])
+              catchUp.RunClock()
+              expectAnswer gaveUp catchUp.Finish
+              Expect.isGreaterThan catchUp.SnapshotCount 3 "attempts")
+          testCase "if the other site stays unreachable for more than 10 seconds" (fun () ->
+              use catchUp = new CatchUp(failing (LeaderSiteException(LeaderSiteFailure.Unreachable, "no route")))
+              catchUp.RunClock()
+              expectAnswer $"{gaveUp} (no route)" catchUp.Finish
+              Expect.isGreaterThan catchUp.Elapsed (TimeSpan.FromSeconds 10.) "the time on the fake clock")
+          testCase "at the deadline" (fun () ->
+              use catchUp = new CatchUp(sending [])
+              catchUp.ExpireDeadline()
+              expectAnswer gaveUp catchUp.Finish) ]
