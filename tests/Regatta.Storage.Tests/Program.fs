@@ -13,6 +13,9 @@ let private all =
           MemoryTests.tests
           FileCountTests.tests
           BlockCacheTests.tests
+          PointReadCacheTests.tests
+          RocksErrorTests.tests
+          IdentityTests.tests
           GoldenTests.tests
           ChangelogTests.tests
           PastTests.tests

@@ -257,6 +257,27 @@ let private expectRefused compares item state () =
         Expect.isNotEmpty status.Reason "reason"
         Expect.equal status.LeaderSiteRevision 0L "what another history has come to says nothing")
 
+/// What a puller proposes for this item, and the lowest revision that it accepts of each snapshot. Its table is empty.
+let private pullIntoEmpty (compacted: int64) (item: FeedItem) =
+    let group, requested = ScriptedGroup(incarnation, AppliesAtOnce = true), ResizeArray()
+    group.Store.CopyFrom(group.Store.State.At(AppliedState(0L, 0L, 0L, incarnation, ChainHash(), Compacted = compacted)))
+    let leader = ScriptedLeader [ [ PulledItem(item, 9L, Nullable incarnation) ] ]
+
+    let snapshots =
+        { new ISnapshotSource with
+            member _.DownloadAndStageAsync(_, _, _, minRevision, token) =
+                requested.Add minRevision
+                TaskCompletionSource<InstallCommand>().Task.WaitAsync token }
+
+    let puller =
+        TablePuller(group, "t", incarnation, true, leader, PullOptions(), Random 1, FakeTimeProvider(), NullLogger.Instance, snapshots)
+
+    use stop = new CancellationTokenSource()
+    let running = puller.RunAsync stop.Token
+    stop.Cancel()
+    running.GetAwaiter().GetResult()
+    group.Proposed.Length, List.ofSeq requested
+
 let private incarnations =
     let item revision (other: Incarnation) = PulledItem(FeedItem.Commands(commands [ revision ]), revision, Nullable other)
     let unnamed = PulledItem(FeedItem.Commands(commands [ 1L ]), 1L, Nullable())
@@ -278,6 +299,10 @@ let private incarnations =
       testCase
           "from a Go Regatta leader site, messages with an incarnation are not applied"
           (expectRefused false (item 1L incarnation) PullState.Fenced)
+      testCase "an erased table applies no changes, and asks for a snapshot that is at least as new as what it has erased" (fun () ->
+          Expect.equal (pullIntoEmpty 5L (FeedItem.Commands(commands [ 1L ]))) (0, [ 5L ]) "an erased table"
+          Expect.equal (pullIntoEmpty 0L (FeedItem.Commands(commands [ 1L ]))) (1, []) "a new table"
+          Expect.equal (pullIntoEmpty 0L (FeedItem.UseSnapshot())) (0, [ 1L ]) "a new table that needs a snapshot")
       testCase "a fenced table asks for a snapshot once the leader site has compacted its revision" (fun () ->
           let answer (feedItem: FeedItem) = [ PulledItem(feedItem, 9L, Nullable incarnation) ]
           let forked = item 1L incarnation :: answer (FeedItem.Diverged incarnation)
