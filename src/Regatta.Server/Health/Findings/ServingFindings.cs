@@ -15,8 +15,11 @@ internal sealed class ServingFindings(NodeReadiness readiness, NodeStallDetector
     {
         IReadOnlyList<NodeProblem> problems = readiness.FindProblems();
 
-        // A stall comes first, because it can be the cause of the other problems.
-        foreach (NodeProblem problem in problems.OrderByDescending(static problem => problem is Stalled))
+        // A stall comes first, because it can be the cause of the other problems. Only the first few findings of a kind are shown.
+        IEnumerable<NodeProblem> mostUrgentFirst = problems
+            .OrderByDescending(static problem => problem is Stalled)
+            .ThenByDescending(static problem => problem.BlocksReadiness);
+        foreach (NodeProblem problem in mostUrgentFirst)
         {
             if (KindOf(problem, problems) is { } kind)
                 yield return HealthFindings.Of(kind, problem.Describe());
