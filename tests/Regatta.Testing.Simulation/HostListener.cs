@@ -1,6 +1,5 @@
 using System.Diagnostics;
 using Microsoft.Extensions.Hosting;
-using Regatta.Node.Composition;
 using Regatta.Server.Composition;
 using Regatta.Testing.Simulation.Scheduling;
 

@@ -1,7 +1,6 @@
 using System.Reflection;
 using System.Runtime.CompilerServices;
 using Regatta.Core;
-using Regatta.Node.Composition;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Composition;
 using Regatta.Server.Leadership;

@@ -1,6 +1,5 @@
 using System.Runtime.CompilerServices;
 using Regatta.Core;
-using Regatta.Node.Composition;
 using Regatta.Protocol.Replication;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Composition;
