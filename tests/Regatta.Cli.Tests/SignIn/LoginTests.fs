@@ -94,7 +94,8 @@ let private withoutTls =
 
 let private otherAuthority =
     testCase "a sign-in does not cover the same address under another CA" (fun () ->
-        let optionsWithCa ca = ClientOptions(Certificates = Regatta.Security.CertificateFiles(Authorities = ca))
+        let endpoints = (ClientOptions.Of "127.0.0.1:8443").Endpoints
+        let optionsWithCa ca = ClientOptions(Endpoints = endpoints, Certificates = Regatta.Security.CertificateFiles(Authorities = ca))
         let saved = SavedSignIn("issuer", "client", "", null, SavedSignIn.GetNodeIdentifiers(optionsWithCa "own.crt"), IdToken = "")
         Expect.equal (List.map (optionsWithCa >> saved.IsValidFor) [ "./own.crt"; "other.crt"; "" ]) [ true; false; false ] "covered")
 

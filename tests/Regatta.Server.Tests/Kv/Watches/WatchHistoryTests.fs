@@ -103,31 +103,29 @@ let tests =
                       do! watches.DisposeAsync()
               })
 
-          testCaseTask
-              "a watch that has read all of another history ends at once, or when the table reaches it if it is ahead"
-              (fun () ->
-                  task {
-                      for seed in Seed.current .. Seed.current + 49 do
-                          let table, fork = forked seed
-                          // Without a changelog, too.
-                          if seed % 2 = 0 then fork.Oldest <- fork.Revision + 1L
-                          let watches = TableWatches(fork, Turns.WithoutScans, fork.Time)
-                          let follow start (knownChain: Core.ChainHash) = follow watches false start (Nullable knownChain)
-                          let wrong = watches.Watch(everything, WatchStart(21L, 0L, Nullable(snd (table.At 20L))), ignore)
-                          wrong.Start()
-                          Expect.isTrue (isOtherHistory (endOf (drain wrong))) $"seed {seed}: another history"
-                          let right = follow 21L (snd (fork.At 20L))
-                          let ahead = follow 23L (snd (table.At 20L))
-                          written fork 1
-                          Expect.isNone (endOf (drain right)) $"seed {seed}: the same history"
-                          written fork 1
-                          Expect.isEmpty (drain ahead) $"seed {seed}: nothing to compare yet"
-                          let again = follow 23L (snd (fork.At 22L))
-                          written fork 1
-                          Expect.isTrue (isOtherHistory (endOf (drain ahead))) $"seed {seed}: another history"
-                          Expect.isNone (endOf (drain again)) $"seed {seed}: the same history"
-                          do! watches.DisposeAsync()
-                  })
+          testCaseTask "a watch that has read all of another history ends at once, or when the table reaches it if it is ahead" (fun () ->
+              task {
+                  for seed in Seed.current .. Seed.current + 49 do
+                      let table, fork = forked seed
+                      // Without a changelog, too.
+                      if seed % 2 = 0 then fork.Oldest <- fork.Revision + 1L
+                      let watches = TableWatches(fork, Turns.WithoutScans, fork.Time)
+                      let follow start (knownChain: Core.ChainHash) = follow watches false start (Nullable knownChain)
+                      let wrong = watches.Watch(everything, WatchStart(21L, 0L, Nullable(snd (table.At 20L))), ignore)
+                      wrong.Start()
+                      Expect.isTrue (isOtherHistory (endOf (drain wrong))) $"seed {seed}: another history"
+                      let right = follow 21L (snd (fork.At 20L))
+                      let ahead = follow 23L (snd (table.At 20L))
+                      written fork 1
+                      Expect.isNone (endOf (drain right)) $"seed {seed}: the same history"
+                      written fork 1
+                      Expect.isEmpty (drain ahead) $"seed {seed}: nothing to compare yet"
+                      let again = follow 23L (snd (fork.At 22L))
+                      written fork 1
+                      Expect.isTrue (isOtherHistory (endOf (drain ahead))) $"seed {seed}: another history"
+                      Expect.isNone (endOf (drain again)) $"seed {seed}: the same history"
+                      do! watches.DisposeAsync()
+              })
 
           testCaseTask
               "a lagging watch does not continue in a store that was replaced meanwhile, nor read previous records there"
