@@ -162,7 +162,8 @@ let private expiredAtPromotion =
                 do! home.Stop()
                 do! tls.Run(standby, "site promote --force --yes") |> succeeds
                 do! standby.Stop()
-                standby.ClockSkew <- TimeSpan.FromHours 2.
+                // gRPC takes deadlines from the real clock, so they would all have passed at a node whose clock is ahead.
+                standby.ClockSkew <- TimeSpan.FromMinutes -30.
                 standby.Launch()
                 do! until "the certificate has expired" (fun () -> Task.FromResult(isExpired (files.ReadValidity())))
                 edge.Launch()
