@@ -16,7 +16,11 @@ const formatTime = (time, timeStyle) => new Date(time).toLocaleTimeString([], { 
  * @type {{ title: string, format: (value: number) => string, values: (sample: v1ext.MetricSample) => [string, Int64 | number][] }[]}
  */
 const kinds = [
-  { title: 'Staleness', format: duration, values: ({ sites = [] }) => sites.map(site => [site.name, site.stalenessMs ?? 0]) },
+  {
+    title: 'Upper bound of staleness',
+    format: duration,
+    values: ({ sites = [] }) => sites.map(site => [site.name, site.stalenessMs ?? 0]),
+  },
   { title: 'Reads per second', format: number, values: sample => [['reads', sample.readsPerSecond ?? 0]] },
   { title: 'Writes per second', format: number, values: sample => [['writes', sample.writesPerSecond ?? 0]] },
   { title: 'Write latency', format: duration,

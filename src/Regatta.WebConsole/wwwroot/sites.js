@@ -12,6 +12,8 @@ import { countByHealth, inTreeOrder, linkRelays, pathFrom } from './tree.js'
 
 const pageSize = 12
 const overdueAfter = 5000
+/** An idle node measures its staleness only once a second, so a site that has every change reports up to about this much. */
+const idleStaleness = 1500
 
 /** How each verdict is shown. Problems come first, but not their consequences. */
 const styles = {
@@ -34,9 +36,19 @@ function lateTablesOf({ stalest = [], lateTables = 0 }) {
  * The staleness that the site has reported. The node adds the report's age, which counts as soon as the next report is overdue.
  * @param {Site} site
  */
+function stalenessOf(site) {
+  return Math.max(0, Number(site.stalenessMs) - (site.ageMs > overdueAfter ? 0 : site.ageMs))
+}
+
+/**
+ * The label of a site's link, and its tooltip. Staleness is an upper bound, which says little about a site that waits for no change.
+ * @param {Site} site
+ */
 function lagOf(site) {
-  if (site.stalenessMs === undefined) return 'lag unknown'
-  return `lag ≤ ${duration(Math.max(0, Number(site.stalenessMs) - (site.ageMs > overdueAfter ? 0 : site.ageMs)))}`
+  if (site.stalenessMs === undefined) return { text: 'lag unknown', title: '' }
+  const staleness = stalenessOf(site)
+  const isUpToDate = !site.behindBytes && staleness <= idleStaleness
+  return { text: isUpToDate ? 'up to date' : `lag ≤ ${duration(staleness)}`, title: `Staleness at most ${duration(staleness)}` }
 }
 
 /** A site in the picture: its card, and its link to its upstream. */
@@ -58,7 +70,9 @@ function card() {
     setText(name, site.name)
     setText(label, style.label)
     setMessage(reasons, site.findings.map(formatFinding).join(' '))
-    setText(lag, lagOf(site))
+    const { text, title } = lagOf(site)
+    setText(lag, text)
+    lag.title = title
     const isCurrent = !hasFinding(site, 'SITE_SILENT', 'NO_REPORT')
     setText(metadata, [
       site.ageMs !== undefined && (site.leads ? 'Leader site' : relay ? `Follows ${relay.site.name}` : 'Follower site'),

@@ -36,7 +36,7 @@ let all =
 
                       let! leader = fleet.Leader(named "north")
                       let! follower = fleet.Follower(leader, named "south")
-                      uses [ "releases"; "fleet" ] leader.Rest
+                      uses [ "releases"; "fleet"; "lag" ] leader.Rest
                       // Under a sub-path.
                       use nginx = new Proxy.Nginx(follower.Rest)
                       uses [ "browse"; "search"; "edit"; "formats"; "log"; "overview" ] nginx.GuideUrl

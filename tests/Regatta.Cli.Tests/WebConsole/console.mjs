@@ -183,8 +183,8 @@ const steps = {
     await page.goto(url)
     await see('All 2 sites are healthy')
     await page.getByRole('list', { name: 'Leader site' }).getByText('north').waitFor()
-    await page.getByRole('list', { name: 'Other sites' }).getByText(/lag ≤ \d/).waitFor()
-    for (const title of ['Staleness', 'Reads per second', 'Writes per second', 'Write latency', 'CPU', 'Memory']) {
+    await page.getByRole('list', { name: 'Other sites' }).getByText('up to date').waitFor()
+    for (const title of ['Upper bound of staleness', 'Reads per second', 'Writes per second', 'Write latency', 'CPU', 'Memory']) {
       await page.getByRole('img', { name: new RegExp(`${title}: peak [0.]*[1-9]`) }).waitFor()
     }
     for (const line of ['p50', 'p99']) await see(line)
@@ -293,6 +293,26 @@ const steps = {
     await accessible('500 sites')
     await page.getByRole('searchbox').fill('edge-5-49')
     assert.deepEqual(await names(), ['relay-5', 'edge-5-49'])
+    await page.unrouteAll({ behavior: 'wait' })
+  },
+
+  async lag() {
+    const cases = [
+      [{ stalenessMs: '1100' }, 'up to date'],
+      [{ stalenessMs: '2900', ageMs: 1800 }, 'up to date'],
+      [{ stalenessMs: '400', behindBytes: '2048' }, 'lag ≤ 400 ms'],
+      [{ stalenessMs: '3000' }, 'lag ≤ 3.0 s'],
+      [{ stalenessMs: '6200', ageMs: 6000 }, 'lag ≤ 6.2 s'],
+      [{}, 'lag unknown'],
+    ]
+    const site = (name, report) => ({ id: name, name, ageMs: 0, verdict: 'HEALTHY', ...report })
+    const sites = [site('hub', { leads: true }), ...cases.map(([report], at) => site(`case-${at}`, report))]
+    await page.route('**/regatta.v1ext.Site/Health', route => route.fulfill({ json: { verdict: 'HEALTHY', sites } }))
+    await page.goto(url)
+    await see('case-0')
+    const labels = page.getByRole('list', { name: 'Other sites' }).locator('.wire span')
+    assert.deepEqual(await labels.allInnerTexts(), cases.map(([, label]) => label))
+    assert.equal(await labels.first().getAttribute('title'), 'Staleness at most 1.1 s')
     await page.unrouteAll({ behavior: 'wait' })
   },
 
