@@ -5,7 +5,7 @@ using Regatta.Transport;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// The alternative Raft engine: the DotNext.Net.Cluster library with Regatta's log and transport, kept for comparison with Regatta's own
+/// The experimental Raft engine: the DotNext.Net.Cluster library with Regatta's log and transport, kept for comparison with Regatta's own
 /// engine.
 /// </summary>
 /// <remarks>docs/design/decisions/0007-appendix.md lists what had to be worked around.</remarks>

@@ -263,6 +263,14 @@ let tests =
                           "what it does not do"
                   }))
 
+          Nodes.test "warns that the DotNext engine is experimental when it is chosen" (fun () ->
+              Nodes.using [ "raft.engine", "dotnext" ] (fun node ->
+                  task {
+                      let warnings = [ for entry in node.Loggers.AtLeast LogLevel.Warning -> entry.Message ]
+                      Expect.hasLength warnings 1 "one warning"
+                      Expect.stringContains warnings[0] "Experimental engine in use: raft.engine dotnext" "which option"
+                  }))
+
           Nodes.test "runs together with others in one process" (fun () ->
               Nodes.using [ "tables.names", "t" ] (fun first ->
                   Nodes.using [ "tables.names", "t"; "raft.node-id", "2" ] (fun second ->

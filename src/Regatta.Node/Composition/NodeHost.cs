@@ -11,6 +11,7 @@ using Regatta.Core;
 using Regatta.Node.Metrics;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
+using Regatta.Raft.DotNext;
 using Regatta.Security;
 using Regatta.Server;
 using Regatta.Server.Access;
@@ -91,6 +92,9 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
 
     private async Task<(IServiceProvider, ListenAddress)> OpenAsync(CancellationToken cancellationToken)
     {
+        if (options.Groups.Engine is DotNextEngine)
+            LogExperimentalEngine();
+
         NodeDirectory directory = NodeDirectory.OpenOrCreate(options.DataDirectory, options.Role, options.RaftNodeId);
         _closeActions.Push(_ =>
         {
@@ -238,6 +242,9 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
                 + "start it as a single node, and add the others with `regatta node add`"
             : $"{options.DataDirectory} belongs to a site of several nodes: list all of them in raft.initial-members");
     }
+
+    [LoggerMessage(LogLevel.Warning, "Experimental engine in use: raft.engine dotnext is not for production, so use the default, raft")]
+    private partial void LogExperimentalEngine();
 
     [LoggerMessage(LogLevel.Warning, "Damaged files repaired in {Directory}: {Files}")]
     private partial void LogRepaired(string directory, string files);

@@ -30,8 +30,9 @@ public static partial class OptionCatalog
             KiB, GiB, "Maximum total size of the committed log entries applied to a table in one batch."),
         Option("raft.engine", OptionKinds.Text, static o => o.Groups.Engine == ConsensusEngine.Raft ? "raft" : "dotnext",
             (o, v) => o with { Groups = o.Groups with { Engine = v == "raft" ? ConsensusEngine.Raft : DotNextEngine.Instance } },
-            "Consensus engine that replicates tables within a site: raft (Regatta's own) or dotnext (DotNext.Net.Cluster). Use the same "
-                + "engine on every node.",
+            "Consensus engine that replicates tables within a site: raft (Regatta's own) or dotnext (DotNext.Net.Cluster). The dotnext "
+                + "engine is experimental: it cannot add or remove nodes, and a full disk stops the node. Do not use it in production. "
+                + "Use the same engine on every node.",
             static value => value is "raft" or "dotnext" ? null : $"must be raft or dotnext, not \"{value}\""),
         RangedOption("raft.election-timeout", OptionKinds.Duration, o => o.Groups.ElectionTimeout, (o, v) =>
             o with { Groups = WithElectionTimeout(o.Groups, v) },
@@ -47,7 +48,7 @@ public static partial class OptionCatalog
         RangedOption("raft.stall-timeout", OptionKinds.Duration, o => o.Groups.ReplicationStallTimeout, (o, v) =>
             o with { Groups = o.Groups with { ReplicationStallTimeout = v } },
             Millisecond, TimeSpan.FromHours(1),
-            "With the DotNext engine: how long a leader waits for a commit before reporting its Raft group as broken."),
+            "With the experimental DotNext engine: how long a leader waits for a commit before reporting its Raft group as broken."),
         RangedOption(
             "raft.flush-bytes", OptionKinds.Bytes, o => o.Groups.FlushThresholdBytes,
             (o, v) => o with { Groups = o.Groups with { FlushThresholdBytes = v } }, KiB, TiB,
