@@ -222,6 +222,11 @@ internal sealed partial class Comparison
             _report.Add($"{name} a second, 64 callers", await MeasureRatesAsync(ours, go, operation, 64));
         }
 
+        ours = ours with { Load = WithDuration(await ours.Site.PrepareSpreadLoadAsync(100)) };
+        go = go with { Load = WithDuration(await go.Site.PrepareSpreadLoadAsync(100)) };
+        await WarmUpAsync(Put, ours, go);
+        _report.Add("puts a second, 200 callers over 100 tables", await MeasureRatesAsync(ours, go, Put, 200));
+
         static async Task<Side> WithFollowerAsync(Side side, Site follower) =>
             side with { Load = side.Load with { Rate = 100, Follower = (await follower.PrepareLeaderLoadAsync()).Endpoints[0] } };
     }
