@@ -31,13 +31,11 @@ let private podman (scratch: TempDirectory) =
 let private readFiles directory = [ for file in DirectoryInfo(directory).GetFiles() -> file.Name, File.ReadAllBytes file.FullName ]
 
 let private build () =
-    for name in [ "podman"; "docker-registry"; "apt-get" ] do
+    for name in [ "jq"; "apt-get" ] do
         Machine.needsCommand "the packages" name
 
     use scratch = new TempDirectory()
-    use ports = Ports.Take()
-    let withBase = Path.Combine(Build.repository, testDirectory, "with-base-image")
-    Page.run scratch ("env" :: podman scratch @ [ withBase; string ports.Base ]) (commands scratch "Build the packages")
+    Page.run scratch [] (commands scratch "Build the packages")
     readFiles (scratch.PathOf "packages")
 
 /// The packages, which are built once for all tests.
@@ -80,6 +78,24 @@ let private contents =
               for field in [ "version"; "appVersion" ] do
                   $"tar -xOf regatta-*.tgz regatta/Chart.yaml | grep -Fx '{field}: {Baseline.version}'" ])
 
+let private imageContents =
+    testCase "the image's bill of materials lists every Debian package in it, and the image has root certificates" (fun () ->
+        use scratch = new TempDirectory()
+        copyPackages scratch
+
+        Page.run
+            scratch
+            []
+            [ $"cd {scratch.Path}"
+              "mkdir root"
+              "tar -xOf packages/regatta-*-image.tar layer.tar | tar -xC root"
+              "cmp root/app/regatta.cdx.json packages/regatta-*-image.cdx.json"
+              """jq -r '.components[] | select(.purl | startswith("pkg:deb/")) | .name' root/app/regatta.cdx.json | sort > listed"""
+              "ls root/usr/share/doc | sort | diff - listed"
+              "grep -x libc6 listed"
+              "grep -q Google.Protobuf root/app/regatta.cdx.json"
+              "grep -q 'BEGIN CERTIFICATE' root/etc/ssl/certs/ca-certificates.crt" ])
+
 let private unknownLicence =
     testCase "nothing is built with an unknown licence, or with a native library that nobody has reviewed" (fun () ->
         use scratch = new TempDirectory()
@@ -111,6 +127,7 @@ let private nativeProgram =
 let private image =
     testCase "the image runs as an ordinary user with a read-only file system, and keeps its data in a volume" (fun () ->
         Machine.needsRoot "the image"
+        Machine.needsCommand "the image" "podman"
         Machine.needsCommand "the image" "crun"
         use scratch = new TempDirectory()
 
@@ -121,4 +138,4 @@ let private image =
               "! mountpoint -q /sys/fs/cgroup/unified || umount /sys/fs/cgroup/unified" ]
             "Container image")
 
-let tests = testList "installation" [ contents; unknownLicence; nativeProgram; image ]
+let tests = testList "installation" [ contents; imageContents; unknownLicence; nativeProgram; image ]
