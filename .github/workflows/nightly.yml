@@ -44,7 +44,7 @@ jobs:
         run: CHECKER=tlc tla/check old-disks-and-refusals
       - name: Run new seeds
         timeout-minutes: 300
-        # Each run has its own 10,000 seeds, above those of docs/reference/test-results.md.
+        # Each run has its own 10,000 seeds, above those of the long sets.
         run: |
           mkdir -p chaos-report/sim
           first=$((1000000 + GITHUB_RUN_NUMBER * 10000))
