@@ -60,6 +60,7 @@ let private slowTests =
       Tier.long Packaging.InstallTests.tests
       Tier.long Packaging.ChartTests.tests
       Tier.long Packaging.MachineTests.tests
+      Packaging.ReleaseCheckTests.tests
       testList "http" [ HttpSiteTests.tests; HttpClientTests.tests ]
       testList
           "etcd"
