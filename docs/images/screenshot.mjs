@@ -29,20 +29,30 @@ for (const [key, value, message] of [
   ['checkout/payments.json', payments(3500, 3), 'Allow for slow banks'],
 ]) await kv('Put', 'config', key, value, message)
 
-for (let second = 0; second < seconds; second++) {
-  const calls = (number, make) => Array.from({ length: number }, (_, index) => make(`backends/${index}`))
-  await Promise.all([
-    setTimeout(1000),
-    ...calls(30 + 12 * Math.sin(second / 35) + 6 * Math.sin(second / 8), key => kv('Range', 'routes', key)),
-    ...calls(4 + 2 * Math.cos(second / 20), key => kv('Put', 'routes', key, `${second}`)),
-  ])
+async function load(signal) {
+  for (let second = 0; !signal.aborted; second++) {
+    const calls = (number, make) => Array.from({ length: number }, (_, index) => make(`backends/${index}`))
+    await Promise.all([
+      setTimeout(1000),
+      ...calls(30 + 12 * Math.sin(second / 35) + 6 * Math.sin(second / 8), key => kv('Range', 'routes', key)),
+      ...calls(4 + 2 * Math.cos(second / 20), key => kv('Put', 'routes', key, `${second}`)),
+    ])
+  }
 }
 
 const browser = await chromium.launch({ executablePath: process.env.CHROME_PATH })
 const page = await browser.newPage({ viewport: { width: 1200, height: 780 }, deviceScaleFactor: 1.5, locale: 'en-GB' })
+
+// The browser has started, so it does not disturb the graphs. The load lasts until their picture is taken.
+const stopLoad = new AbortController()
+const loading = load(stopLoad.signal)
+await setTimeout(seconds * 1000)
 await page.goto(url)
 await page.getByText('All 3 sites are healthy').waitFor()
 await page.screenshot({ path: `${directory}/console.png`, fullPage: true })
+stopLoad.abort()
+await loading
+
 await page.goto(`${url}#/tables/config/key/checkout/payments.json`)
 await page.getByText('is confirmed at 3 of 3 sites').waitFor()
 await page.screenshot({ path: `${directory}/console-editor.png`, fullPage: true })
