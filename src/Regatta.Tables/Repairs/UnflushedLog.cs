@@ -58,15 +58,22 @@ internal sealed class UnflushedLog(RaftLogStore log, long group, AppliedState fl
         {
             hasConflict = command switch
             {
+                ReplicatedBatch batch when IsEmptyFirstRevision(batch) && !MayHaveGivenUp(table, last) => false,
                 ReplicatedBatch batch => HasConflict(batch, table.OpenChanges(batch.BaseRevision + 1, ChangeParts.ChangesAndOrigin)),
                 InstallCommand or CompactCommand or GrantLeaseCommand or CheckpointLeasesCommand or MarkRetiringCommand => false,
                 // This site created these revisions while it led. Their effects are unknown, but only a break can have given them up.
-                _ => table.Break != last.Break && table.Break.MaySkip(last.Revision),
+                _ => MayHaveGivenUp(table, last),
             };
         }
 
         return hasConflict;
     }
+
+    // A leader site proposes this batch for an empty table, and skips it if a write comes first. Revision 1 is then that write.
+    private static bool IsEmptyFirstRevision(ReplicatedBatch batch) => batch is { BaseRevision: 0, Commands: [DummyCommand] };
+
+    private static bool MayHaveGivenUp(ITableReader table, in AppliedState last) =>
+        table.Break != last.Break && table.Break.MaySkip(last.Revision);
 
     private static bool HasConflict(ReplicatedBatch batch, IChangeReader changes)
     {

@@ -345,6 +345,26 @@ let private leftover =
             do! until "the download is gone" (fun () -> Task.FromResult(not (Directory.Exists download)))
         })
 
+let private skippedFirstRevision =
+    onlySimulated "a former leader site repairs a table whose first write has raced with a lease grant" (fun fleet ->
+        task {
+            let! former = fleet.Leader()
+            let! next = fleet.Follower former
+            // The grant finds an empty table, and proposes an empty first revision. The put is before that entry in the log.
+            former.DelayCommits("default", TimeSpan.FromSeconds 1.)
+            let putting = former.Run "kv put key first"
+            do! sleep 200.
+            do! former.Run "lease grant 1h" |> succeeds
+            let! written = output putting
+            Expect.equal written "revision 1" "the put"
+            do! next.Run "site promote" |> succeeds
+
+            former.DestroyTable "default"
+            do! former.Stop()
+            former.Launch()
+            do! untilPrints "first" (fun () -> former.Run "kv get key")
+        })
+
 let private slower =
     [ repairFromUpstreamTest "the loss of its FLUSHED file" [ deleteFiles "FLUSHED" ] false
       repairFromUpstreamTest "the loss of all its files" [ deleteFiles "*" ] true
@@ -377,4 +397,6 @@ let private slower =
       failedWrite ]
 
 let tests =
-    testList "table repairs" (repairFromUpstreamTest "a flipped bit" [ corruptMarker ] false :: List.map Tier.medium slower)
+    testList
+        "table repairs"
+        ([ repairFromUpstreamTest "a flipped bit" [ corruptMarker ] false; skippedFirstRevision ] @ List.map Tier.medium slower)
