@@ -207,6 +207,14 @@ public sealed partial class TablePuller
             return new PullInterruption(
                 PullState.CatchingUp,
                     "the leader site has deleted the table and created it again; waiting for its catalogue (list of tables)");
+        if (remote.Number < incarnation.Number && group.Reader.Epoch < Epoch)
+        {
+            return new PullInterruption(
+                PullState.CatchingUp,
+                "another site leads now, and the leader site's table is the one that this site has replaced; "
+                    + "waiting for its catalogue (list of tables)");
+        }
+
         if (remote.Number < incarnation.Number)
         {
             return new PullInterruption(PullState.Fenced,

@@ -13,6 +13,9 @@ internal sealed class ReplicationHealthCheck(IReadOnlyList<FollowedTable> tables
 
     private readonly ulong _lagThresholdMs = (ulong)Math.Max(5000, 3 * probeInterval.TotalMilliseconds);
 
+    private bool HasCatalogueStopped => tables.Any(static table =>
+        table is { Name: LeaderSiteTables.CatalogueTableName, Following.State: State.Fenced or State.LeaderBehind });
+
     public void AddLagTo(SiteReport site)
     {
         FollowedTable[] lagging = [.. tables.Where(IsLagging).OrderByDescending(StalenessMsOf)];
@@ -40,7 +43,7 @@ internal sealed class ReplicationHealthCheck(IReadOnlyList<FollowedTable> tables
     private static ulong StalenessMsOf(FollowedTable table) =>
         table.Following.HasStalenessMs ? table.Following.StalenessMs : ulong.MaxValue;
 
-    private static HealthFinding ToFinding(IGrouping<State, FollowedTable> group)
+    private HealthFinding ToFinding(IGrouping<State, FollowedTable> group)
     {
         FollowedTable[] userTables =
             [.. group.Where(static table => table.Name != LeaderSiteTables.CatalogueTableName).OrderByDescending(StalenessMsOf)];
@@ -65,8 +68,9 @@ internal sealed class ReplicationHealthCheck(IReadOnlyList<FollowedTable> tables
             subject = $"the catalogue of tables, and therefore of {subject},";
         HealthFinding finding = HealthFindings.Of(kind, $"replication of {subject} {state}{(reason is null ? "" : ": " + reason)}");
 
-        // `regatta table adopt` repairs neither the catalogue nor a table that is only ahead of the leader site's. Name no table then.
-        bool needsPromotion = group.Key == State.LeaderBehind || (group.Key == State.Fenced && userTables.Length < group.Count());
+        // `regatta table adopt` repairs neither the catalogue nor a table that is only ahead of the leader site's. It is also
+        // refused while the catalogue has stopped. Name no table then.
+        bool needsPromotion = group.Key == State.LeaderBehind || (group.Key == State.Fenced && HasCatalogueStopped);
         finding.Table = needsPromotion ? "" : userTables.FirstOrDefault()?.Name ?? "";
         return finding;
     }

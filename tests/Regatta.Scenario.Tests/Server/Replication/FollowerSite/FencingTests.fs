@@ -206,6 +206,37 @@ let private fencing =
                   Expect.equal next (revision + 1L) "nothing was written"
               })
 
+      recreated "status advises no adoption while the catalogue is ahead of the leader site's" (fun _ restoredLeader follower ->
+          task {
+              do! restoredLeader.Start()
+              let! _ = untilState follower LeaderSiteTables.CatalogueTableName State.LeaderBehind
+              let! _ = untilState follower "default" State.Fenced
+              let! _ = catchRefusal (adopt follower)
+              do! untilPrints "'default' has stopped" (fun () -> follower.Run "status")
+              let! status = follower.Run "status"
+              Expect.isFalse (status.Output.Contains "table adopt") status.Output
+          })
+
+      onlySimulated "a table that was restored at a replaced leader site waits for the catalogue, and is not fenced" (fun fleet ->
+          task {
+              let! former = fleet.Leader()
+              let! next = fleet.Follower former
+              let! revision = former.Put("k", "1")
+              do! next.WaitForRevision revision
+              [ former; next ] |> List.iter _.Link.Close()
+              do! runAll next.Run [ "site promote --force --yes"; "kv put k 2" ]
+              let backups = fleet.Path "backups"
+              do! runAll former.Run [ $"backup create {backups}"; $"backup restore {backups} --replace --yes" ]
+
+              former.DelayCommits("catalogue", System.TimeSpan.FromSeconds 10.)
+              [ former; next ] |> List.iter _.Reconnect()
+              do! untilPrints "the leader site's table is" (fun () -> former.Run "status")
+              let! status = former.Run "status"
+              Expect.stringContains status.Output "waiting for its catalogue" "the reason"
+              Expect.isFalse (status.Output.Contains "table adopt") status.Output
+              do! eventually "it has the new leader site's table" (fun read -> read.Output.Trim() = "2") (fun () -> former.Run "kv get k")
+          })
+
       simulated "a forwarded write with malformed state metadata is refused" (fun fleet ->
           task {
               let! node = fleet.Leader()
