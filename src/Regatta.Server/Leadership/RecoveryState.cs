@@ -87,7 +87,9 @@ internal enum RecoveryPhase
     /// <summary>Commit the record alone. It has each table's floor: the revision that its break must reach.</summary>
     CommitFloors,
 
-    /// <summary>Tell the former leader site to stop writing. If it does not confirm, the command succeeds and says so.</summary>
+    /// <summary>
+    /// Tell the sites that have answered of the new epoch. If the former leader site does not confirm, the command succeeds and says so.
+    /// </summary>
     Announce,
 }
 

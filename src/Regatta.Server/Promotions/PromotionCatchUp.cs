@@ -19,10 +19,12 @@ namespace Regatta.Server.Promotions;
 
 /// <param name="Plan">The plan that was carried out.</param>
 /// <param name="ClaimedLeaderSiteAddresses">The addresses of other nodes that claim to be in the leader site.</param>
+/// <param name="FollowerSiteAddresses">The addresses of the remaining nodes that have answered.</param>
 /// <param name="FetchedOrAbandonedIncarnations">The numbers of the tables that were fetched or given up.</param>
 /// <param name="Fallbacks">By table name: the incarnation number of the old table to lead with, because no site has the new one.</param>
 internal sealed record CatchUpResult(
-    PromotionPlan Plan, Uri[] ClaimedLeaderSiteAddresses, HashSet<long> FetchedOrAbandonedIncarnations, Dictionary<string, long> Fallbacks)
+    PromotionPlan Plan, Uri[] ClaimedLeaderSiteAddresses, Uri[] FollowerSiteAddresses, HashSet<long> FetchedOrAbandonedIncarnations,
+    Dictionary<string, long> Fallbacks)
 {
     /// <summary>An old table must jump past the revisions of the new one, even if those are ahead of the clock.</summary>
     public BreakFloors? Floors
@@ -162,6 +164,7 @@ internal sealed partial class PromotionCatchUp(
         IEnumerable<InventoryTable> fallbacks = usable.Select(copies.FindFallback).OfType<InventoryTable>();
         return new CatchUpResult(
             plan, [.. remotes.Where(static node => node.Response is { Leads: true }).Select(static node => node.Address)],
+            [.. remotes.Where(static node => node.Response is { Leads: false }).Select(static node => node.Address)],
             [.. local.Tables.Select(static table => (long)table.Incarnation)],
             fallbacks.ToDictionary(static old => old.Name, static old => (long)old.Incarnation));
     }

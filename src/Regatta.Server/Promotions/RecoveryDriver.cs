@@ -124,7 +124,11 @@ internal sealed partial class RecoveryDriver(
                 new PromotedTable { Name = table.Name, Revision = table.BestRevision, FormerLeaderRevision = table.FormerLeaderRevision });
         }
 
-        response.UnconfirmedAddresses.AddRange(await gossip.AnnounceAsync(attempt.CatchUp?.ClaimedLeaderSiteAddresses ?? [], token));
+        // Until a follower site hears of the epoch, it forwards its writes to the former leader site.
+        Task followersTold = gossip.ExchangeAsync(attempt.CatchUp?.FollowerSiteAddresses ?? [], token);
+        Task<IEnumerable<string>> unconfirmed = gossip.AnnounceAsync(attempt.CatchUp?.ClaimedLeaderSiteAddresses ?? [], token);
+        await Task.WhenAll(followersTold, unconfirmed);
+        response.UnconfirmedAddresses.AddRange(await unconfirmed);
     }
 
     [LoggerMessage(LogLevel.Debug, "Recovery ({Cause}) enters phase {Phase}")]

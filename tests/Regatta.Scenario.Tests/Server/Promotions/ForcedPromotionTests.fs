@@ -262,6 +262,37 @@ let private living =
             Expect.isTrue follows "the former leader site follows"
         })
 
+let private thirdSite =
+    simulated "a third site accepts a write as soon as a forced promotion returns" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! third = fleet.Follower(leader, named "third")
+            let! next = fleet.Follower leader
+            do! waitForReachable next "third"
+            do! leader.Stop()
+            do! waitForOutput third "kv put key early" "nothing was written"
+            let! _ = forceWithoutPlan next
+            let! revision = third.Put("key", "value")
+            do! next.WaitForRevision revision
+        })
+
+let private silentThirdSite =
+    onlySimulated "a forced promotion succeeds without a warning if a third site falls silent after it has answered" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! third = fleet.Follower(leader, named "third")
+            let! next = fleet.Follower leader
+            do! waitForReachable next "third"
+            do! leader.Stop()
+            next.DelayCommits("catalogue", System.TimeSpan.FromSeconds 2.)
+            let promoting = forceWithoutPlan next
+            do! fleet.WaitForLog "Forced promotion copies no data"
+            third.Freeze()
+            let! promoted = promoting
+            Expect.isEmpty promoted.UnconfirmedAddresses "the nodes that might still accept writes"
+            third.Unfreeze()
+        })
+
 let private unconfirmed =
     onlySimulated "a forced promotion names a leader site that has answered, but not confirmed it" (fun fleet ->
         task {
@@ -387,4 +418,5 @@ let tests =
     testList
         "forced promotion"
         ([ missed; living; unconfirmed; unfinished; lateTable; limited; sameName; slowed; waitingWrite; waitingRevert ]
+         @ [ thirdSite; silentThirdSite ]
          @ List.map Tier.medium [ ahead; missing; replaced; deposed; moved ])
