@@ -80,17 +80,17 @@ let check (fleet: Fleet) (oracle: Oracle) (models: ModelClients) (revocations: (
 
     let committed = withCommits writes
 
-    /// No write that was acknowledged before `due` has a higher revision or a later epoch. A fork excuses only those of other epochs,
-    /// and those beyond a break.
+    /// No write that was acknowledged before `due` has a higher revision or a later epoch. A fork excuses only those of other
+    /// branches, and those beyond a break.
     let checkRecent (check: string) (due: float) (answer: Answer) =
         let isForked = journal.Exemptions.Covers(forkLimits, answer)
 
         for own in Option.toList (commitOf answer) do
             for write, commit in committed do
                 let isLater = write.Revision > own.Revision || commit.Epoch.CompareTo own.Epoch > 0
-                let isSameBranch = commit.Epoch = own.Epoch && commit.State.Break = own.State.Break
+                let isSameBranch () = commit.State.Break = own.State.Break && (commit.Epoch = own.Epoch || commit.Contains own)
 
-                if write.Ended < due && write.Table = own.Table && isLater && (isSameBranch || not isForked) then
+                if write.Ended < due && write.Table = own.Table && isLater && (not isForked || isSameBranch ()) then
                     let missed = $"revision {write.Revision}, of {write.Source} at %.3f{write.Ended} s"
                     journal.Fail(check, $"{answer.Source} at %.3f{answer.Began} s gets revision {own.Revision}, after {missed}")
 

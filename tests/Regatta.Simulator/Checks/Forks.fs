@@ -26,6 +26,13 @@ type Forks(fleet: Fleet, oracle: Oracle) =
         if commit.IsBreak then
             choices[commit] <- entry.Proposed.TotalSeconds, [ for node in commit.Origin.Nodes -> node.Machine.Skew.TotalSeconds ]
 
+    /// Until when a node may have served an epoch's revisions without knowing of a promotion. A handover in between does not end that:
+    /// the node keeps those revisions, and what it knows about their age.
+    let unheardUntil (epoch: SiteEpoch) (promotion: Commit) =
+        let isBetween (other: SiteEpoch) = epoch.CompareTo other < 0 && other.CompareTo promotion.Epoch < 0
+        let handovers = followedUntil.Keys |> Seq.filter (fun other -> isBetween other && not other.IsForced)
+        Seq.append [ epoch ] handovers |> Seq.map (fun one -> followedUntil.GetValueOrDefault(one, 0.0)) |> Seq.max
+
     /// A leader site that is replaced without a handover continues its history until it hears of that.
     let exemptReplaced ({ First = first; Last = last }: Segment) =
         let replaces (promotion: Commit) =
@@ -38,8 +45,7 @@ type Forks(fleet: Fleet, oracle: Oracle) =
             let fork = successor |> Option.bind (fun other -> other.First.Ancestry |> Seq.tryFind (HashSet last.Ancestry).Contains)
             let revisions = fork |> Option.fold (fun lowest shared -> max lowest shared.Revision) first.Revision, last.Revision
 
-            let grant limit =
-                journal.Exemptions.Grant(limit, first.Table, revisions, (from, followedUntil.GetValueOrDefault(first.Epoch, 0.0)))
+            let grant limit = journal.Exemptions.Grant(limit, first.Table, revisions, (from, unheardUntil first.Epoch promotion))
 
             if not (oracle.HadWitnesses from) then
                 grant TwoLeaderSites
