@@ -46,7 +46,9 @@ internal sealed class BackupVerifier(IBackupStorage storage)
         }
         catch (StorageCorruptionException e)
         {
-            string damage = e.Message.Replace(tempDirectory.FullName, table.Name, StringComparison.Ordinal);
+            string damage = e.Message
+                .Replace(tempDirectory.FullName + ": ", "", StringComparison.Ordinal)
+                .Replace(tempDirectory.FullName, table.Name, StringComparison.Ordinal);
             problems.Add($"table {table.Name} was already damaged when it was backed up: {damage}");
         }
         catch (StorageException e)

@@ -253,9 +253,14 @@ internal static class BackupRestoreCommand
                 ? $"not restored: {FormatList(remaining)}"
                 : $"unknown: {remaining[0]}; not restored: {FormatList(remaining[1..])}");
         string resumeHint = remaining.Length == 0 ? "" : $"continue with --backup {backup.Id} --tables {string.Join(',', remaining)}";
+        // An error about a file of the backup names its table already.
+        string subject = $"Table {names[restoredCount]}: ";
+        string cause = failure.Message.StartsWith(subject, StringComparison.OrdinalIgnoreCase)
+            ? failure.Message[subject.Length..]
+            : failure.Message;
         return new CommandException(
             isUnchanged && (restoredCount > 0 || hasChanged) ? ExitCode.Applied : failure.Code,
-            $"the restore stopped ({state}). Table {names[restoredCount]}: {failure.Message}",
+            $"the restore stopped ({state}). {subject}{cause}",
             string.Join("; ", ((string[])[failure.Hint, resumeHint]).Where(static part => part.Length > 0)));
 
         static string FormatList(string[] tables) => tables.Length == 0 ? "none" : string.Join(", ", tables);

@@ -104,6 +104,7 @@ let private atSource =
                     do! node.Run "kv get a -t copy" |> expectOutput value
                 else
                     Expect.stringContains verified.Errors "was already damaged" $"{name}, {damageName}"
+                    Expect.isFalse (verified.Errors.Contains "backed up: default: ") verified.Errors
                     noticed <- noticed + 1
 
             Expect.isGreaterThan noticed 12 "cases in which verify failed"
@@ -228,4 +229,16 @@ let private noGoodCopy =
             do! eventually "only a complete backup is left" (List.forall (Array.contains "yes")) (fun () -> rows location)
         })
 
-let tests = testList "damaged backups" (List.map Tier.medium [ inStorage; atSource; lastGood; otherNode; noGoodCopy ])
+let private errorText =
+    simulated "a restore of several tables names the damaged one once" (fun fleet ->
+        task {
+            let location = fleet.Path "backups"
+            let! node = fleet.Leader()
+            do! runAll node.Run [ "kv put a 1"; "table create other"; $"backup create {location}" ]
+            filesIn (Path.Combine(location, "files")) "*" |> Array.iter File.Delete
+            let! restored = node.Run $"backup restore {location} --replace --yes"
+            Expect.isMatch restored.Errors @"not restored: default, other\)\. Table default: files/\S+ is missing" "the error"
+        })
+
+let tests =
+    testList "damaged backups" (List.map Tier.medium [ inStorage; atSource; lastGood; otherNode; noGoodCopy; errorText ])
