@@ -10,8 +10,13 @@ internal sealed class TableCountLimit(long nodeId, OpenFileLimit files)
     /// <summary>The number of tables at which the node refuses to create more.</summary>
     public int MaxTables => files.MaxTables;
 
-    /// <summary>Slightly above the limit for creating tables, which concurrent requests on several nodes can overshoot.</summary>
-    public int MaxOpenTables => MaxTables + Math.Min(MaxTables / 8, 8);
+    public int MaxOpenTables => GetMaxOpenTables(MaxTables);
+
+    /// <summary>
+    /// Slightly above the limit for creating tables. Concurrent requests on several nodes can overshoot that limit, and a table stays open
+    /// while its replacement is filled.
+    /// </summary>
+    public static int GetMaxOpenTables(int maxTables) => maxTables + Math.Clamp(maxTables / 8, 1, 8);
 
     /// <summary>Whether the number of tables has reached 80% of the limit, at which point the operator should raise the limit.</summary>
     public bool IsNearLimit(int tableCount) => tableCount >= 0.8 * MaxTables;

@@ -82,7 +82,7 @@ internal sealed partial class PrefilledTableCreator(
             // unknown outcome.
             await AbortAbandonedAsync(preemptedName);
             await AbortOrphanAsync(table.Name, cancellationToken);
-            return await admission.RunAsync(() => RunAsync(table, cancellationToken), cancellationToken);
+            return await AdmitAsync(table.Name, () => RunAsync(table, cancellationToken), cancellationToken);
         }
         finally
         {
@@ -93,7 +93,7 @@ internal sealed partial class PrefilledTableCreator(
     /// <summary>For a dry run: throws if a node could not open one more table, or if too few nodes are up to replace this one.</summary>
     public async Task ThrowIfCannotCreateAsync(string name, CancellationToken cancellationToken)
     {
-        await admission.RunAsync(static () => Task.FromResult(true), cancellationToken);
+        await AdmitAsync(name, static () => Task.FromResult(true), cancellationToken);
         if (catalogue.Find(name) is { } existing)
             await deletionFence.AnnounceDeletionAsync(existing, isDryRun: true, cancellationToken);
     }
@@ -175,6 +175,13 @@ internal sealed partial class PrefilledTableCreator(
             cancellationToken.ThrowIfCancellationRequested();
             await AbortAsync(orphan);
         }
+    }
+
+    private Task<T> AdmitAsync<T>(string name, Func<Task<T>> create, CancellationToken cancellationToken)
+    {
+        if (catalogue.Find(name) is null)
+            return admission.RunAsync(create, cancellationToken);
+        return admission.RunReplacementAsync(create, cancellationToken);
     }
 
     private async Task<long> RunAsync(PrefilledTableSpec table, CancellationToken cancellationToken)

@@ -17,7 +17,7 @@ internal sealed class TableCapacityCheck(INodeAdminClient site, ServedTables ser
         int newTableCount = Interlocked.Increment(ref _pendingCreateCount);
         try
         {
-            if (await FindShortageAsync(newTableCount, cancellationToken) is { } shortage)
+            if (await FindShortageAsync(newTableCount, isTemporary: false, cancellationToken) is { } shortage)
                 throw ServerError.FailedPrecondition($"the table was not created: {shortage}").ToException();
             return await create();
         }
@@ -27,21 +27,32 @@ internal sealed class TableCapacityCheck(INodeAdminClient site, ServedTables ser
         }
     }
 
+    /// <summary>Runs <c>replace</c> if every node of the site can open a table's replacement beside it.</summary>
+    /// <exception cref="ServerException">There are too many tables.</exception>
+    public async Task<T> RunReplacementAsync<T>(Func<Task<T>> replace, CancellationToken cancellationToken)
+    {
+        int newTableCount = Volatile.Read(ref _pendingCreateCount) + 1;
+        if (await FindShortageAsync(newTableCount, isTemporary: true, cancellationToken) is { } shortage)
+            throw ServerError.FailedPrecondition($"the table was not replaced: {shortage}").ToException();
+        return await replace();
+    }
+
     /// <summary>
     /// Checks whether the site has room for the given number of additional tables, without reserving it. Returns null if so, otherwise the
     /// reason.
     /// </summary>
     public Task<string?> CheckCapacityAsync(int extraTables, CancellationToken cancellationToken) =>
-        FindShortageAsync(Volatile.Read(ref _pendingCreateCount) + extraTables, cancellationToken);
+        FindShortageAsync(Volatile.Read(ref _pendingCreateCount) + extraTables, isTemporary: false, cancellationToken);
 
-    private async Task<string?> FindShortageAsync(int newTableCount, CancellationToken cancellationToken)
+    private async Task<string?> FindShortageAsync(int newTableCount, bool isTemporary, CancellationToken cancellationToken)
     {
         ServedTableSet tables = served.Snapshot;
         int count = tables.Tables.Count + tables.Faults.Count + newTableCount;
         foreach ((long nodeId, int maxTables) in await Task.WhenAll(
             site.Members.Select(async id => (id, await site.GetMaxTablesAsync(id, cancellationToken)))))
         {
-            if (count > maxTables)
+            int limit = isTemporary ? TableCountLimit.GetMaxOpenTables(maxTables) : maxTables;
+            if (count > limit)
                 return TableCountLimit.TooManyTablesMessage(nodeId, maxTables);
         }
 

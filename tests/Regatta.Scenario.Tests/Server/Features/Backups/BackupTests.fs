@@ -543,6 +543,25 @@ let private tampered =
                 File.WriteAllBytes(Path.Combine(location, name), changed)
                 Expect.throwsT<BackupException> (fun () -> read name |> ignore) $"{name} of {size} bytes, now {changed.Length}")
 
+let private atTableLimit =
+    simulated "at limits.max-tables a restore or an import can replace a table, also at a follower site, but add none" (fun fleet ->
+        task {
+            let location, input, limit = fleet.Path "backups", fleet.Path "input", [ "--limits.max-tables"; "2" ]
+            let! node = fleet.Leader limit
+            let! follower = fleet.Follower(node, limit)
+            do! runAll node.Run [ "table create other"; "kv put a backup"; $"backup create {location}"; "kv put a later" ]
+            File.WriteAllText(input, """{"key":"a","value":"import"}""")
+
+            for command, value in [ $"backup restore {location} --replace", "backup"; $"import {input} --replace", "import" ] do
+                do! runAll node.Run [ $"{command} --dry-run"; $"{command} --yes" ]
+                do! node.Run "kv get a" |> expectOutput value
+                do! untilPrints value (fun () -> follower.Run "kv get a")
+
+            for command in [ $"backup restore {location} --tables default --as third"; $"import {input} -t third" ] do
+                for mode in [ "--dry-run"; "--yes" ] do
+                    do! node.Run $"{command} --replace {mode}" |> expectRefused "would exceed its limit of 2 tables"
+        })
+
 let tests =
-    let withNodes = [ choice; deposed; stale; partial; halfWay; slowReader; rules; encrypted ]
+    let withNodes = [ choice; deposed; stale; partial; halfWay; slowReader; rules; encrypted; atTableLimit ]
     testList "backups" ([ tampered; pruning; wrongClock; damagedManifest ] @ List.map Tier.medium withNodes)
