@@ -189,7 +189,7 @@ public sealed partial class BackupRepository(IBackupStorage storage, TimeProvide
         await using VerifiedFileReader files = new(storage, table);
         long doneBytes = 0;
         return await restore(
-            new RestoreTable { Name = name, Replace = replace, Files = table.ToProto() },
+            new RestoreTable { Name = name, NameInBackup = table.Name, Replace = replace, Files = table.ToProto() },
             async (part, token) =>
             {
                 ReadOnlyMemory<byte> bytes = await files.ReadAsync(part, token);

@@ -33,6 +33,8 @@ internal sealed partial class TableInstaller(
         {
             if (!table.Replace && catalogue.Find(name) is not null)
                 throw AlreadyExistsError(name).ToException();
+            if (await FindOrphanDraftErrorAsync(table, cancellationToken) is { } error)
+                throw error.ToException();
             long firstRevision =
                 breaks.GetBreakRevision(Math.Max(manifest.Applied.Revision, HighestKnownRevision(name)), table.BumpRevision);
             // A dry run needs the files only if the guard must compare them with the existing table.
@@ -56,6 +58,23 @@ internal sealed partial class TableInstaller(
         ErrorKind.AlreadyExists,
         $"table '{name}' already exists, so it was not restored: restore under another name (--as), or use --replace to overwrite it");
 
+    /// <summary>Refuses to create a draft for a table that is not staged. Nothing would release or remove that draft.</summary>
+    private async Task<ServerError?> FindOrphanDraftErrorAsync(RestoreTable table, CancellationToken cancellationToken)
+    {
+        if (!StagedTableNames.IsDraft(table.Name) || catalogue.Find(table.Name) is not null)
+            return null;
+        // The draft's table can be restored later. A dry run of a whole backup never restores it, and 1.0.0-rc.2 sends no name.
+        bool mayKeepName = table.NameInBackup == table.Name || (table.DryRun && table.NameInBackup.Length == 0);
+        if (mayKeepName)
+            return null;
+        string owner = StagedTableNames.TableOf(table.Name);
+        if (await guard.ProtectsAsync(catalogue.Find(owner), cancellationToken))
+            return null;
+        return ServerError.FailedPrecondition(
+            $"cannot restore to '{table.Name}', because table '{owner}' does not use staged releases; nothing was changed. "
+            + $"Choose another name with --as, or first run `regatta release init {owner}`");
+    }
+
     private PrefilledTableSpec CreateSpec(
         RestoreTable table, ISnapshotFileSet files, long firstRevision, Action reauthorize, CancellationToken cancellationToken)
     {
@@ -76,6 +95,8 @@ internal sealed partial class TableInstaller(
         {
             if (existing is not null && !table.Replace)
                 return AlreadyExistsError(table.Name);
+            if (await FindOrphanDraftErrorAsync(table, cancellationToken) is { } orphanError)
+                return orphanError;
             if (await check!(existing, cancellationToken) is { } error)
                 return error;
             if (HighestKnownRevision(table.Name) >= firstRevision)

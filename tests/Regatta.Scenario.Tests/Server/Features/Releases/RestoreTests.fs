@@ -52,12 +52,12 @@ let private beforeInit =
             do! node.ExpectContent("default", "a=0 b=2")
         })
 
-let private restoreAsGoRegatta (node: Node) : Task =
+let private restoreAsGoRegatta (node: Node) (name: string) : Task =
     task {
         let client = Maintenance.Maintenance.MaintenanceClient node.V1
         use backup = client.Backup(Maintenance.BackupRequest(Table = bytes "default"), withTestTimeout ())
         use restore = client.Restore(withTestTimeout ())
-        do! restore.RequestStream.WriteAsync(Maintenance.RestoreMessage(Info = Maintenance.RestoreInfo(Table = bytes "default")))
+        do! restore.RequestStream.WriteAsync(Maintenance.RestoreMessage(Info = Maintenance.RestoreInfo(Table = bytes name)))
 
         while! backup.ResponseStream.MoveNext() do
             do! restore.RequestStream.WriteAsync(Maintenance.RestoreMessage(Chunk = backup.ResponseStream.Current))
@@ -78,7 +78,7 @@ let private otherSources =
                 do! run node [ $"backup create {location} --tables {table}" ]
                 do! expectRestoreRefused node turnsOffMessage $"{location} --tables {table} --as default"
 
-            do! expectRefused turnsOffMessage (restoreAsGoRegatta node)
+            do! expectRefused turnsOffMessage (restoreAsGoRegatta node "default")
             do! expectStaged node
         })
 
@@ -149,4 +149,42 @@ let private races =
             do! node.ExpectContent("default", "a=1 kill/x=on")
         })
 
-let tests = testList "restore onto a staged table" [ beforeInit; otherSources; olderDecision; races ]
+let private orphanDraft =
+    simulated "no copy of another table becomes the draft or a ring of a table that is not staged" (fun fleet ->
+        task {
+            let location = fleet.Path "backups"
+            let! node = fleet.Leader(named "lab")
+            do! run node [ "kv put a 0"; $"backup create {location}" ]
+            let! before = output (node.Run "table list -o simple")
+
+            for table in [ "default"; "missing" ] do
+                let reason = $"table '{table}' does not use staged releases"
+                do! expectRestoreRefused node reason $"{location} --as {table}@draft"
+                do! expectRefused reason (restoreAsGoRegatta node $"{table}@draft")
+                do! expectRestoreRefused node "reserved for staged releases" $"{location} --as {table}@canary"
+
+            let! after = output (node.Run "table list -o simple")
+            Expect.equal after before "the tables"
+
+            do! run node [ "kv put a 1" ]
+            do! node.Init(twoRings ())
+            do! run node [ $"backup restore {location} --as default@draft --replace --yes" ]
+            do! node.ExpectContent("default@draft", "a=0")
+        })
+
+let private ownDraft =
+    simulated "a draft is restored under its own name before its table, and under another name after it" (fun fleet ->
+        task {
+            let location = fleet.Path "backups"
+            let! node = startStaged fleet
+            do! run node [ $"backup create {location}" ]
+
+            for first, second in [ "default@draft", "default"; "default", "default --as default@draft" ] do
+                let! rebuilt = fleet.Leader(named "lab")
+                do! run rebuilt [ $"backup restore {location} --replace --dry-run" ]
+                do! run rebuilt [ for tables in [ first; second ] -> $"backup restore {location} --tables {tables} --replace --yes" ]
+                do! rebuilt.ExpectContent("default@draft", "a=1")
+                do! expectStaged rebuilt
+        })
+
+let tests = testList "restore onto a staged table" [ beforeInit; otherSources; olderDecision; races; orphanDraft; ownDraft ]
