@@ -81,7 +81,7 @@ internal static class SettingsParser
             return NotADocument;
         try
         {
-            using JsonDocument document = JsonDocument.Parse(text, LenientOptions);
+            using JsonDocument document = JsonDocument.Parse(WithoutComments(text), LenientOptions);
             return document.RootElement.ValueKind is JsonValueKind.Object or JsonValueKind.Array ? null : NotADocument;
         }
         catch (JsonException e)
@@ -89,6 +89,8 @@ internal static class SettingsParser
             return JsonErrorFormatter.Describe(e);
         }
     }
+
+    private static ReadOnlyMemory<byte> WithoutComments(string json) => JsonComments.Blank(Encoding.UTF8.GetBytes(json));
 
     /// <summary>Decodes a value like a file: as UTF-8, unless a byte order mark says otherwise.</summary>
     private static string ReadText(TableEntry entry)
@@ -114,7 +116,7 @@ internal static class SettingsParser
         public static IDictionary<string, string?> Load(string document)
         {
             JsonTextProvider provider = new();
-            provider.Load(new MemoryStream(Encoding.UTF8.GetBytes(document)));
+            provider.Load(new MemoryStream(WithoutComments(document).ToArray()));
             return provider.Data;
         }
     }

@@ -18,15 +18,13 @@ internal static class StrictJson
             return "byte order mark";
         if (!Utf8.IsValid(json))
             return "invalid UTF-8";
-        Utf8JsonReader reader = new(json, new JsonReaderOptions { CommentHandling = JsonCommentHandling.Allow });
+        if (JsonComments.FindNext(json, offset: 0) is { } comment)
+            return $"comment at line {json[..comment.Start].Count((byte)'\n') + 1}";
+        Utf8JsonReader reader = new(json);
         try
         {
-            while (reader.Read())
-            {
-                if (reader.TokenType == JsonTokenType.Comment)
-                    return $"comment at line {json[..(int)reader.TokenStartIndex].Count((byte)'\n') + 1}";
-            }
-
+            reader.Read();
+            reader.Skip();
             return null;
         }
         catch (JsonException e)

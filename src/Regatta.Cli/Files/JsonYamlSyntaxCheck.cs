@@ -32,7 +32,7 @@ internal static partial class JsonYamlSyntaxCheck
         {
             throw SyntaxError(
                 $"{path}: invalid JSON: {violation}",
-                "fix the file; if all its readers accept this, as .NET does, rename it to .jsonc or add --lenient-json");
+                "fix the file; if all its readers accept this, rename it to .jsonc or add --lenient-json");
         }
 
         return true;

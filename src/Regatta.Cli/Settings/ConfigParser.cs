@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using System.Text;
 using System.Text.Json;
 using System.Text.RegularExpressions;
 using Regatta.Protocol;
@@ -39,7 +40,7 @@ internal static partial class ConfigParser
         };
         try
         {
-            return JsonElement.Parse(text, options);
+            return JsonElement.Parse(JsonComments.Blank(Encoding.UTF8.GetBytes(text)).Span, options);
         }
         catch (JsonException e)
         {

@@ -41,13 +41,8 @@ export function jsoncProblems(text) {
   /** @type {Diagnostic[]} */ const problems = []
   /** @param {string} message @param {number} at @param {number} length */
   const report = (message, at, length) => problems.push(problem(text, at, at + length, message))
-  let awaitsColon = false
   cm.visitJson(text, {
     onError: (code, at, length) => report(cm.printParseErrorCode(code).replace(/\B[A-Z]/g, ' $&').toLowerCase(), at, length),
-    // .NET allows no comment between a name and its colon.
-    onObjectProperty: () => { awaitsColon = true },
-    onSeparator: () => { awaitsColon = false },
-    onComment: (at, length) => awaitsColon && report('colon expected', at, length),
   }, { allowTrailingComma: true })
   return problems
 }

@@ -15,8 +15,15 @@ let private json =
       """{"a": {"b": 1, /* one */}}""", "lenient"
       """{"a": 1} // one""", "lenient"
       "\uFEFF// one\n{/* two */ \"a\": \"//,}\", // three\n} // four", "lenient"
+      """{"a" /* here */: 1}""", "lenient"
+      "{\"a\" // here\r: 1}", "lenient"
+      """/**/{/**/"a"/**/:/**/{/**/"b"/***/:/*/*/1/**/,/**/}/**/,/**/"c"/**/:/**/true/**/}/**/""", "lenient"
+      """{"a": "\"/*", "b\\" /* " */ : "*/"}""", "lenient"
+      "{\"a\": 1} // one \u2028 line", "lenient"
       """{"a": 1,,}""", "invalid"
-      """{"a" /* here */: 1}""", "invalid"
+      """{"a": 1/**/2}""", "invalid"
+      """{"a" /*/ : 1}""", "invalid"
+      """{"a" / : 1}""", "invalid"
       """{"a": 1} /* open""", "invalid"
       """{"a": 1} {}""", "invalid"
       """{"a": 01}""", "invalid"
@@ -26,7 +33,9 @@ let private json =
       "", "invalid" ]
 
 /// These are fit only for storing: a file whose entries become keys may have a byte order mark, but no list.
-let private values = json @ [ "\uFEFF{\"a\": 1}", "lenient"; """{"a": [1,]}""", "lenient" ]
+let private values =
+    json
+    @ [ "\uFEFF{\"a\": 1}", "lenient"; """{"a": [1,]}""", "lenient"; """{"a": [/**/1/**/,/**/[/**/]/**/]}""", "lenient" ]
 
 /// Gives the cases that only a lenient parser accepts this verdict.
 let private lenientAs (verdict: string) = List.map (fun (text: string, kind) -> text, (if kind = "lenient" then verdict else kind))
@@ -88,14 +97,15 @@ let private guard =
     oneSite "the schema of a staged table gives the same verdicts" (fun shell ->
         let rings = "rings: [{name: canary, sites: [default], bake: 1h}, {name: world, bake: 1h}]"
         shell.Write [ "plan.yaml", rings + "\nguards: {schemas: {a: schema.json}}" ]
-        shell.Write [ "schema.json", """{/* comment */ "required": ["a",]}""" ]
+        shell.Write [ "schema.json", """{/* one */ "required" /* two */ : ["a",]}""" ]
         shell.Do "release init default --plan ~/plan.yaml"
 
         for text, expected in lenientAs "invalid" values do
             shell.Write [ "value", text ]
             shell.Do "kv put a @~/value -t default@draft"
             let result = shell.Run "release start default --dry-run"
-            Expect.equal (result.Errors.Contains "not valid JSON") (expected = "invalid") (text + result.Errors))
+            Expect.equal (result.Errors.Contains "not valid JSON") (expected = "invalid") (text + result.Errors)
+            Expect.equal (result.Errors.Contains "end the key in .jsonc") (List.contains (text, "lenient") values) (text + result.Errors))
 
 let private console =
     testCase "the console gives the same verdicts, and keeps comments when it formats" (fun () ->
@@ -120,7 +130,8 @@ let private console =
         Expect.equal (each (List.map fst yaml) verdict) yaml "YAML"
 
         let formats =
-            [ "{\"a\":9007199254740993, // b, c\n\"d\":[],}\n", "{\n  \"a\": 9007199254740993, // b, c\n  \"d\": [],\n}\n" ]
+            [ "{\"a\":9007199254740993, // b, c\n\"d\":[],}\n", "{\n  \"a\": 9007199254740993, // b, c\n  \"d\": [],\n}\n"
+              "{\"a\" /* b */ :1}", "{\n  \"a\" /* b */: 1\n}" ]
 
         Expect.equal (each (List.map fst formats) "syntax.indented(text)") formats "formatting")
 

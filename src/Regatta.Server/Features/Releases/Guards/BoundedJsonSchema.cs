@@ -48,7 +48,7 @@ internal sealed class BoundedJsonSchema
     {
         try
         {
-            JsonElement root = JsonElement.Parse(text, ParseOptions with { MaxDepth = MaxSchemaDepth });
+            JsonElement root = JsonElement.Parse(JsonComments.Blank(text.ToArray()).Span, ParseOptions with { MaxDepth = MaxSchemaDepth });
             ThrowOnHugeNumber(root);
             if (CountReferences(root) > MaxReferences)
                 throw new FormatException($"it uses $ref more than {MaxReferences} times; use fewer references");
@@ -70,7 +70,8 @@ internal sealed class BoundedJsonSchema
         try
         {
             ReadOnlySpan<byte> bom = Encoding.UTF8.Preamble;
-            using JsonDocument json = JsonDocument.Parse(value.Span.StartsWith(bom) ? value[bom.Length..] : value, ParseOptions);
+            ReadOnlyMemory<byte> text = value.Span.StartsWith(bom) ? value[bom.Length..] : value;
+            using JsonDocument json = JsonDocument.Parse(JsonComments.Blank(text), ParseOptions);
             ThrowOnHugeNumber(json.RootElement);
             if (Evaluate(json, EvaluationOptions.Default).IsValid)
                 return null;
