@@ -125,8 +125,9 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
     }
 
     /// <summary>Runs a watch that fails over to other endpoints; see <see cref="ResumingWatch"/>.</summary>
-    public IAsyncEnumerable<WatchResponse> WatchAsync(CreateWatch request, AsyncSignal? progressRequests, CancellationToken token) =>
-        new ResumingWatch(_channels, HealthChecker, options, GetSession(request.Table), () => GetHeaders(sessionToken: null), request)
+    public IAsyncEnumerable<WatchResponse> WatchAsync(
+        CreateWatch request, Session? session, AsyncSignal? progressRequests, CancellationToken token) =>
+        new ResumingWatch(_channels, HealthChecker, options, session, () => GetHeaders(sessionToken: null), request)
             .RunAsync(progressRequests, token);
 
     public void Dispose()

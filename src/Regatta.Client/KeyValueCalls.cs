@@ -53,7 +53,10 @@ public sealed class KeyValueCalls
 
     /// <param name="progressRequests">Each signal asks the node for a progress notification now.</param>
     internal IAsyncEnumerable<WatchResponse> WatchAsync(CreateWatch request, AsyncSignal? progressRequests, CancellationToken token) =>
-        _runner.WatchAsync(request, progressRequests, token);
+        _runner.WatchAsync(request, _runner.GetSession(request.Table), progressRequests, token);
+
+    internal IAsyncEnumerable<WatchResponse> WatchWithoutSessionAsync(CreateWatch request, CancellationToken token) =>
+        _runner.WatchAsync(request, session: null, progressRequests: null, token);
 
     /// <returns>The response, and an upper bound on its staleness if the node knows one.</returns>
     internal async Task<(RangeResponse Response, TimeSpan? Staleness)> RangeWithStalenessAsync(

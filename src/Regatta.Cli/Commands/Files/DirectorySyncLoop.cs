@@ -66,7 +66,7 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
 
     public async Task RunOnceAsync(CancellationToken token)
     {
-        await UpdateAsync(waitForKeys: false, token);
+        await UpdateAsync(keepsRunning: false, token);
         await RejectIfCheckFailedAsync(token);
         await RunExecHookAsync(sendAck: true, token);
     }
@@ -77,7 +77,7 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
         while (true)
         {
             _directory.ThrowIfLost();
-            bool isRead = await TryStepAsync("keeping the current files", UpdateAsync(waitForKeys: true, token), token);
+            bool isRead = await TryStepAsync("keeping the current files", UpdateAsync(keepsRunning: true, token), token);
             await (isRead ? _watch.RestartAsync(_watchAfterRead, token) : _watch.StopAsync());
             bool isUpdated = isRead && await TryStepAsync("the new files were refused", RejectIfCheckFailedAsync(token), token);
             _isStatusPrinted &= isUpdated;
@@ -104,9 +104,12 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
     private static Dictionary<string, ByteString> ToFiles(KeyFolderSnapshot snapshot, Dictionary<ByteString, string> layout) =>
         layout.ToDictionary(static file => file.Value, file => snapshot.Pairs[file.Key].Value);
 
-    private async Task UpdateAsync(bool waitForKeys, CancellationToken token)
+    private async Task UpdateAsync(bool keepsRunning, CancellationToken token)
     {
         KeyFolderSnapshot snapshot = await ReadKeysAsync(token);
+        // Without a watch, a release would count this host as missing for as long as the check runs.
+        if (keepsRunning && _options.Check is not null && !_watch.IsStarted)
+            await _watch.RestartAsync(snapshot.CreateWatch(), token);
         // Bad files are rejected without a delay, because a release does not wait for answers in its last ring.
         if (_options.Splay is { } splay && await WouldReplaceWorkingFilesAsync(snapshot, token))
         {
@@ -121,7 +124,7 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
         // mistyped prefix.
         if (snapshot.Pairs.Count > 0 || _directory.LoadState() is not null)
             await PublishFilesAsync(snapshot, token);
-        else if (!waitForKeys)
+        else if (!keepsRunning)
             throw _folder.NoKeysError("sync");
         else if (!_isStatusPrinted)
             _invocation.Warn($"{_folder} has no keys; waiting for the first one", "check --prefix and --table");

@@ -1,5 +1,6 @@
 using Regatta.Client;
 using Regatta.Protocol.V1;
+using Regatta.Security.Connections;
 
 namespace Regatta.Cli.Commands.Files;
 
@@ -21,11 +22,16 @@ internal sealed class DirectorySyncWatch(
     private static readonly TimeSpan QuietPeriod = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan MaxBurstDelay = TimeSpan.FromSeconds(5);
 
+    private static readonly TimeSpan InitialBackoff = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan MaxBackoff = TimeSpan.FromSeconds(5);
+
     private (CancellationTokenSource Stop, Task Running, Task Changed)? _activeWatch;
     private long _lastChangeAt;
 
     /// <summary>Completes when it is time to read the keys again: after a change, or when the watch ends.</summary>
     public Task Changed => _activeWatch?.Changed ?? Task.CompletedTask;
+
+    public bool IsStarted => _activeWatch is not null;
 
     /// <summary>Replaces any earlier watch. Call it just after reading the keys.</summary>
     public async Task RestartAsync(CreateWatch request, CancellationToken token)
@@ -34,16 +40,17 @@ internal sealed class DirectorySyncWatch(
         CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(token);
         TaskCompletionSource firstChange = new(TaskCreationOptions.RunContinuationsAsynchronously);
         Task watchTask = RunAsync(request, firstChange, stop.Token);
-        _activeWatch = (stop, watchTask, WaitForChangesAsync(firstChange.Task, watchTask, stop.Token));
+        Task running = StayConnectedAfterAsync(watchTask, request, stop.Token);
+        _activeWatch = (stop, running, WaitForChangesAsync(firstChange.Task, watchTask, stop.Token));
     }
 
     public async Task StopAsync()
     {
-        if (_activeWatch is not var (stop, watchTask, changed))
+        if (_activeWatch is not var (stop, running, changed))
             return;
         _activeWatch = null;
         await stop.CancelAsync();
-        await Task.WhenAll(watchTask, changed).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await Task.WhenAll(running, changed).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         stop.Dispose();
     }
 
@@ -64,6 +71,31 @@ internal sealed class DirectorySyncWatch(
             if (delay.TotalMilliseconds < 1)
                 return;
             await Task.Delay(delay, clock, token);
+        }
+    }
+
+    /// <summary>
+    /// Keeps a watch open after the first one has ended, as by a forced promotion, because a hook can delay the next read for long. The
+    /// calls use no session, so that the next read still finds out if the table was replaced.
+    /// </summary>
+    private async Task StayConnectedAfterAsync(Task watchTask, CreateWatch request, CancellationToken token)
+    {
+        await watchTask.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        Backoff backoff = new(InitialBackoff, MaxBackoff, Random.Shared);
+        RangeRequest read = new() { Table = request.Table, Key = request.Key, RangeEnd = request.RangeEnd, Limit = 1, KeysOnly = true };
+        while (true)
+        {
+            await Task.Delay(backoff.Next(), clock, token);
+            try
+            {
+                ResponseHeader position = (await client.Kv.RangeWithoutSessionAsync(read, token)).Header;
+                CreateWatch fromNow = new(request) { StartRevision = position.Revision + 1, Epoch = position.Epoch };
+                await client.Kv.WatchWithoutSessionAsync(fromNow, token).LastOrDefaultAsync(token);
+            }
+            catch (RegattaException)
+            {
+                // The next read of the keys reports the error.
+            }
         }
     }
 

@@ -157,5 +157,46 @@ let private alreadyFetched =
             Expect.equal (File.ReadAllText reloads) "100" "the value after the abort"
         })
 
+let private slowCheckPlan = "rings: [{ name: canary, sites: [lab], bake: 1h }, { name: world }]"
+
+/// A check that passes the value 100 at once. For other values it creates the file `checking`, and does not end.
+let private endlessCheck (fleet: Fleet) =
+    let check = $"""grep -q 100 $REGATTA_SYNC_DIR/pay || (touch {fleet.Path "checking"}; tail -f /dev/null)"""
+    [ "--check"; check; "--exec-timeout"; "1h" ]
+
+let private firstCheck =
+    onRealNodes "a host counts as a reader while its first --check runs" (fun fleet ->
+        task {
+            let! node = labWith fleet slowCheckPlan
+            do! node.Release("pay", "200")
+            do! node.WaitForContent("default@canary", "pay=200")
+            use _ = new Host(fleet, node, endlessCheck fleet)
+            do! node |> waitForStatus "1 yet to answer"
+        })
+
+let private promotion =
+    onRealNodes "a host still counts as a reader if a forced promotion ends its watch during --check" (fun fleet ->
+        task {
+            let! home = fleet.Leader(named "home")
+            let! lab = fleet.Follower(home, named "lab")
+            let! _ = home.Put("pay", "100")
+            do! waitForOutput "lab" home "site list"
+            do! init fleet home slowCheckPlan
+            do! lab.WaitForContent("default@draft", "pay=100")
+            use host = new Host(fleet, lab, endlessCheck fleet)
+            do! host.WaitForUpdates 1
+            do! home.Release("pay", "200")
+            do! until "the check runs" (fun () -> Task.FromResult(File.Exists(fleet.Path "checking")))
+            do! home |> waitForStatus "1 yet to answer"
+            do! home.Stop()
+            do! succeeds (lab.Run "site promote --force --yes")
+            // The node would count the ended watch for two more seconds.
+            do! lab.Stop()
+            do! lab.Start()
+            do! lab.Resume()
+            do! lab |> waitForStatus "1 yet to answer"
+        })
+
 let tests =
-    testList "sync" [ bursts; spread; bake; refused; refusedAtOnce; rollback; newPod; alreadyFetched ] |> Tier.medium
+    testList "sync" [ bursts; spread; bake; refused; refusedAtOnce; rollback; newPod; alreadyFetched; firstCheck; promotion ]
+    |> Tier.medium
