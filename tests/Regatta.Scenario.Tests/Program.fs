@@ -111,6 +111,7 @@ let private slowTests =
       HistoryBreakTests.tests
       PlanTests.tests
       DryRunTests.tests
+      SlowOutputTests.tests
       StatusCommandTests.tests
       EtcdReplyTests.tests
       LostLeaderSiteTests.tests

@@ -1,4 +1,5 @@
 using Google.Protobuf;
+using Regatta.Cli.Running;
 using Regatta.Client;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
@@ -6,13 +7,14 @@ using KeyValue = Regatta.Protocol.Mvcc.KeyValue;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>Reads the keys of a folder at one revision, in key order, and holds only one page of them. Use it once.</summary>
-internal sealed class KeyFolderReader(ClientOptions connection, KeyFolder folder, CancellationToken token) : IAsyncDisposable
+/// <summary>Reads the keys of a folder at one revision, in key order, and holds only a few pages in memory. Use it once.</summary>
+internal sealed class KeyFolderReader(CommandContext context, ClientOptions connection, KeyFolder folder, CancellationToken token)
+    : IAsyncDisposable
 {
     // The pages have a connection of their own, because a node can hold back other replies until an unread page is taken.
     private readonly RegattaClient _rangeStreamClient = new(connection);
     private readonly RegattaClient _client = new(connection);
-    private IAsyncEnumerator<RangeResponse> _pages = AsyncEnumerable.Empty<RangeResponse>().GetAsyncEnumerator();
+    private IAsyncEnumerator<RangeResponse> _pages = NoPages;
     private ulong _streamRevision;
     private long _keysRead;
 
@@ -32,10 +34,14 @@ internal sealed class KeyFolderReader(ClientOptions connection, KeyFolder folder
     /// <summary>Thread-safe.</summary>
     public long KeysRead => Interlocked.Read(ref _keysRead);
 
+    private static IAsyncEnumerator<RangeResponse> NoPages => AsyncEnumerable.Empty<RangeResponse>().GetAsyncEnumerator();
+
     /// <param name="template">Supplies the consistency options.</param>
     public async Task OpenAsync(RangeRequest template)
     {
-        _pages = _rangeStreamClient.Kv.IterateAsync(folder.CreateRangeRequest(template), token).GetAsyncEnumerator(token);
+        RangeRequest request = folder.CreateRangeRequest(template);
+        _pages = new ReadAheadPages(
+            streamToken => _rangeStreamClient.Kv.IterateAsync(request, streamToken), context.TemporaryDirectory, context.Clock, token);
         await _pages.MoveNextAsync();
         Revision = LatestRevision = _streamRevision = _pages.Current.Header.Revision;
         MayHaveKeys = _pages.Current.Kvs.Count > 0;
@@ -85,6 +91,13 @@ internal sealed class KeyFolderReader(ClientOptions connection, KeyFolder folder
         while (await _pages.MoveNextAsync());
         foreach (KeyValue pair in overlay.Select(static entry => entry.Value).OfType<KeyValue>())
             yield return pair;
+    }
+
+    /// <summary>Ends the stream of keys, for a caller that needs only <see cref="DifferencesFromLatest"/>.</summary>
+    public async Task CloseStreamAsync()
+    {
+        await _pages.DisposeAsync();
+        _pages = NoPages;
     }
 
     public async ValueTask DisposeAsync()

@@ -28,6 +28,9 @@ internal sealed record CommandContext
     /// <summary>Whether the NO_COLOR variable turns colors off (see no-color.org).</summary>
     public bool IsColorDisabled => Environment.TryGetValue("NO_COLOR", out string? value) && value.Length > 0;
 
+    public string TemporaryDirectory =>
+        Environment.GetValueOrDefault("TMPDIR") is { Length: > 0 } directory ? directory : Path.GetTempPath();
+
     public TimeProvider Clock { get; init; } = TimeProvider.System;
 
     /// <summary>Null if the process does not handle SIGHUP.</summary>

@@ -85,7 +85,7 @@ internal sealed class DiffCommand
         IAsyncEnumerable<KeyValue> files = source.OrderBy(static file => file.Key, KeyDiff.KeyComparer)
             .Select(file => new KeyValue { Key = folder.FullKey(file.Key), Value = file.Value }).ToAsyncEnumerable();
         FileDiffKeyFilter filter = new(folder, isIgnored) { DefiningSource = run.Get(_pruneFlag) ? null : (path, source.ContainsKey) };
-        await using KeyFolderReader reader = new(LongRunningCall.WithStepTimeout(run), folder, token);
+        await using KeyFolderReader reader = new(run.Context, LongRunningCall.WithStepTimeout(run), folder, token);
         await reader.OpenAsync(read);
         await printer.PrintAsync(
             KeyFolderDiff.DiffSortedKeysAsync(folder, reader.ReadAsync().Where(filter.TryInclude), files, token), () => reader.KeysRead,
@@ -107,8 +107,8 @@ internal sealed class DiffCommand
         RangeRequest targetRead = targetFolder == folder ? read : new(read) { MinRevision = 0 };
         RangeRequest pastRead = new() { Consistency = Consistency.Site };
         (ulong? fromRevision, ulong? toRevision) = (run.Get(_fromRevisionOption), run.Get(_toRevisionOption));
-        await using KeyFolderReader from = new(connection, folder, token);
-        await using KeyFolderReader to = new(targetOptions, targetFolder, token);
+        await using KeyFolderReader from = new(run.Context, connection, folder, token);
+        await using KeyFolderReader to = new(run.Context, targetOptions, targetFolder, token);
         await from.OpenAsync(fromRevision is null ? read : pastRead);
         await to.OpenAsync(toRevision is null ? targetRead : pastRead);
         await RewindToRevisionAsync(run, from, fromRevision);
@@ -121,7 +121,10 @@ internal sealed class DiffCommand
             from.AdvanceToRevision(to.LatestRevision);
         if (isSameTable && toRevision is null)
             to.AdvanceToRevision(from.LatestRevision);
-        IAsyncEnumerable<KeyDiff> changes = isSameTable && from.LatestRevision == to.LatestRevision
+        bool needsOnlyHistory = isSameTable && from.LatestRevision == to.LatestRevision;
+        if (needsOnlyHistory)
+            await Task.WhenAll(from.CloseStreamAsync(), to.CloseStreamAsync());
+        IAsyncEnumerable<KeyDiff> changes = needsOnlyHistory
             ? KeyFolderDiff.DiffRevisions(folder, from, to).ToAsyncEnumerable()
             : KeyFolderDiff.DiffSortedKeysAsync(folder, from.ReadAsync(), to.ReadAsync(), token);
         await printer.PrintAsync(changes, () => Math.Max(from.KeysRead, to.KeysRead), token);

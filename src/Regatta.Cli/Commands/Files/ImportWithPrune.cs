@@ -39,7 +39,7 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
         // Reports a missing table or right before the input is read.
         await RetryAsync(() => ReadBarrierAsync(token), token);
         using SortedImportRecords records = await import.ReadAndSortInputAsync(token);
-        using ImportDiffPlan plan = new(records, import.TemporaryDirectory);
+        using ImportDiffPlan plan = new(records, _invocation.Context.TemporaryDirectory);
         await WithProgressAsync("comparing", records.KeyCountUpperBound, () => plan.Puts.Count + plan.UnchangedCount, () =>
             DiffTableWithInputAsync(plan, token));
         if (!await ConfirmAsync(plan, token))

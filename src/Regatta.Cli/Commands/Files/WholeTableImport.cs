@@ -13,9 +13,6 @@ internal sealed record WholeTableImport(
 {
     public const string MaxDeleteOptionName = "--max-delete-percent";
 
-    public string TemporaryDirectory =>
-        Invocation.Context.Environment.GetValueOrDefault("TMPDIR") is { Length: > 0 } directory ? directory : Path.GetTempPath();
-
     /// <summary>Reads and sorts all input. This can take minutes, so check the table and the caller's rights first.</summary>
     /// <exception cref="CommandException">The table is staged, a line is malformed, or the temporary directory is full.</exception>
     public async Task<SortedImportRecords> ReadAndSortInputAsync(CancellationToken token)
@@ -33,7 +30,7 @@ internal sealed record WholeTableImport(
             Input.CanSeek ? Input.Length : null,
             () => (reader.BytesRead, reader.LinesRead),
             () => SortedImportRecords.ReadAndSortAsync(
-                reader, InputName, TemporaryDirectory, SortedImportRecords.DefaultSortMemoryBytes, token));
+                reader, InputName, Invocation.Context.TemporaryDirectory, SortedImportRecords.DefaultSortMemoryBytes, token));
     }
 
     /// <summary>Protects the table from an input that was cut short, which looks valid.</summary>
