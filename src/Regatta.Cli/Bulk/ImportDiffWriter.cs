@@ -43,6 +43,18 @@ internal sealed class ImportDiffWriter(RegattaClient client, ByteString table, B
         return _failure;
     }
 
+    /// <summary>
+    /// For a dry run: checks only the right to change each key. A delete needs the same right as a put, but sends no value, and meets no
+    /// quota.
+    /// </summary>
+    /// <returns>The first failure, or null.</returns>
+    public async Task<ImportDiffFailure?> CheckRightsAsync(ImportDiffPlan plan, CancellationToken token)
+    {
+        IEnumerable<ImportRecord> changes = plan.Puts.Read().Concat(plan.Deletes.Read());
+        await WriteAllAsync(changes.Select(static change => GuardedKeyWrite.From(change, value: null)), token);
+        return _failure;
+    }
+
     private async Task WriteAllAsync(IEnumerable<GuardedKeyWrite> changes, CancellationToken token)
     {
         try

@@ -132,6 +132,28 @@ let private rights =
             do! expectBothRefuse leader [ for command in commands -> $"{command} --token={guest}", "'guest'" ]
         })
 
+let private partialRights =
+    simulated "refuse an import, before its first write, if the caller may not change one of its keys" (fun fleet ->
+        task {
+            let! leader = fleet.Leader(named "home")
+            let! follower = fleet.Follower(leader, named "shop")
+            do! leader.Run "kv put z 1" |> succeeds
+            let! root = leader.Run "access token create root" |> output
+            let asRoot (line: string) = leader.Run $"{line} --token={root}"
+            do! runAll asRoot [ "access grant root * admin"; "access grant team * read"; "access grant team default write --prefix a" ]
+            let! team = asRoot "access token create team" |> output
+            do! Trees.waitForOutput "1" follower.Run $"kv get z --token={team}"
+
+            for node in [ leader; follower ] do
+                for keys, reason in [ [ "a" ], "cannot delete key z"; [ "a"; "b"; "z" ], "line 2" ] do
+                    do! expectBothRefuse node [ $"{importOf fleet keys} --token={team}", reason ]
+                    let! stored = asRoot "kv get a"
+                    Expect.equal stored.Code ExitCode.NotFound "the key that the caller may write"
+
+            do! asRoot $"""{importOf fleet [ "z" ]} --yes""" |> succeeds
+            do! follower.Run $"""{importOf fleet [ "a"; "z" ]} --yes --token={team}""" |> succeeds
+        })
+
 let private space =
     onlySimulated "refuse an import whose batches together exceed the quota, and one that meets a full disk" (fun fleet ->
         task {
@@ -146,4 +168,4 @@ let private space =
             do! expectBothRefuse leader [ import, "disk" ]
         })
 
-let tests = testList "dry runs" [ Tier.medium passes; Tier.medium refusals; Tier.medium rights; Tier.medium space ]
+let tests = testList "dry runs" (List.map Tier.medium [ passes; refusals; rights; partialRights; space ])

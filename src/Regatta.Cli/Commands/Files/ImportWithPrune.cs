@@ -48,8 +48,10 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
             return;
         }
 
-        ImportDiffWriter writer = new(client, _invocation.TableNameUtf8, policy, concurrency);
         long changeCount = plan.Puts.Count + plan.Deletes.Count;
+        if (changeCount > 0)
+            await ThrowIfAnyKeyIsDeniedAsync(plan, concurrency, token);
+        ImportDiffWriter writer = new(client, _invocation.TableNameUtf8, policy, concurrency);
         ImportDiffFailure? failure =
             await WithProgressAsync("writing", changeCount, () => writer.ProcessedCount, () => writer.RunAsync(plan, token));
         if (writer.ConflictCount > 0)
@@ -61,7 +63,7 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
             ("created", writer.CreatedCount), ("updated", writer.UpdatedCount), ("deleted", writer.DeletedCount),
             ("unchanged", plan.UnchangedCount), ("skipped", writer.ConflictCount + plan.SkippedLeasedKeyCount));
         if (failure is not null)
-            throw TranslateError(failure, token);
+            throw TranslateError(failure, mayHaveWritten: true, token);
     }
 
     private async Task CheckWritesAsync(RegattaClient dryRunClient, ImportDiffPlan plan, int concurrency, CancellationToken token)
@@ -69,8 +71,43 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
         ImportDiffWriter writer = new(dryRunClient, _invocation.TableNameUtf8, policy, concurrency) { IsDryRun = true };
         ImportDiffFailure? failure = await WithProgressAsync(
             "checking", plan.Puts.Count + plan.Deletes.Count, () => writer.ProcessedCount, () => writer.RunAsync(plan, token));
+        if (failure?.Error is RegattaException { Status: StatusCode.Unimplemented })
+            throw failure.Error;
         if (failure is not null)
-            throw failure.Error is RegattaException { Status: StatusCode.Unimplemented } ? failure.Error : TranslateError(failure, token);
+            throw TranslateError(failure, mayHaveWritten: false, token);
+    }
+
+    /// <summary>A node sees one batch at a time, so it would refuse a key only after the keys before it were written.</summary>
+    private async Task ThrowIfAnyKeyIsDeniedAsync(ImportDiffPlan plan, int concurrency, CancellationToken token)
+    {
+        using RegattaClient dryRunClient = new(LongRunningCall.WithStepTimeout(_invocation) with { IsDryRun = true });
+        if (await MayWriteAllKeysAsync(dryRunClient, token))
+            return;
+        ImportDiffWriter writer = new(dryRunClient, _invocation.TableNameUtf8, policy, concurrency) { IsDryRun = true };
+        ImportDiffFailure? failure = await WithProgressAsync(
+            "checking rights", plan.Puts.Count + plan.Deletes.Count, () => writer.ProcessedCount,
+            () => writer.CheckRightsAsync(plan, token));
+        // Go Regatta has no dry runs.
+        if (failure is null or { Error: RegattaException { Status: StatusCode.Unimplemented } })
+            return;
+        throw TranslateError(failure, mayHaveWritten: false, token);
+    }
+
+    /// <summary>One call that spares most imports the check of each key. Its range delete is in a branch that does not run.</summary>
+    private async Task<bool> MayWriteAllKeysAsync(RegattaClient dryRunClient, CancellationToken token)
+    {
+        KeySelection keys = import.Folder.KeyRange;
+        RequestOp deleteAll = new() { RequestDeleteRange = new() { Key = keys.Key, RangeEnd = keys.RangeEnd } };
+        try
+        {
+            await dryRunClient.Kv.TxnAsync(new TxnRequest { Table = _invocation.TableNameUtf8, Failure = { deleteAll } }, token);
+            return true;
+        }
+        catch (RegattaException e)
+        {
+            // A node checks the rights first. A later check can refuse so large a delete.
+            return e.Kind == FailureKind.Refused && e.Status != StatusCode.PermissionDenied;
+        }
     }
 
     /// <summary>A node sees one batch at a time, so it would refuse only when the table is half imported and full.</summary>
@@ -203,7 +240,7 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
         }
     }
 
-    private CommandException TranslateError(ImportDiffFailure failure, CancellationToken token)
+    private CommandException TranslateError(ImportDiffFailure failure, bool mayHaveWritten, CancellationToken token)
     {
         // An interruption also ends retries, and their last error is not the cause.
         if (token.IsCancellationRequested)
@@ -222,6 +259,6 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
         return new CommandException(
             code == ExitCode.Applied ? ExitCode.OutcomeUnknown : code,
             subject + message,
-            import.Confirmation.IsDryRun(_invocation) ? "nothing was changed" : $"the table may have only some of the changes; {hint}");
+            mayHaveWritten ? $"the table may have only some of the changes; {hint}" : "nothing was changed");
     }
 }
