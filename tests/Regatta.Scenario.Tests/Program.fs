@@ -148,6 +148,7 @@ let private slowTests =
             Releases.OutageTests.tests
             Releases.ForwardingTests.tests
             Releases.PreflightTests.tests
+            Releases.ConcurrentJobTests.tests
             Releases.ProofTests.tests
             Releases.SyncTests.tests
             Releases.RollbackTests.tests

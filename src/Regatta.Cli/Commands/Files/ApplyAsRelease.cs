@@ -52,7 +52,7 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
         KeyDiff[] leftovers = [.. unreleased.PreviouslyFailed.Where(change => otherKeys.Contains(change.Key) && IsManaged(change.Key))];
         if (otherKeys.Except(leftovers.Select(static change => change.Key)).ToArray() is [_, ..] unrelatedKeys)
         {
-            throw new CommandException(
+            throw new ReleaseRaceException(
                 ExitCode.Failed,
                 $"releasing your files from the draft {table.DraftTableName} would also release other unreleased changes: "
                 + $"{FormatKeys(table, unrelatedKeys)}; nothing was written",
@@ -69,13 +69,14 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
 
     /// <param name="client">The client that has read the draft. Its session fails if the draft is replaced.</param>
     /// <param name="writeDraft">Writes the planned changes to the draft, and returns the draft's revision.</param>
-    /// <param name="wait">True to wait for the release to end, and to fail if it does not complete successfully.</param>
+    /// <param name="queue">Null without --wait. Otherwise this waits for the release to end, and fails unless it completes.</param>
     public async Task RunAsync(
-        RegattaClient client, ConfirmationPrompt confirmation, ReleaseStatus status, Func<Task<ulong>> writeDraft, bool wait,
+        RegattaClient client, ConfirmationPrompt confirmation, ReleaseStatus status, Func<Task<ulong>> writeDraft, ReleaseQueue? queue,
         CancellationToken token)
     {
         ByteString[] hotfixKeys = [.. status.Hotfixes.Where(static fix => !fix.IsLifted).Select(static fix => fix.Key)];
         KeyDiff[] changes = [.. NetChanges.ExceptBy(hotfixKeys, static change => change.Key)];
+        queue?.ThrowIfOvertaken(changes);
         List<string> notes = [.. plan.UserNotices];
         if (StepsByKey.Where(static steps => steps.Count() > 1).Select(static steps => steps.Key).ToArray() is [_, ..] overwrittenKeys)
             notes.Add($"warning: this overwrites unreleased changes to {FormatKeys(table, overwrittenKeys)}");
@@ -87,6 +88,9 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
         ReleasePreflight? preflight = null;
         if (changes.Length > 0)
             preflight = await table.PreflightAsync(DraftWrites, confirmation.IsDryRun(run), token);
+        // The status can be outdated by now, and at a follower site it can lag.
+        if (queue is not null && preflight?.LastStartedRevision > status.Releases.Max(static release => release.DraftRevision))
+            throw new ReleaseRaceException(ExitCode.Failed, "another release has started; nothing was written", "run the command again");
         notes.AddRange(preflight?.UserNotices ?? []);
         CommandException? refusal = preflight?.GetError(AdviseOption);
         bool isConfirmed =
@@ -104,7 +108,7 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
             await run.Context.StandardError.WriteLineAsync($"nothing to release: the table already matches the files{exception}");
         else
             status = await StartAsync(client, revision, token);
-        await (wait && changes.Length > 0
+        await (queue is not null && changes.Length > 0
             ? new ReleaseProgressPoller(run, table).PrintProgressUntilDoneAsync(status, token)
             : table.PrintAsync(status));
     }
@@ -132,12 +136,12 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
             isDraftUnchanged = await TryUndoAsync(client, revision, token);
         if (isDraftUnchanged)
         {
-            throw new CommandException(
+            throw new ReleaseRaceException(
                 ExitCode.Failed, $"no release was started: {refusal}",
                 "this command left no change in the draft; fix this and apply again");
         }
 
-        throw new CommandException(
+        throw new ReleaseRaceException(
             ExitCode.Applied, $"the files were written to {table.DraftTableName}, but this command started no release: {refusal}",
             $"fix this and apply again, or review the draft with `{table.FormatCommand("start")}`");
     }

@@ -40,18 +40,29 @@ internal static class ApplyFilesCommand
         KeyPrefixOptions options = new(command, common);
         return common.SetAction(command, async (run, token) =>
         {
-            // Use one session for the read and the write, so that the write fails if the table is replaced in between. The transaction's
-            // compares are not enough, because they could also succeed on the new table.
-            Session session = Session.Begin();
-            using RegattaClient client = new(run.ConnectionOptions with { Session = session });
             TableReleaseClient stagedTable = TableReleaseClient.FindIfTableIsDraft(run) ?? new(run, run.Table);
             if (run.Get(wait) && !run.Get(release))
                 throw CommandException.UsageError("--wait needs --release, because it waits for the release to finish");
             if (run.Get(wait))
-                await new ReleaseProgressPoller(run, stagedTable).WaitForActiveReleaseAsync(token);
+            {
+                ReleaseQueue queue = new(run, stagedTable);
+                await queue.RunAsync(idleStatus => PlanAndApplyAsync(run, stagedTable, idleStatus, queue, token), token);
+                return;
+            }
+
             ReleaseStatus? status = null;
             if (run.Get(release))
                 status = await stagedTable.RequireNoActiveReleaseAsync(token);
+            await PlanAndApplyAsync(run, stagedTable, status, queue: null, token);
+        });
+
+        async Task PlanAndApplyAsync(
+            CommandInvocation run, TableReleaseClient stagedTable, ReleaseStatus? status, ReleaseQueue? queue, CancellationToken token)
+        {
+            // Use one session for the read and the write, so that the write fails if the table is replaced in between. The transaction's
+            // compares are not enough, because they could also succeed on the new table.
+            Session session = Session.Begin();
+            using RegattaClient client = new(run.ConnectionOptions with { Session = session });
             KeyFolder folder =
                 options.GetFolder(run) with { Table = ByteString.CopyFromUtf8(status is null ? run.Table : stagedTable.DraftTableName) };
             // Use a global read. A stale read could wrongly report "no changes", and that mistake would go unnoticed because no transaction
@@ -68,7 +79,7 @@ internal static class ApplyFilesCommand
             FileApplyTxnBuilder transaction = new(plan.BaseState, plan.Changes);
             ApplyTxnSizeCheck sizeCheck = new(plan, transaction);
             await sizeCheck.ThrowIfTooLargeAsync(client, token);
-            await (fileRelease?.RunAsync(client, confirmation, status!, CommitAsync, run.Get(wait), token) ?? ApplyAsync());
+            await (fileRelease?.RunAsync(client, confirmation, status!, CommitAsync, queue, token) ?? ApplyAsync());
             if (confirmation.IsDryRun(run) && plan.Changes.Length > 0)
                 await CheckWriteAsync(run, transaction, sizeCheck, token);
 
@@ -107,7 +118,7 @@ internal static class ApplyFilesCommand
                     throw error;
                 }
             }
-        });
+        }
     }
 
     private static async Task CheckWriteAsync(
@@ -188,7 +199,7 @@ internal static class ApplyFilesCommand
             return reply.Header.Revision;
         ByteString[] keys = transaction.FindConflicts(await KeyFolderSnapshot.ReadAsync(client, folder, Consistency.Global, token));
         string changedKeys = keys.Length > 0 ? FileApplyPlan.FormatShortList([.. keys.Select(folder.FormatKey)]) : "a key";
-        throw new CommandException(ExitCode.Failed,
+        throw new ReleaseRaceException(ExitCode.Failed,
             $"conflict with another client: {changedKeys} changed after the plan was made; nothing was written",
             $"{RerunHint}; if this keeps happening, use a --prefix that no other client writes to");
     }

@@ -63,19 +63,21 @@ internal sealed class ReleaseProgressPoller(CommandInvocation run, TableReleaseC
         }
     }
 
-    /// <summary>
-    /// Waits until the release in progress ends or gets stuck, so that <c>regatta apply</c> can start its own. Does not wait for a release
-    /// that starts later, because that one might contain newer files, which <c>apply</c> would then overwrite.
-    /// </summary>
-    public async Task WaitForActiveReleaseAsync(CancellationToken token)
+    /// <summary>Waits until no release is in progress, and returns that status.</summary>
+    /// <exception cref="CommandException">A release is stuck.</exception>
+    public async Task<ReleaseStatus> WaitForIdleAsync(ReleaseStatus status, CancellationToken token)
     {
-        ReleaseStatus status = await table.GetStatusAsync(token);
-        long id = status.Release;
-        if (id == 0)
-            return;
-        await run.Context.StandardError.WriteLineAsync($"waiting for release {status.NameOf(id)}, which is still in progress");
-        while (status.Release == id && !status.IsStuck)
-            status = await PollAsync(status, token);
+        while (status is { Release: not 0, IsStuck: false })
+        {
+            long id = status.Release;
+            await run.Context.StandardError.WriteLineAsync($"waiting for release {status.NameOf(id)}, which is still in progress");
+            while (status.Release == id && !status.IsStuck)
+                status = await PollAsync(status, token);
+        }
+
+        if (table.GetInProgressError(status) is { } error)
+            throw error;
+        return status;
     }
 
     /// <summary>

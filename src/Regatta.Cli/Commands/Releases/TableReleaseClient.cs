@@ -60,7 +60,7 @@ internal sealed class TableReleaseClient(CommandInvocation run, string name)
     {
         if (status.Release == 0)
             return null;
-        return new CommandException(
+        return new ReleaseRaceException(
             ExitCode.Failed, $"release {status.NameOf(status.Release)} of table {name} is still in progress; nothing was changed",
             $"wait for it with `{FormatCommand("status", "--watch")}`, or run `{FormatCommand("abort")}`");
     }
@@ -100,7 +100,7 @@ internal sealed class TableReleaseClient(CommandInvocation run, string name)
             write.NewValue is null ? new() { Key = write.Key } : new() { Key = write.Key, After = write.NewValue };
     }
 
-    public CommandException DraftChangedError() =>
+    public ReleaseRaceException DraftChangedError() =>
         new(ExitCode.Failed, $"{DraftTableName} changed while it was being read", "run the command again");
 
     /// <returns>False for a dry run.</returns>
