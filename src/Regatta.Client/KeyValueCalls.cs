@@ -71,6 +71,7 @@ public sealed class KeyValueCalls
 
     internal SeenTable? FindSeenTable(ByteString table) => _runner.GetSession(table)?.Find(table);
 
-    internal Task<RangeResponse> RangeWithoutSessionAsync(RangeRequest request, CancellationToken token) =>
-        _runner.ReadAsync((invoker, options) => new KV.KVClient(invoker).RangeAsync(request, options), token);
+    /// <param name="session">Used instead of the client's session. Null for none.</param>
+    internal Task<RangeResponse> RangeInSessionAsync(RangeRequest request, Session? session, CancellationToken token) =>
+        _runner.ReadAsync(session, (invoker, options) => new KV.KVClient(invoker).RangeAsync(request, options), token);
 }

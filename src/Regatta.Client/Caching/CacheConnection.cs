@@ -76,8 +76,9 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
         request.MinRevision = (ulong)revision;
         try
         {
-            // A session is refused only once after a break, and the probe must get that error.
-            await Client.Kv.RangeWithoutSessionAsync(request, token).ConfigureAwait(false);
+            // Without the session, a replaced leader site would confirm its own lost write. This is a copy, because a session is refused
+            // only once after a break, and the probe must get that error.
+            await Client.Kv.RangeInSessionAsync(request, Session.Resume(Session.Token), token).ConfigureAwait(false);
         }
         catch (RegattaException e)
         {
@@ -127,7 +128,7 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
         request.MaxStalenessMs = 1;
         try
         {
-            ResponseHeader newest = (await Client.Kv.RangeWithoutSessionAsync(request, token).ConfigureAwait(false)).Header;
+            ResponseHeader newest = (await Client.Kv.RangeInSessionAsync(request, session: null, token).ConfigureAwait(false)).Header;
             // A site in an earlier epoch has been replaced, and does not know.
             return (long)newest.Epoch == seen.Epoch && (long)newest.Revision < seen.Revision;
         }

@@ -216,4 +216,34 @@ let private sharedFile =
             Expect.stringContains (nonNull cache.Status.Problem) "give each cache its own file" "the problem"
         })
 
-let tests = testList "caches" [ revisions; slowSubscriber; noAllocation; rejections; sizeLimit; files; sharedFile ]
+let private replacedSite =
+    onRealNodes "a replaced leader site confirms no lost write to a cache that shows its successor's history" (fun fleet ->
+        task {
+            let! former = fleet.Leader()
+            let! next = fleet.Follower former
+            let! kept = former.Put("key", "kept")
+            do! next.WaitForRevision kept
+            [ former; next ] |> List.iter _.Link.Close()
+            let! lost = former.Put("key", "lost")
+            do! next.Run "site promote --force --yes" |> succeeds
+
+            let session = Session.Begin()
+
+            let optionsFor (node: Node) timeout =
+                ClientOptions(Endpoints = [| Endpoint("127.0.0.1", node.Ports.Clients) |], Session = session, Timeout = timeout)
+
+            use atNext = new CacheConnection(optionsFor next testTimeout, "default", "")
+            let! _ = atNext.ProbeAsync Threading.CancellationToken.None
+            do! atNext.ConfirmRevisionAsync(kept, Threading.CancellationToken.None)
+
+            use atFormer = new CacheConnection(optionsFor former (TimeSpan.FromSeconds 2.), "default", "")
+
+            try
+                do! atFormer.ConfirmRevisionAsync(lost, Threading.CancellationToken.None)
+                failtest "the lost write was confirmed"
+            with :? RegattaException as error ->
+                Expect.equal error.Kind FailureKind.OutcomeUnknown error.Message
+        })
+
+let tests =
+    testList "caches" [ revisions; slowSubscriber; noAllocation; rejections; sizeLimit; files; sharedFile; replacedSite ]
