@@ -16,7 +16,7 @@ internal sealed class TableCountLimit(long nodeId, OpenFileLimit files)
     /// Slightly above the limit for creating tables. Concurrent requests on several nodes can overshoot that limit, and a table stays open
     /// while its replacement is filled.
     /// </summary>
-    public static int GetMaxOpenTables(int maxTables) => maxTables + Math.Clamp(maxTables / 8, 1, 8);
+    public static int GetMaxOpenTables(int maxTables) => int.CreateSaturating((long)maxTables + Math.Clamp(maxTables / 8, 1, 8));
 
     /// <summary>Whether the number of tables has reached 80% of the limit, at which point the operator should raise the limit.</summary>
     public bool IsNearLimit(int tableCount) => tableCount >= 0.8 * MaxTables;
