@@ -13,8 +13,11 @@ internal sealed class VerifiedFileReader(IBackupStorage storage, BackedUpTable t
 
     private readonly List<(int Index, Stream Content)> _openFiles = [];
 
-    public static BackupException FileError(BackedUpTable table, BackedUpFile file, string state, Exception? cause = null) =>
-        new($"table {table.Name}: {BackupRepository.GetFilePath(file)} is {state}", cause);
+    public static BackupException FileError(BackedUpTable table, BackedUpFile file, string state, Exception? cause = null)
+    {
+        string problem = $"{BackupRepository.GetFilePath(file)} is {state}";
+        return new BackupException($"table {table.Name}: {problem}", cause) { MessageWithoutTable = problem };
+    }
 
     /// <summary>Opens a backed-up file and reads it to the end to verify its hash.</summary>
     /// <exception cref="BackupException">The file is missing or damaged. The message includes its path.</exception>

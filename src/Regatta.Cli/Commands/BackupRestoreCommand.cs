@@ -229,8 +229,10 @@ internal static class BackupRestoreCommand
         }
         catch (Exception e) when (steps.Length > 1 || hasChanged)
         {
-            throw PartialRestoreError(
-                CliErrorPrinter.Describe(e, token), backup, [.. steps.Select(static step => step.TargetName)], rows.Count, hasChanged);
+            (int Code, string Message, string Hint) failure = CliErrorPrinter.Describe(e, token);
+            if (e is BackupException { MessageWithoutTable: { } problem })
+                failure.Message = problem;
+            throw PartialRestoreError(failure, backup, [.. steps.Select(static step => step.TargetName)], rows.Count, hasChanged);
         }
         finally
         {
@@ -253,14 +255,9 @@ internal static class BackupRestoreCommand
                 ? $"not restored: {FormatList(remaining)}"
                 : $"unknown: {remaining[0]}; not restored: {FormatList(remaining[1..])}");
         string resumeHint = remaining.Length == 0 ? "" : $"continue with --backup {backup.Id} --tables {string.Join(',', remaining)}";
-        // An error about a file of the backup names its table already.
-        string subject = $"Table {names[restoredCount]}: ";
-        string cause = failure.Message.StartsWith(subject, StringComparison.OrdinalIgnoreCase)
-            ? failure.Message[subject.Length..]
-            : failure.Message;
         return new CommandException(
             isUnchanged && (restoredCount > 0 || hasChanged) ? ExitCode.Applied : failure.Code,
-            $"the restore stopped ({state}). {subject}{cause}",
+            $"the restore stopped ({state}). Table {names[restoredCount]}: {failure.Message}",
             string.Join("; ", ((string[])[failure.Hint, resumeHint]).Where(static part => part.Length > 0)));
 
         static string FormatList(string[] tables) => tables.Length == 0 ? "none" : string.Join(", ", tables);
