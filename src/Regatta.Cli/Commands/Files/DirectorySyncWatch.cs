@@ -88,7 +88,7 @@ internal sealed class DirectorySyncWatch(
             await Task.Delay(backoff.Next(), clock, token);
             try
             {
-                ResponseHeader position = (await client.Kv.RangeWithoutSessionAsync(read, token)).Header;
+                ResponseHeader position = (await client.Kv.RangeInSessionAsync(read, session: null, token)).Header;
                 CreateWatch fromNow = new(request) { StartRevision = position.Revision + 1, Epoch = position.Epoch };
                 await client.Kv.WatchWithoutSessionAsync(fromNow, token).LastOrDefaultAsync(token);
             }
