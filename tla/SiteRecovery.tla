@@ -90,7 +90,7 @@ RecoveryInit ==
 IsReservedByOther(s) == \E other \in Peers(s) : node[other].phase \in {"FinalCatchUp", "RequestVotes"}
 HasLease(s) == HasWitnesses => ~Outranks(promised, AppliedEpoch(s)) /\ ~IsReservedByOther(s)
 
-(* The code knows such a handover by the node's copy id, which the catalogue then lacks. *)
+(* The code knows such a handover by the copy id of one of the site's nodes, which the catalogue then lacks. *)
 MustCheckHandover(s) ==
     /\ IsLeaderSite(s) /\ AppliedEpoch(s) \in ghost.olderHandovers[s]
     /\ ~(node[s].isCopy /\ node[s].startupBlock # "None")

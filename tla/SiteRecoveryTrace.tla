@@ -24,7 +24,7 @@
       or a floor may be higher than the clock, and a break may be lower if it clears the floor and the table's revision.
    8. The specification lacks repairs, erased tables, `table adopt` and the compaction of the changelog (Load), and the breaks that a
       follower site asks for (HistoryBreaks has them; here they need CanWrite).
-   9. A node whose copy id was not registered in time takes a new handover for a replayed one. A node also checks a handover
+   9. If a copy id of its site was not registered in time, a node takes a new handover for a replayed one. It also checks a handover
       from its site, so that a diverged table gets no marker and is saved as surplus. *)
 EXTENDS SiteRecovery
 

@@ -191,6 +191,15 @@ public sealed class Node
     /// <summary>The disk returns the right bytes again. The node must not run.</summary>
     public void UndoDamage(long groupId) => Site.Cluster.Disks[Id].Damage.Remove(groupId);
 
+    /// <summary>
+    /// Leaves its disk as if it had been emptied, and the node had fetched the same tables from its peers. The node must not run.
+    /// </summary>
+    public void ReplaceDisk()
+    {
+        Site.Cluster.Disks[Id].IsCopy = false;
+        MirroredFile.Delete(Path.Combine(Data, "copy-id"));
+    }
+
     /// <summary>Starts a process unless one runs.</summary>
     /// <returns>Completes when it serves calls, or has ended.</returns>
     public Task StartAsync()

@@ -155,6 +155,7 @@ internal static class ServerServiceRegistration
             provider.Get<ISitePeerRpc>().SetHandler(provider.Get<PeerRequestDispatcher>().HandleAsync);
             return Task.CompletedTask;
         })
+        .AddLoop<CopyIdSurvey>(static survey => survey.RunAsync)
         .AddLoop<TableRepairs>(static repairs => repairs.RunAsync)
         .AddLoop<StoredLeaderAddresses>(static addresses => addresses.RunAsync)
         .AddLoop<NodeStallMonitor>(static monitor => monitor.RunAsync)

@@ -88,9 +88,18 @@ internal sealed partial class EpochGossip(
     /// <summary>Whether the catalogue has this node's <see cref="NodeDirectory.CopyId"/>.</summary>
     public bool IsCopyIdRegistered => (FindOwnRecord()?.CopyId ?? 0) == directory.CopyId;
 
-    /// <summary>Whether the catalogue had this node's copy id before this epoch began.</summary>
-    public bool WasCopyIdRegisteredBefore(SiteEpoch epoch) =>
-        FindOwnRecord() is { } record && record.CopyId == directory.CopyId && record.CopyIdEpoch < epoch.Number;
+    /// <summary>Returns the records of this site's nodes that have this copy id.</summary>
+    public IEnumerable<SiteNodeRecord> FindRegistrations(ulong copyId) =>
+        RegisteredNodes().Where(node => node.Site == leadership.SiteId && node.CopyId == copyId);
+
+    /// <summary>Adds a copy id to the record of one of this site's nodes. Runs at the leader site.</summary>
+    public Task RegisterCopyIdAsync(long nodeId, ulong copyId, CancellationToken cancellationToken)
+    {
+        SiteNodeRecord? record = FindLocalRecord(nodeId);
+        if (!gate.HasPassedStartup || record is null || record.CopyId == copyId)
+            return Task.CompletedTask;
+        return catalogue.RegisterNodeAsync(record with { CopyId = copyId, CopyIdEpoch = catalogue.Epoch.Number }, cancellationToken);
+    }
 
     /// <exception cref="ServerException">Other sites would not accept this site as the leader site.</exception>
     public void ThrowUnlessMayLead()
@@ -143,7 +152,11 @@ internal sealed partial class EpochGossip(
     {
         if (!catalogue.UpstreamKind.HasEpochs)
             return null;
-        Meeting response = await sites.GossipAsync(node, CreateMessage(), cancellationToken);
+        Meeting request = CreateMessage();
+        // A node of the leader site registers itself. A peer that runs 1.0.0-rc.2 would overwrite that record, and drop the copy id.
+        if (directory.CopyId != 0 && leadership.IsLeaderSite && IsLocalSiteAddress(node))
+            request.Node = null;
+        Meeting response = await sites.GossipAsync(node, request, cancellationToken);
         // A site can register ever new addresses.
         if (_lastResponses.Count > RoundTripTracker.MaxTrackedAddresses)
             _lastResponses.Clear();
@@ -292,8 +305,10 @@ internal sealed partial class EpochGossip(
 
     public ImmutableArray<SiteNodeRecord> RegisteredNodes() => catalogue.AllSiteNodes();
 
-    private SiteNodeRecord? FindOwnRecord() =>
-        RegisteredNodes().FirstOrDefault(node => node.Site == leadership.SiteId && node.NodeId == options.RaftNodeId);
+    private SiteNodeRecord? FindOwnRecord() => FindLocalRecord(options.RaftNodeId);
+
+    private SiteNodeRecord? FindLocalRecord(long nodeId) =>
+        RegisteredNodes().FirstOrDefault(node => node.Site == leadership.SiteId && node.NodeId == nodeId);
 
     private long FindCopyIdEpoch(SiteNode node)
     {

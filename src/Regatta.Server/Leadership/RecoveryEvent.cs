@@ -9,7 +9,7 @@ internal abstract record RecoveryEvent
     /// <summary>Repeated until the node may accept writes, or knows that its site follows another.</summary>
     public sealed record StartupChecked(StartupFacts Facts) : RecoveryEvent;
 
-    /// <summary>A node that has once started from a copy has looked at a handover to or from its site.</summary>
+    /// <summary>A node has looked whether its site has started from copies that lack a handover to or from it.</summary>
     /// <param name="IsReplayed">Whether the handover might be older than that start, so that the site has done its part before.</param>
     public sealed record HandoverChecked(SiteEpoch Epoch, bool IsReplayed) : RecoveryEvent;
 

@@ -16,6 +16,7 @@ internal sealed class WriteGate(
     SiteLeadership leadership, TableCatalogue catalogue, WitnessLease lease, NodeDirectory directory, TimeProvider time)
 {
     private volatile RecoveryState _recovery = new();
+    private volatile bool _isCopyIdKnown;
 
     public RecoveryState Recovery => _recovery;
 
@@ -63,8 +64,19 @@ internal sealed class WriteGate(
             throw ToException(reason, "the leader site");
     }
 
-    /// <summary>Whether this node must change nothing, because it has once started from a copy, which might lack this handover.</summary>
-    public bool MustCheckHandover(RecoveryState recovery, SiteState site) => directory.CopyId != 0 && recovery.AwaitsHandoverCheck(site);
+    /// <summary>Whether this node must change nothing, because its site might have started from copies that lack this handover.</summary>
+    public bool MustCheckHandover(RecoveryState recovery, SiteState site)
+    {
+        bool mayBeRestored = !_isCopyIdKnown || directory.CopyId != 0;
+        return mayBeRestored && recovery.AwaitsHandoverCheck(site);
+    }
+
+    /// <summary>Call this once the node has asked its peers, and has inherited a copy id if they have one.</summary>
+    public void OnCopyIdKnown()
+    {
+        _isCopyIdKnown = true;
+        leadership.Changed.Raise();
+    }
 
     /// <summary>Only the recovery driver calls this, so calls do not overlap.</summary>
     public void Apply(RecoveryEvent recoveryEvent)

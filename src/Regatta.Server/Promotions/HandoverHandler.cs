@@ -3,6 +3,7 @@ using Regatta.Replication;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
+using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Server.Promotions;
 
@@ -10,7 +11,7 @@ namespace Regatta.Server.Promotions;
 internal sealed class HandoverHandler(
     SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, EpochGossip gossip, SitePlacements placements,
     PromotionRights rights, PromotionChecks checks, SuccessorReachabilityCheck successorCheck, CatalogueEpochWriter writer,
-    TimeProvider time)
+    CopyIdSurvey copyIds, NodeDirectory directory, TimeProvider time)
 {
     /// <param name="node">A node of the successor site.</param>
     /// <param name="identity">See <see cref="Call.CallingSite"/>.</param>
@@ -26,6 +27,7 @@ internal sealed class HandoverHandler(
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         // Wait until this site has received all writes from the previous leader site, because it must pass them on to the next one.
         await ChangeWaiter.WaitUntilAsync(next => checks.AcceptsAllWrites(next) || !leadership.IsLeaderSite, time, deadline.Token);
+        await RegisterCopyIdsAsync(deadline.Token);
         if (!leadership.IsLeaderSite)
             throw ServerError.NotLeaderSite.ToException();
         if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
@@ -46,5 +48,14 @@ internal sealed class HandoverHandler(
         if (rights.CheckPromoteRight(identity) is { } refusal)
             throw refusal.ToException();
         await writer.CommitHandoverAsync(successor, deadline);
+    }
+
+    // If the catalogue lacked an id, this site would take its new handover for a replayed one, and write no markers.
+    private async Task RegisterCopyIdsAsync(CancellationToken cancellationToken)
+    {
+        if (directory.CopyId == 0)
+            return;
+        foreach ((long nodeId, ulong copyId) in await copyIds.TryCollectAsync(cancellationToken) ?? [])
+            await gossip.RegisterCopyIdAsync(nodeId, copyId, cancellationToken);
     }
 }

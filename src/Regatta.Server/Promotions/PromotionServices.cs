@@ -24,6 +24,7 @@ internal static class PromotionServices
         .Add<RecoveryDriver>()
         .Add<StartupCheck>()
         .Add<StartupSiteSurvey>()
+        .Add<CopyIdSurvey>()
         .Add<TableRevisionInventory>()
         .Add<InventoryRequestHandler>()
         .Add<PromotionCatchUp>()

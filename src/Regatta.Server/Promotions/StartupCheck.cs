@@ -14,7 +14,7 @@ namespace Regatta.Server.Promotions;
 /// <summary>Reports <see cref="StartupFacts"/> to the recovery state machine until that lets this node accept writes.</summary>
 /// <remarks>See docs/design/decisions/0062.</remarks>
 internal sealed partial class StartupCheck(
-    SiteLeadership leadership, WriteGate gate, RecoveryDriver driver, StartupSiteSurvey survey, EpochGossip gossip,
+    SiteLeadership leadership, WriteGate gate, RecoveryDriver driver, StartupSiteSurvey survey, CopyIdSurvey copyIds, EpochGossip gossip,
     TableCatalogue catalogue, HealthReportCache reports, ServedTables served, NodeDirectory directory, CallDeadlinePool deadlines,
     TimeProvider time, ILogger<StartupCheck> logger)
 {
@@ -89,7 +89,8 @@ internal sealed partial class StartupCheck(
     /// <summary>Finishes the check at once if it needs no other site. Call it when the catalogue and the tables are up to date.</summary>
     public async Task FinishIfNoSurveyNeededAsync(CancellationToken stopping)
     {
-        await CheckHandoverAsync(stopping);
+        if (!await TryCheckHandoverAsync(stopping))
+            return;
         SiteState site = leadership.Current;
         if (!site.ClaimsLeadership || (site.IsLeaderSite && !NeedsSurvey))
             await TryReportAsync(stopping);
@@ -119,7 +120,8 @@ internal sealed partial class StartupCheck(
 
     private async Task<TimeSpan> CheckAsync(ChangeWaiter next, CancellationToken stopping)
     {
-        await CheckHandoverAsync(stopping);
+        if (!await TryCheckHandoverAsync(stopping))
+            return StartupSiteSurvey.PollInterval;
         if (gate.Recovery.StartupBlock is not null)
         {
             if (survey.IsOutdated)
@@ -145,21 +147,30 @@ internal sealed partial class StartupCheck(
     }
 
     /// <summary>
-    /// If the site is part of a handover, and the catalogue lacks this node's copy id, then the handover can be older than the
-    /// restore. The node then goes on as if it had just started from that copy. See docs/design/decisions/0107.
+    /// If the site is part of a handover, and the catalogue lacks the copy id of one of its nodes, then the handover can be older than the
+    /// restore. This node then goes on as if it had just started from a copy. See docs/design/decisions/0107 and 0110.
     /// </summary>
-    private async Task CheckHandoverAsync(CancellationToken stopping)
+    /// <returns>False if too few peers have answered.</returns>
+    private async Task<bool> TryCheckHandoverAsync(CancellationToken stopping)
     {
         SiteState site = leadership.Current;
         if (!gate.MustCheckHandover(gate.Recovery, site))
-            return;
-        // In the successor's epoch, only the successor registers ids. It registers its own only after this check.
-        bool isReplayed = site.IsLeaderSite ? !gossip.IsCopyIdRegistered : !gossip.WasCopyIdRegisteredBefore(site.AppliedEpoch);
+            return true;
+        Dictionary<long, ulong>? ids = await copyIds.TryCollectAsync(stopping);
+        // A later epoch would have other registrations.
+        if (ids is null || leadership.Current.AppliedEpoch != site.AppliedEpoch)
+            return false;
+        bool isReplayed = !ids.Values.All(id => WasRegisteredInTime(id, site));
         if (isReplayed)
             directory.SetMayLackWrites(true);
         using CallDeadline deadline = deadlines.StartUnlimited(stopping);
         await driver.RunAsync(() => new RecoveryEvent.HandoverChecked(site.AppliedEpoch, isReplayed), new PromoteRequest(), deadline);
+        return true;
     }
+
+    // In the successor's epoch, only the successor registers ids. It registers its own only after this check.
+    private bool WasRegisteredInTime(ulong copyId, SiteState site) =>
+        gossip.FindRegistrations(copyId).Any(record => site.IsLeaderSite || record.CopyIdEpoch < site.AppliedEpoch.Number);
 
     private async Task<bool> TryReportAsync(CancellationToken stopping)
     {

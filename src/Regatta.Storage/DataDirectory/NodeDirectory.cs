@@ -217,8 +217,18 @@ public sealed partial class NodeDirectory : IDisposable
             MirroredFile.Delete(RestoredMarkerPath);
     }
 
-    /// <summary>A random number for the node's latest start from a copy of its directory, or 0 if there was none.</summary>
+    /// <summary>A random number for the node's latest start from a copy of its directory, or the one that it has inherited, or 0.</summary>
     public ulong CopyId { get; private set; }
+
+    /// <summary>Durably takes over a peer's <see cref="CopyId"/>, unless this node has one. Thread-safe.</summary>
+    public void InheritCopyId(ulong copyId)
+    {
+        lock (_identityLock)
+        {
+            if (CopyId == 0)
+                SetCopyId(copyId);
+        }
+    }
 
     /// <summary>
     /// Keeps the data of a copied directory: durably sets <see cref="MayLackWrites"/>, chooses a new <see cref="CopyId"/>, and accepts the
@@ -227,8 +237,7 @@ public sealed partial class NodeDirectory : IDisposable
     public void ContinueFromCopy()
     {
         SetMayLackWrites(true);
-        CopyId = (ulong)Random.Shared.NextInt64(1, long.MaxValue);
-        MirroredFile.Write(CopyIdPath, Encoding.ASCII.GetBytes(CopyId.ToString(CultureInfo.InvariantCulture)));
+        SetCopyId((ulong)Random.Shared.NextInt64(1, long.MaxValue));
         AcceptCopiedDirectory();
     }
 
@@ -258,6 +267,9 @@ public sealed partial class NodeDirectory : IDisposable
                 Directory.Delete(path, recursive: true);
         }
 
+        // The id belongs to the discarded data, so the peers' catalogue might lack it.
+        MirroredFile.Delete(CopyIdPath);
+        CopyId = 0;
         MustHaveLog = false;
         Prepare();
         AcceptCopiedDirectory();
@@ -277,6 +289,12 @@ public sealed partial class NodeDirectory : IDisposable
             return 0;
         // Any number is safe in place of a damaged one: the node then does not find it in the catalogue.
         return ulong.TryParse(MirroredFile.Read(CopyIdPath), CultureInfo.InvariantCulture, out ulong id) ? id : 1;
+    }
+
+    private void SetCopyId(ulong copyId)
+    {
+        CopyId = copyId;
+        MirroredFile.Write(CopyIdPath, Encoding.ASCII.GetBytes(copyId.ToString(CultureInfo.InvariantCulture)));
     }
 
     private string RepairHistoryPath => Path.Combine(Root, "repairs");

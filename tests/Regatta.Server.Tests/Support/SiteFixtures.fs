@@ -117,6 +117,7 @@ type SiteParts(role: NodeRole, records: TxnOp.Put list, ?certificates: Certifica
     /// At the leader site, this also grants the witnesses' lease, so the site accepts writes.
     member site.PassStartup() =
         let state = site.Get<SiteLeadership>().Current
+        site.Get<WriteGate>().OnCopyIdKnown()
         site.Get<WriteGate>().Apply(RecoveryEvent.StartupChecked(StartupFacts(state, HasLiveLeaderSite = true)))
         site.Get<WitnessLease>().Renew(state.AppliedEpoch, node.Time.GetTimestamp())
 

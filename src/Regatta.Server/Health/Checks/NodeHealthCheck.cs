@@ -18,7 +18,7 @@ internal sealed class NodeHealthCheck(
 
     public NodeHealth Run()
     {
-        NodeHealth report = new() { Endpoint = addresses.AdvertisedUrl };
+        NodeHealth report = new() { Endpoint = addresses.AdvertisedUrl, CopyId = directory.CopyId };
         report.Findings.AddRange(HealthFindings.OrderByUrgency(sources.SelectMany(static source => source.GetFindings())));
         report.TimeMs = time.GetUtcNow().ToUnixTimeMilliseconds();
         report.Details = GetDetails();

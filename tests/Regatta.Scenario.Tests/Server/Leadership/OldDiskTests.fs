@@ -2,10 +2,12 @@
 module Regatta.Scenario.Tests.OldDiskTests
 
 open System
+open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Regatta.Protocol
 open Regatta.Scenario.Tests.EdgeTrustTests
+open Regatta.Storage.Files
 open Regatta.Testing
 open Regatta.Testing.Sites
 
@@ -83,13 +85,13 @@ let private storedByRc2 (name: string, line: string -> string, hold: string opti
             let path = IO.Path.Combine(leader.Data, "refusals")
             leader.Launch()
             do! untilPrints "site standby has newer data" (fun () -> leader.Run "status")
-            do! until "the objection is stored" (fun () -> Threading.Tasks.Task.FromResult(IO.File.Exists path))
+            do! until "the objection is stored" (fun () -> Task.FromResult(IO.File.Exists path))
             do! leader.Stop()
             let stored = IO.File.ReadAllText path
             let address = stored.Split(' ')[0]
             Expect.equal stored $"{address} is ahead in epoch 0" "what 1.0.0-rc.2 looks for after a downgrade"
 
-            Regatta.Storage.Files.MirroredFile.Write(path, Text.Encoding.UTF8.GetBytes(line address))
+            MirroredFile.Write(path, Text.Encoding.UTF8.GetBytes(line address))
             standby.Link.Close()
 
             match hold with
@@ -450,6 +452,168 @@ let private replayAtFormerLeader =
             Expect.stringContains surplus "acknowledged" "the surplus"
         })
 
+let private copyIdPath (node: Node) = IO.Path.Combine(node.Data, "copy-id")
+
+let private restartWithEmptyDisk (node: Node) =
+    task {
+        do! node.Stop()
+        node.Simulated.ReplaceDisk()
+        do! node.Start()
+    }
+
+/// Restores all nodes from new copies, and waits until they have registered their copy ids.
+let private restoreAll (site: Node list) =
+    task {
+        do! stopAll site
+        site.Head.CopyDisk () ()
+        do! Task.WhenAll [| for node in site -> startFromCopy node :> Task |]
+    }
+
+/// Three nodes lose two handovers and a write. `restart` starts them again, and returns the one that then takes the next write.
+let private replayAtOtherNode (name: string) (restart: Node list -> byte array -> Task<Node>) =
+    onlySimulated $"{name} reuses no revision when its restored site pulls a later promotion of its own" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 3
+            do! restoreAll home
+            let formerId = IO.File.ReadAllBytes(copyIdPath home[2])
+            do! stopAll home
+            let restore = home.Head.CopyDisk()
+            do! Fleet.Start home
+            do! runAll standby.Run [ "status --wait 30s"; "site promote"; "table create later"; "kv put key old -t later --wait-for home" ]
+            do! home.Head.Run "site promote" |> succeeds
+            do! standby.Stop()
+            let put (node: Node) value = node.Run $"kv put key {value} -t later --timeout 60s -o json" |> output
+            let revisionOf (json: string) = Text.Json.JsonDocument.Parse(json).RootElement.GetProperty("revision").GetInt64()
+            let! lost = put home.Head "lost"
+            do! stopAll home
+            restore ()
+
+            let! writer = restart home formerId
+            do! standby.Start()
+            do! untilPrints "old" (fun () -> writer.Run "kv get key -t later --consistency local")
+            let! early = writer.Run "kv put key next -t later --timeout 10s -o json"
+            home |> List.iter _.SetClock(TimeSpan.Zero)
+            let! next = if early.Code = 0 then Task.FromResult early.Output else put writer "next"
+            Expect.isGreaterThan (revisionOf next) (revisionOf lost) "the next revision"
+        })
+
+/// The copies' clocks then keep them from making the break, so that the third node is not just faster.
+let private startBesideCopies (prepare: Node -> unit) (site: Node list) =
+    task {
+        let copies, third = List.take 2 site, site[2]
+        do! Task.WhenAll [| for node in copies -> startFromCopy node :> Task |]
+        third.Simulated.ReplaceDisk()
+        prepare third
+        do! third.Start()
+        copies |> List.iter _.SetClock(now().AddYears(2025 - now().Year) - now ())
+        return third
+    }
+
+let private replayAtEmptyDisk = replayAtOtherNode "a node with an empty disk" (fun site _ -> startBesideCopies ignore site)
+
+let private replayAtFormerCopy =
+    replayAtOtherNode "a node with the copy id of an earlier restore" (fun site formerId ->
+        startBesideCopies (fun node -> MirroredFile.Write(copyIdPath node, formerId)) site)
+
+let private replayAfterReplacedDisks =
+    replayAtOtherNode "a node that has replaced the last copy" (fun site _ ->
+        task {
+            do! Task.WhenAll [| for node in site -> startFromCopy node :> Task |]
+
+            for node in site do
+                do! restartWithEmptyDisk node
+
+            return site.Head
+        })
+
+let private emptyDiskAfterHandover =
+    onlySimulated "an empty disk in a site that was restored and then promoted breaks no history" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 3
+            do! restoreAll home
+            do! runAll standby.Run [ "status --wait 30s"; "site promote"; "kv put key 1 --wait-for home" ]
+            do! home.Head.Run "site promote" |> succeeds
+            let! before = home.Head.Put("key", "2")
+
+            for node in home do
+                do! restartWithEmptyDisk node
+
+            do! runAll standby.Run [ "status --wait 30s"; "site promote"; "kv put key 3 --wait-for home" ]
+            do! home.Head.Run "site promote" |> succeeds
+            let! after = home.Head.Put("key", "4")
+            Expect.isLessThan after (before + 10L) "the next revision"
+        })
+
+let private inheritedCopyId =
+    onRealNodes "a node with an empty disk, or one that discards its copy, takes over a peer's copy id" (fun fleet ->
+        task {
+            let site = fleet.LeaderSite(3, [])
+            let node = site[2]
+            do! Fleet.Start site
+
+            let restoreSite () =
+                task {
+                    do! stopAll site
+                    site |> List.iter (fun one -> one.CopyDisk () ())
+                    do! Fleet.Start site
+                    do! node.Stop()
+                }
+
+            let idOf (one: Node) = if IO.File.Exists(copyIdPath one) then IO.File.ReadAllText(copyIdPath one) else ""
+            let hasPeersId () = Task.FromResult(idOf node <> "" && List.contains (idOf node) [ idOf site[0]; idOf site[1] ])
+            do! restoreSite ()
+            let restoreEarlierCopy = node.CopyDisk()
+            do! node.Start()
+            do! restoreSite ()
+
+            for replaceDisk in [ restoreEarlierCopy; (fun () -> IO.Directory.Delete(node.Data, true)) ] do
+                replaceDisk ()
+                do! node.Start()
+                do! until "the node has a peer's copy id" hasPeersId
+                do! node.Stop()
+        })
+
+/// Version 1.0.0-rc.2 registers a node without its copy id, as these calls do.
+let private unregisteredIds =
+    onlySimulated "a restored site whose catalogue lacks its copy ids completes a handover" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 3
+            do! restoreAll home
+            do! standby.Run "status --wait 30s" |> succeeds
+            use channel = dial home.Head.Ports.Replication None
+            let metadata = Replication.Metadata.MetadataClient channel.Current.Invoker
+            let! tables = metadata.GetAsync(Replication.MetadataRequest(), withTestTimeout ())
+            let! answer = metadata.MeetAsync(Replication.Meeting(HistoryId = tables.HistoryId), withTestTimeout ())
+
+            for id in 2..3 do
+                let node = Replication.SiteNode(answer.Node, NodeId = uint64 id, Address = home[id - 1].ReplicationAddress, CopyId = 0UL)
+                node.ProcessId <- 0UL
+                let! _ = metadata.MeetAsync(Replication.Meeting(HistoryId = tables.HistoryId, Node = node), withTestTimeout ())
+                ()
+
+            do! runAll standby.Run [ "site promote --timeout 30s"; "kv put key 1 --timeout 30s" ]
+        })
+
+let private gossipWithPeers =
+    onlySimulated "a restored node of the leader site asks no peer to register it, because 1.0.0-rc.2 would drop its copy id" (fun fleet ->
+        task {
+            let! home, _ = twoSites fleet 3
+            do! restoreAll home
+            let machines = [ for node in home -> node.Simulated.Machine ]
+            let meeting = TaskCompletionSource<Replication.Meeting>()
+
+            use _listening =
+                home.Head.Simulated.Site.World.Network.Answered.Subscribe(fun call ->
+                    match call.Request with
+                    | :? Replication.Meeting as request when List.contains call.Client machines && List.contains call.Server machines ->
+                        meeting.TrySetResult request |> ignore
+                    | _ -> ())
+
+            do! until "a node gossips with a peer" (fun () -> Task.FromResult meeting.Task.IsCompleted)
+            let! request = meeting.Task
+            Expect.isNull request.Node "the node to register"
+        })
+
 let private tableOfOwnEpoch (isImage: bool) =
     let disks = if isImage then "an image" else "a copy"
 
@@ -702,6 +866,13 @@ let tests =
       replayAfterReplacedLeader
       replayAfterSilence
       replayAtFormerLeader
+      replayAtEmptyDisk
+      replayAtFormerCopy
+      replayAfterReplacedDisks
+      emptyDiskAfterHandover
+      inheritedCopyId
+      unregisteredIds
+      gossipWithPeers
       tableOfOwnEpoch true
       tableOfOwnEpoch false
       newHandover 1
