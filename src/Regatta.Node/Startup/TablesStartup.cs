@@ -96,6 +96,7 @@ internal sealed partial class TablesStartup(
         // everything that it acknowledged before the loss.
         if (served.Snapshot.Faults.Count == 0)
             directory.CompleteRecovery();
+        directory.CompleteStartFromCopy();
         await check.FinishIfNoSurveyNeededAsync(cancellationToken);
     }
 

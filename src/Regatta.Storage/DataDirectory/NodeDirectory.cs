@@ -67,7 +67,7 @@ public sealed partial class NodeDirectory : IDisposable
 
     /// <summary>
     /// Whether the directory is a copy, and so might lack writes that the node acknowledged after the copy was made. False once
-    /// <c>WipeForRecovery</c> has deleted the copied data.
+    /// <c>WipeForRecovery</c> has deleted the copied data, or after <see cref="CompleteStartFromCopy"/>.
     /// </summary>
     public bool IsCopy { get; private set; }
 
@@ -240,6 +240,12 @@ public sealed partial class NodeDirectory : IDisposable
         SetCopyId((ulong)Random.Shared.NextInt64(1, long.MaxValue));
         AcceptCopiedDirectory();
     }
+
+    /// <summary>
+    /// Clears <see cref="IsCopy"/>, as the next start would. Call it once the node has been part of a quorum: the site has then given up
+    /// what the copy lacks, and the node has all that it has acknowledged since.
+    /// </summary>
+    public void CompleteStartFromCopy() => IsCopy = false;
 
     /// <summary>
     /// Durably marks a copied data directory, such as a restored backup, as the node's original one. Deletes the votes that the node stored

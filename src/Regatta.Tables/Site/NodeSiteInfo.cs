@@ -11,7 +11,8 @@ namespace Regatta.Tables.Site;
 /// <param name="StoreId">The id of the sender's data directory.</param>
 /// <param name="Founders">The ids of the data directories of the nodes that created the site.</param>
 /// <param name="HasAllData">
-/// The sender still has all its votes and acknowledged Raft entries: its data directory was neither lost nor restored from a copy.
+/// The sender still has all its votes and acknowledged Raft entries: its data directory was neither lost nor restored from a copy, or
+/// the node has since fetched the data, or has formed a quorum with other copies.
 /// </param>
 internal sealed record NodeSiteInfo(Guid HistoryId, Guid StoreId, ImmutableArray<Guid> Founders, bool HasAllData)
 {

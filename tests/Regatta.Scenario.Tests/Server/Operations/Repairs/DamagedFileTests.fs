@@ -494,6 +494,21 @@ let private restoredPeer =
             do! waitForOutput "kept" (fun () -> nodes[1].Run "kv get key")
         })
 
+let private restoredSite =
+    onRealNodes "peers that have continued from copies count for a repair, without a restart" (fun fleet ->
+        task {
+            let nodes = fleet.LeaderSite(3, [])
+            do! Fleet.Start nodes
+            do! nodes[0].Run "kv put key kept" |> succeeds
+            do! stop nodes
+            nodes |> List.iter (fun node -> node.CopyDisk () ())
+            do! Fleet.Start nodes
+            do! nodes[1].Stop()
+            loseLog nodes[1]
+            do! nodes[1].Start()
+            do! waitForOutput "kept" (fun () -> nodes[1].Run "kv get key")
+        })
+
 let private dyingDisk =
     onRealNodes "repeated repairs show in status and metrics, keep one log, and back off" (fun fleet ->
         task {
@@ -521,5 +536,7 @@ let private dyingDisk =
         })
 
 let tests =
-    let lostLog = testList "lost log" [ lostTail; fence; onlyCopy; lostPromotionFile; majority; restoredPeer; dyingDisk ]
+    let lostLog =
+        testList "lost log" [ lostTail; fence; onlyCopy; lostPromotionFile; majority; restoredPeer; restoredSite; dyingDisk ]
+
     Tier.medium (testList "damaged files" [ each; several; lostLog ])
