@@ -14,6 +14,9 @@ internal static class SiteNodeCommands
 {
     private static readonly TimeSpan MembershipPollInterval = TimeSpan.FromMilliseconds(200);
 
+    // A health check asks all nodes, and the leader site.
+    private static readonly TimeSpan HealthPollInterval = TimeSpan.FromSeconds(5);
+
     private static readonly string[] OutputColumns = ["node", "address", "state", "votes", "tables", "connected"];
 
     public static Command Create(CommonCliOptions common) =>
@@ -78,7 +81,8 @@ internal static class SiteNodeCommands
         {
             await run.PinSiteAsync(token);
             ulong id = run.Get(nodeId);
-            if (!await confirmation.ConfirmAsync(run, DescribeRemoval(id, await ListNodesAsync(run, token)), $"{id}", token))
+            IEnumerable<string> plan = DescribeRemoval(id, await ListNodesAsync(run, token), await ListUnavailableTablesAsync(run, token));
+            if (!await confirmation.ConfirmAsync(run, plan, $"{id}", token))
             {
                 await run.CheckAsync(client => client.Site.ChangeNodeAsync(id, "", token));
                 return;
@@ -88,7 +92,7 @@ internal static class SiteNodeCommands
         });
     }
 
-    private static IEnumerable<string> DescribeRemoval(ulong id, SiteNode[] nodes)
+    private static IEnumerable<string> DescribeRemoval(ulong id, SiteNode[] nodes, string[] unavailableTables)
     {
         if (nodes.FirstOrDefault(node => node.NodeId == id) is { } target)
         {
@@ -103,6 +107,8 @@ internal static class SiteNodeCommands
         foreach (SiteNode node in nodes.Where(node => node.NodeId != id && node.State != SiteNode.Types.State.Leaving))
             yield return $"node {node.NodeId} remains: it votes in {node.Votes} of {node.Tables} tables"
                 + (node.IsConnected ? "" : ", and is not connected");
+        if (unavailableTables.Length > 0)
+            yield return $"the removal waits for {DescribeUnavailable(unavailableTables)}";
     }
 
     private static async Task ReplaceAsync(CommandInvocation run, ulong oldId, NodeAddress node, CancellationToken token)
@@ -163,12 +169,27 @@ internal static class SiteNodeCommands
     private static async Task<SiteNode[]> ListNodesAsync(CommandInvocation run, CancellationToken token) =>
         [.. (await run.Client.Site.NodesAsync(token)).Nodes];
 
+    /// <summary>Returns the tables that have no leader, or that the node cannot serve. The members of such a table cannot change.</summary>
+    private static async Task<string[]> ListUnavailableTablesAsync(CommandInvocation run, CancellationToken token)
+    {
+        HealthResponse health = await run.Client.Site.HealthAsync(token);
+        return [.. health.Tables.Where(static table => table.Leader == 0 || table.Fault.Length > 0).Select(static table => table.Name)];
+    }
+
+    private static string DescribeUnavailable(string[] tables)
+    {
+        string names = ShortList.Format([.. tables.Select(static name => $"'{name}'")]);
+        string subject = tables.Length == 1 ? $"table {names}, which is" : $"tables {names}, which are";
+        return $"{subject} unavailable: see `regatta status`";
+    }
+
     private static async Task<IEnumerable<SiteNode>> RemoveAsync(CommandInvocation run, ulong node, CancellationToken token)
     {
         // If the node that receives this call is the one being removed, it replies only after it has left, and cannot be polled afterwards.
         // So use a long timeout, and check the reply before polling.
         using RegattaClient client = LongRunningCall.CreateClient(run, LongRunningCall.TableFetchTimeout);
-        ChangeNodeResponse reply = await client.Site.ChangeNodeAsync(node, "", token);
+        ChangeNodeResponse reply =
+            await ShowProgressAsync(run, () => $"removing node {node}", () => client.Site.ChangeNodeAsync(node, "", token), token);
         if (HasLeft(reply.Nodes))
             return reply.Nodes;
         return await WaitForNodesAsync(run, HasLeft, token);
@@ -180,12 +201,14 @@ internal static class SiteNodeCommands
         CommandInvocation run, Func<IEnumerable<SiteNode>, bool> isDone, CancellationToken token)
     {
         SiteNode[] nodes = [];
-        return ProgressDisplay.RunAsync(run.Context, Describe, async () =>
+        return ShowProgressAsync(run, Describe, PollAsync, token);
+
+        async Task<SiteNode[]> PollAsync()
         {
             while (!isDone(nodes = await ListNodesAsync(run, token)))
                 await Task.Delay(MembershipPollInterval, run.Context.Clock, token);
             return nodes;
-        });
+        }
 
         string Describe()
         {
@@ -193,6 +216,36 @@ internal static class SiteNodeCommands
                 return $"node {pendingNode.NodeId} votes in {pendingNode.Votes} of {pendingNode.Tables} tables";
             return "waiting for the nodes";
         }
+    }
+
+    /// <summary>Shows the progress of a change of the site's nodes, and names the tables that keep it from finishing.</summary>
+    private static async Task<T> ShowProgressAsync<T>(
+        CommandInvocation run, Func<string> describe, Func<Task<T>> work, CancellationToken token)
+    {
+        string[] tables = [];
+        using CancellationTokenSource finished = CancellationTokenSource.CreateLinkedTokenSource(token);
+        Task polling = PollHealthAsync();
+        try
+        {
+            return await ProgressDisplay.RunAsync(run.Context, Describe, work);
+        }
+        finally
+        {
+            await finished.CancelAsync();
+            // A node that has removed itself stops answering. The work reports every failure that matters.
+            await polling.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+
+        async Task PollHealthAsync()
+        {
+            while (true)
+            {
+                await Task.Delay(HealthPollInterval, run.Context.Clock, finished.Token);
+                tables = await ListUnavailableTablesAsync(run, finished.Token);
+            }
+        }
+
+        string Describe() => tables is [_, ..] unavailable ? $"{describe()}; waiting for {DescribeUnavailable(unavailable)}" : describe();
     }
 
     private static Task PrintAsync(CommandInvocation run, IEnumerable<SiteNode> nodes) =>

@@ -1,6 +1,7 @@
 using Google.Protobuf;
 using Regatta.Cli.Commands.Releases;
 using Regatta.Cli.Files;
+using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 using Regatta.Client;
 using Regatta.Protocol.V1;
@@ -173,5 +174,5 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
     }
 
     private static string FormatKeys(TableReleaseClient table, ByteString[] keys) =>
-        FileApplyPlan.FormatShortList([.. keys.Select(table.RootFolder.FormatKey)]);
+        ShortList.Format([.. keys.Select(table.RootFolder.FormatKey)]);
 }

@@ -3,6 +3,7 @@ using Google.Protobuf;
 using Regatta.Cli.Commands.Releases;
 using Regatta.Cli.Files;
 using Regatta.Cli.Input;
+using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 using Regatta.Client;
 using Regatta.Protocol.Channels;
@@ -168,7 +169,7 @@ internal static class ApplyFilesCommand
         }
 
         if (templates.Count > 0)
-            plan.UserNotices.Add("warning: storing templates that are not valid YAML: " + FileApplyPlan.FormatShortList(templates));
+            plan.UserNotices.Add("warning: storing templates that are not valid YAML: " + ShortList.Format(templates));
     }
 
     private static async Task SuggestUndoAsync(CommandInvocation run, RegattaClient client, ulong revision, CancellationToken token)
@@ -198,7 +199,7 @@ internal static class ApplyFilesCommand
         if (reply.Succeeded)
             return reply.Header.Revision;
         ByteString[] keys = transaction.FindConflicts(await KeyFolderSnapshot.ReadAsync(client, folder, Consistency.Global, token));
-        string changedKeys = keys.Length > 0 ? FileApplyPlan.FormatShortList([.. keys.Select(folder.FormatKey)]) : "a key";
+        string changedKeys = keys.Length > 0 ? ShortList.Format([.. keys.Select(folder.FormatKey)]) : "a key";
         throw new ReleaseRaceException(ExitCode.Failed,
             $"conflict with another client: {changedKeys} changed after the plan was made; nothing was written",
             $"{RerunHint}; if this keeps happening, use a --prefix that no other client writes to");

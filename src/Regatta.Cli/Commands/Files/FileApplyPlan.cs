@@ -1,5 +1,6 @@
 using Google.Protobuf;
 using Regatta.Cli.Files;
+using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 using Regatta.Client;
 using Regatta.Platform;
@@ -14,8 +15,6 @@ namespace Regatta.Cli.Commands.Files;
 internal sealed record FileApplyPlan(
     KeyFolderSnapshot BaseState, IReadOnlyCollection<ByteString> SourceKeys, KeyDiff[] Changes, List<string> UserNotices)
 {
-    public const int MaxListedNames = 3;
-
     /// <summary>Takes a key without the folder's prefix. --prune does not delete ignored keys.</summary>
     public required Func<ByteString, bool> IsIgnored { get; init; }
 
@@ -51,12 +50,6 @@ internal sealed record FileApplyPlan(
         return (source, isIgnored);
     }
 
-    /// <summary>Formats a shortened list, such as "a, b, c and 4 more".</summary>
-    public static string FormatShortList(IReadOnlyCollection<string> names) => FormatShortList(names, names.Count);
-
-    public static string FormatShortList(IEnumerable<string> firstNames, long count) =>
-        string.Join(", ", firstNames.Take(MaxListedNames)) + (count > MaxListedNames ? $" and {count - MaxListedNames} more" : "");
-
     private static (Dictionary<ByteString, ByteString> Values, Func<ByteString, bool> IsIgnored) ReadSource(
         string path, List<string> notes, CancellationToken token)
     {
@@ -80,7 +73,7 @@ internal sealed record FileApplyPlan(
         KeyFileTree tree = KeyFileTree.Read(path, token);
         if (tree.IgnoredPaths.Count > 0)
             notes.Add("ignoring files: "
-                + FormatShortList([.. tree.IgnoredPaths.Select(KeyFileTree.EscapeForDisplay).Order(StringComparer.Ordinal)]));
+                + ShortList.Format([.. tree.IgnoredPaths.Select(KeyFileTree.EscapeForDisplay).Order(StringComparer.Ordinal)]));
         return (tree.ContentsByKey, tree.IsIgnored);
     }
 }

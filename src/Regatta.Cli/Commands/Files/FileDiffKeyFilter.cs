@@ -1,6 +1,7 @@
 using Google.Protobuf;
 using Regatta.Cli.Files;
 using KeyValue = Regatta.Protocol.Mvcc.KeyValue;
+using Regatta.Cli.Output;
 
 namespace Regatta.Cli.Commands.Files;
 
@@ -49,7 +50,7 @@ internal sealed class FileDiffKeyFilter(KeyFolder folder, Func<ByteString, bool>
         if (_skippedLeasedKeyCount > 0)
             yield return $"ignoring {AffectedKeyCount.Format(_skippedLeasedKeyCount)} with a lease";
         if (_ignoredCount > 0)
-            yield return "ignoring keys that match the ignore rules: " + FileApplyPlan.FormatShortList(_ignoredKeyNames, _ignoredCount);
+            yield return "ignoring keys that match the ignore rules: " + ShortList.Format(_ignoredKeyNames, _ignoredCount);
         if (_keysNotInSourceCount > 0)
             yield return $"ignoring {AffectedKeyCount.Format(_keysNotInSourceCount)} not in {DefiningSource?.Path}; "
                 + "--prune includes such keys as deletions";
@@ -57,7 +58,7 @@ internal sealed class FileDiffKeyFilter(KeyFolder folder, Func<ByteString, bool>
 
     private void AddIgnored(ByteString key)
     {
-        if (++_ignoredCount <= FileApplyPlan.MaxListedNames)
+        if (++_ignoredCount <= ShortList.MaxNames)
             _ignoredKeyNames.Add(folder.FormatKey(key));
     }
 }

@@ -323,18 +323,50 @@ let private allNodesClosed =
             do! waitForMarker nodes.Head
         })
 
+/// The backoff then keeps repairs from running. The node must be stopped.
+let private delayRepairs (node: Node) =
+    use directory = NodeDirectory.OpenStopped node.Data
+
+    for _ in 1..9 do
+        directory.Repairs.Record("a table", now ())
+
+let private blockedRemoval (subject: string) (id: int) =
+    onRealNodes $"the removal of {subject} names a table that is damaged on most nodes, in its plan and while it waits" (fun fleet ->
+        task {
+            let! nodes = threeNodes fleet
+            let! healthy = nodes.Head.Run $"node remove {id} --dry-run" |> output
+            Expect.isFalse (healthy.Contains "'default'") $"the plan at a healthy site: {healthy}"
+
+            for node in nodes.Tail do
+                do! node.Stop()
+                deleteFiles "CURRENT" node
+                delayRepairs node
+
+            nodes.Tail |> List.iter _.Launch()
+
+            for node in List.rev nodes do
+                do! untilPrints "table 'default'" (fun () -> node.Run $"node remove {id} --dry-run")
+
+            do! eventually "the dry run succeeds" (fun plan -> plan.Code = 0) (fun () -> nodes.Head.Run $"node remove {id} --dry-run")
+            use errors = new OutputBuffer()
+            use interrupt = new Threading.CancellationTokenSource()
+
+            let removal =
+                start [ "node"; "remove"; $"{id}"; "--yes"; "--endpoints"; nodes.Head.Endpoint ] Stream.Null errors interrupt.Token
+
+            let namesTable (text: string) = Text.RegularExpressions.Regex.IsMatch(text, "progress: .*table 'default'")
+            do! eventually "the progress names the table" namesTable (fun () -> Task.FromResult(errors.ToString()))
+            interrupt.Cancel()
+            do! removal :> Task
+        })
+
 let private leftover =
     onRealNodes "a repair's download is deleted once an ordinary snapshot has replaced the table" (fun fleet ->
         task {
             let! leader, follower = twoSites fleet
             let download = Path.Combine(follower.Data, "snapshots", "10001.repair")
             do! diverge leader follower
-
-            // The backoff keeps repairs from running.
-            using (NodeDirectory.OpenStopped follower.Data) (fun directory ->
-                for _ in 1..9 do
-                    directory.Repairs.Record("a table", now ()))
-
+            delayRepairs follower
             do! restart [ corruptMarker; scrubNow ] follower
             do! waitForStatus "table 'default' is damaged" follower
             do! restart [ fun _ -> Directory.CreateDirectory download |> ignore ] follower
@@ -392,6 +424,8 @@ let private slower =
       recentHandover "catalogue" loseCatalogue
       allNodes
       allNodesClosed
+      blockedRemoval "another node" 3
+      blockedRemoval "the node that is asked" 1
       leftover
       repairFromUpstreamTest "the loss of its log and a table's file" [ loseDirectory "log"; deleteFiles "CURRENT" ] false
       failedWrite ]
