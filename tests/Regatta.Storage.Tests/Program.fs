@@ -9,6 +9,7 @@ let private all =
         "storage"
         [ TableStoreTests.tests
           DeletionTests.tests
+          Tier.medium SpaceTests.tests
           HistoryCostTests.tests
           MemoryTests.tests
           FileCountTests.tests

@@ -3,22 +3,30 @@ using static Regatta.Storage.Rocks.LibRocksDb;
 namespace Regatta.Storage.Rocks;
 
 /// <summary>Suspends and resumes the compactions of a table. One thread at a time may do so, and it must keep the database open.</summary>
-internal sealed class CompactionSwitch
+/// <param name="canAbort">See <see cref="StorageEnvironment.CanAbortCompactions"/>.</param>
+/// <param name="startsSuspended">Whether the database was opened with its compactions suspended.</param>
+internal sealed class CompactionSwitch(bool canAbort, bool startsSuspended)
 {
     // Odd while an abort is in progress.
     private int _abortSequence;
 
-    internal bool IsSuspended { get; private set; }
+    internal bool IsSuspended { get; private set; } = startsSuspended;
 
-    /// <summary>Aborts the running compactions, which deletes their output, and lets RocksDB start no others.</summary>
+    internal bool CanAbort => canAbort;
+
+    /// <summary>
+    /// Aborts the running compactions, which deletes their output, and lets RocksDB start no others. Without <see cref="CanAbort"/>, it
+    /// aborts only the manual ones.
+    /// </summary>
     internal void Suspend(TableDatabase database)
     {
         Interlocked.Increment(ref _abortSequence);
         rocksdb_disable_manual_compaction(database.DangerousGetHandle());
-        bool isAborted = TryAbort(database.DangerousGetHandle());
+        if (canAbort)
+            rocksdb_abort_all_compactions(database.DangerousGetHandle());
         // Unlike an abort, this option also keeps RocksDB from stalling writes until a compaction has run.
         SetSuspended(database, isSuspended: true);
-        if (isAborted)
+        if (canAbort)
             rocksdb_resume_all_compactions(database.DangerousGetHandle());
         rocksdb_enable_manual_compaction(database.DangerousGetHandle());
         Interlocked.Increment(ref _abortSequence);
@@ -37,20 +45,6 @@ internal sealed class CompactionSwitch
     /// <summary>Compacts a whole column family on this thread. Returns false if that may have been aborted. Thread-safe.</summary>
     internal unsafe bool TryCompact(TableDatabase database, Family family) =>
         TryRun(() => rocksdb_compact_range_cf(database.DangerousGetHandle(), database.FamilyHandle(family), null, 0, null, 0));
-
-    private static bool TryAbort(nint database)
-    {
-        try
-        {
-            rocksdb_abort_all_compactions(database);
-            return true;
-        }
-        catch (EntryPointNotFoundException)
-        {
-            // RocksDB's library for Windows does not export the function.
-            return false;
-        }
-    }
 
     private void SetSuspended(TableDatabase database, bool isSuspended)
     {

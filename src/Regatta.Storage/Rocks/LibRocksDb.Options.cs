@@ -14,6 +14,9 @@ internal static unsafe partial class LibRocksDb
     internal static partial void rocksdb_get_options_from_string(nint basis, string text, nint result, out nint error);
 
     [LibraryImport(Library)]
+    internal static partial void rocksdb_options_set_disable_auto_compactions(nint options, int isDisabled);
+
+    [LibraryImport(Library)]
     internal static partial void rocksdb_options_set_env(nint options, nint env);
 
     [LibraryImport(Library)]

@@ -11,10 +11,17 @@ namespace Regatta.Storage.Rocks;
 internal static unsafe partial class LibRocksDb
 {
     private const string Library = "rocksdb";
+    private const string MuslLibrary = "rocksdb-musl";
 
     // The RocksDB package ships its glibc and musl libraries in the same directory, so select the musl one by name.
     static LibRocksDb() => NativeLibrary.SetDllImportResolver(typeof(LibRocksDb).Assembly, static (name, assembly, paths) =>
-        name == Library && ThisProcess.UsesMusl ? NativeLibrary.Load(Library + "-musl", assembly, paths) : 0);
+        name == Library && ThisProcess.UsesMusl ? NativeLibrary.Load(MuslLibrary, assembly, paths) : 0);
+
+    internal static bool Exports(string function)
+    {
+        nint library = NativeLibrary.Load(ThisProcess.UsesMusl ? MuslLibrary : Library, typeof(LibRocksDb).Assembly, searchPath: null);
+        return NativeLibrary.TryGetExport(library, function, out _);
+    }
 
     [LibraryImport(Library)]
     internal static partial void rocksdb_free(nint memory);

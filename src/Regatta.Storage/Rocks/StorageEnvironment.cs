@@ -33,6 +33,9 @@ public sealed class StorageEnvironment : IDisposable
     /// <summary>The bytes used by write buffers, including those that are being flushed.</summary>
     public long WriteBufferUsage => WithResources(static shared => shared.WriteBufferUsage);
 
+    /// <summary>Whether RocksDB can abort the compactions that it starts by itself. Its library for Windows lacks that function.</summary>
+    internal bool CanAbortCompactions { get; init; } = LibRocksDb.Exports(nameof(LibRocksDb.rocksdb_abort_all_compactions));
+
     internal PointReadCache PointReads { get; }
 
     internal KeyCountCache KeyCounts { get; } = new();

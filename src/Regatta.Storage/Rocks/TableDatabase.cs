@@ -38,13 +38,16 @@ internal sealed unsafe class TableDatabase : SafeHandle
     private int _maxOpenFiles;
     private volatile bool _isDisposed;
 
-    private TableDatabase(string directory, SharedResources shared, StorageOptions storageOptions, bool create) : base(0, ownsHandle: true)
+    private TableDatabase(string directory, SharedResources shared, StorageOptions storageOptions, bool create, bool suspendCompactions)
+        : base(0, ownsHandle: true)
     {
         _families = new nint[TableDatabaseOptions.FamilyNames.Length];
         _openFiles = shared.OpenFiles;
         int limit = _openFiles.AdjustMaxOpenFiles(this, create ? 0 : System.IO.Directory.GetFiles(directory, "*.sst").Length);
         _maxOpenFiles = limit < 0 ? limit : Math.Max(limit, MinOpenFileLimitAtOpen);
         using var options = new TableDatabaseOptions(shared, storageOptions, create, _maxOpenFiles);
+        if (suspendCompactions)
+            options.SuspendCompactions();
         nint database = rocksdb_open_column_families(
             options.DatabaseOptions, directory, _families.Length, TableDatabaseOptions.FamilyNames, options.FamilyOptions, _families,
             out nint error);
@@ -101,11 +104,11 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// <param name="create">
     /// Whether to create a new database. If true, the directory must not contain a database yet. If false, it must contain a complete one.
     /// </param>
-    internal static TableDatabase Open(string directory, StorageEnvironment environment, bool create) => environment.WithResources(shared =>
+    internal static TableDatabase Open(string directory, StorageEnvironment environment, bool create, bool suspendCompactions = false)
     {
         if (WalHeaderCheck.FindDamage(directory) is { } damage) throw RocksError.Corrupt(directory, damage);
-        return new TableDatabase(directory, shared, environment.Options, create);
-    });
+        return environment.WithResources(shared => new TableDatabase(directory, shared, environment.Options, create, suspendCompactions));
+    }
 
     /// <exception cref="TableClosedException">The database is closed.</exception>
     internal DatabasePin Pin()

@@ -39,6 +39,13 @@ internal sealed class TableDatabaseOptions : IDisposable
 
     internal nint[] FamilyOptions { get; }
 
+    /// <summary>Makes the database open as <see cref="CompactionSwitch.Suspend"/> would leave it.</summary>
+    internal void SuspendCompactions()
+    {
+        rocksdb_options_set_disable_auto_compactions(FamilyOptions[(int)Family.Data], 1);
+        rocksdb_options_set_disable_auto_compactions(FamilyOptions[(int)Family.Changelog], 1);
+    }
+
     public void Dispose()
     {
         foreach (nint family in FamilyOptions) rocksdb_options_destroy(family);

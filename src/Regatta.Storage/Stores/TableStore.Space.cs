@@ -1,3 +1,4 @@
+using Regatta.Storage.Files;
 using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
@@ -14,7 +15,7 @@ public sealed partial class TableStore
     private const long MaxCompactionBytes = 1600 << 20;
     private const int LevelZeroTrigger = 4;
 
-    private readonly CompactionSwitch _compactions = new();
+    private readonly CompactionSwitch _compactions;
     private volatile bool _isManualCompactionMode;
     private bool _hasUncompactedDeletes;
 
@@ -39,16 +40,14 @@ public sealed partial class TableStore
     }
 
     /// <summary>
-    /// Lets the table compact. If its values are so large that an abort would come too late, only <see cref="CompactIfDue"/> does so.
+    /// Lets the table compact. If RocksDB's own compactions might not stop in time, only <see cref="CompactIfDue"/> does so.
     /// </summary>
     /// <param name="spareBytes">The disk space that compactions may use.</param>
     public void AllowCompactions(long spareBytes)
     {
         using DatabasePin pin = _database.Pin();
-        long bytes = _database.GetProperty(Family.Data, "rocksdb.live-sst-files-size");
-        long recordCount = Math.Max(_database.GetProperty(Family.Data, "rocksdb.estimate-num-keys"), RecordsPerCompactionAbortCheck);
-        long overrun = Math.Min(bytes / recordCount * RecordsPerCompactionAbortCheck, MaxCompactionBytes);
-        bool isManual = overrun > HarmlessAbortOverrunBytes && spareBytes < (_compactions.IsSuspended ? 2 * overrun : overrun);
+        long overrun = _compactions.CanAbort ? EstimateAbortOverrun() : OverrunWithoutAbort(DiskBytes);
+        bool isManual = MayFillDisk(overrun, _compactions.IsSuspended ? spareBytes / 2 : spareBytes);
         if (!isManual)
             _compactions.Resume(_database);
         else if (!_compactions.IsSuspended)
@@ -77,5 +76,27 @@ public sealed partial class TableStore
         store.DeleteHistory(store.Revision, cancellationToken);
         store.TryRewriteFiles(cancellationToken);
         store.Checkpoint(target);
+    }
+
+    // RocksDB starts a compaction that is due as soon as it opens. One that stopped the node would do so again after each start.
+    private static bool MustOpenInManualCompactionMode(string directory, StorageEnvironment environment)
+    {
+        if (environment.CanAbortCompactions)
+            return false;
+        long tableBytes = new DirectoryInfo(directory).EnumerateFiles("*.sst").Sum(static file => file.Length);
+        return MayFillDisk(OverrunWithoutAbort(tableBytes), FreeSpace.BytesAvailable(directory));
+    }
+
+    /// <param name="overrun">How many bytes RocksDB's own compactions can still write after they were suspended.</param>
+    private static bool MayFillDisk(long overrun, long spareBytes) => overrun > HarmlessAbortOverrunBytes && spareBytes < overrun;
+
+    // A compaction runs to its end, and by default a second one runs beside it.
+    private static long OverrunWithoutAbort(long tableBytes) => 2 * Math.Min(tableBytes, MaxCompactionBytes);
+
+    private long EstimateAbortOverrun()
+    {
+        long bytes = _database.GetProperty(Family.Data, "rocksdb.live-sst-files-size");
+        long recordCount = Math.Max(_database.GetProperty(Family.Data, "rocksdb.estimate-num-keys"), RecordsPerCompactionAbortCheck);
+        return Math.Min(bytes / recordCount * RecordsPerCompactionAbortCheck, MaxCompactionBytes);
     }
 }

@@ -46,9 +46,11 @@ public sealed partial class TableStore : ITableStore, IDisposable
 
     private TableStore(
         TableDatabase database, ChangelogCompactor changelog, DatabaseWriter writer, StorageEnvironment environment,
-        in AppliedState applied)
+        in AppliedState applied, bool isManualCompactionMode)
     {
         _database = database;
+        _compactions = new CompactionSwitch(environment.CanAbortCompactions, startsSuspended: isManualCompactionMode);
+        _isManualCompactionMode = isManualCompactionMode;
         _changelog = changelog;
         _history = new KeyHistoryIndex(database);
         _applied = new AppliedStateBox(applied);
@@ -164,7 +166,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
                 $"{fullPath} belongs to another table, or to a deleted one of the same name: it has incarnation {flushed.Incarnation}, not "
                 + $"{incarnation}.");
         string? damage = DamageMark.Recheck(fullPath);
-        TableDatabase database = TableDatabase.Open(fullPath, environment, create: false);
+        bool isManual = MustOpenInManualCompactionMode(fullPath, environment);
+        TableDatabase database = TableDatabase.Open(fullPath, environment, create: false, suspendCompactions: isManual);
         try
         {
             using DatabasePin pin = database.Pin();
@@ -172,7 +175,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
             FlushedStateFile.Verify(fullPath, flushed, applied);
             ChangelogCompactor changelog = ChangelogCompactor.Load(database, environment, applied.Revision);
             DatabaseWriter writer = new(database, flushed);
-            return new TableStore(database, changelog, writer, environment, applied) { _damage = damage };
+            return new TableStore(database, changelog, writer, environment, applied, isManual) { _damage = damage };
         }
         catch
         {
