@@ -121,8 +121,7 @@ internal sealed partial class Watch
         {
             long eventBytes = Math.Max(_leftoverEvents is null ? 0 : _leftoverBufferBytes, _decoder.RetainedBytes);
             long bytes = eventBytes + (_previousValueReader?.CachedBytes ?? 0);
-            long uncountedBytes = _previousValueReader is null ? 2 * MaxBytesWithPrevious : IReplyMemoryBudget.MaxUnreservedBytes;
-            return bytes > uncountedBytes ? bytes : 0;
+            return bytes > IReplyMemoryBudget.MaxUnreservedBytes ? bytes : 0;
         }
     }
 
@@ -156,13 +155,13 @@ internal sealed partial class Watch
     /// <summary>Returns null if no item is ready. It can block on a disk read, but never waits for new events.</summary>
     /// <param name="maxRevision">
     /// The last revision to deliver. If only later events remain, the watch returns a progress notification for this revision, and pauses
-    /// until <see cref="Start"/> is called.
+    /// until <see cref="Start"/> is called. The later events stay in the queue or the changelog, so a paused watch takes no extra memory.
     /// </param>
     public WatchItem? Next(long maxRevision = long.MaxValue)
     {
         lock (_gate)
             _isScheduled = false;
-        WatchItem? item = _leftoverEvents ?? NextEvents();
+        WatchItem? item = _leftoverEvents ?? NextEvents(maxRevision);
         if (item is not WatchItem.Events batch)
             return item;
         if (_leftoverEvents is null)
@@ -173,9 +172,7 @@ internal sealed partial class Watch
         {
             _leftoverEvents = batch;
             _previousValueReader?.ClearCache();
-            lock (_gate)
-                _isProgressDue = false;
-            return new WatchItem.Progress(maxRevision, Chain: null);
+            return PauseAt(maxRevision);
         }
 
         if (_leftoverEvents is not null || _previousValueReader is not null || batch.Items[^1].Revision > maxRevision
@@ -217,15 +214,22 @@ internal sealed partial class Watch
         _lastBatchEnd = (events.Revision, partialCount + earlierCount);
     }
 
-    private WatchItem? NextEvents()
+    private WatchItem.Progress PauseAt(long revision)
+    {
+        lock (_gate)
+            _isProgressDue = false;
+        return new WatchItem.Progress(revision, Chain: null);
+    }
+
+    private WatchItem? NextEvents(long maxRevision)
     {
         bool isSynced;
         lock (_gate)
         {
             while (_undeliveredBatches.Count > 0)
             {
-                if (Dequeue() is { } events)
-                    return events;
+                if (Dequeue(maxRevision) is { } item)
+                    return item;
             }
 
             if (_endReason is { } end)
@@ -236,7 +240,7 @@ internal sealed partial class Watch
         }
 
         if (!isSynced)
-            return ReadChangelog();
+            return ReadChangelog(maxRevision);
         return _tableWatches.TakeProgress(this);
     }
 
@@ -316,12 +320,37 @@ internal sealed partial class Watch
     }
 
     /// <summary>Returns whole revisions, or null if they all precede this watch's position. Call with the lock held.</summary>
-    private WatchItem.Events? Dequeue()
+    private WatchItem? Dequeue(long maxRevision)
     {
-        long limit = _undeliveredBatches.Peek().ByteOffset + MaxMergedBytes;
-        WatchItem.Events events = _undeliveredBatches.Dequeue().Seal();
-        while (_undeliveredBatches.TryPeek(out EventBatch? next) && next.ByteOffset < limit && next.ByteOffset + next.Seal().Bytes <= limit)
+        EventBatch first = _undeliveredBatches.Peek();
+        WatchItem.Events events = first.Seal();
+        if (events.Revision > maxRevision)
+            return TakeFirstRevisions(events, maxRevision);
+        _undeliveredBatches.Dequeue();
+        while (_undeliveredBatches.TryPeek(out EventBatch? next) && CanMerge(next, first.ByteOffset + MaxMergedBytes, maxRevision))
             events = WatchItem.Events.FromRevisions(events.Items.AddRange(_undeliveredBatches.Dequeue().Seal().Items));
+        return AdvancePast(events);
+    }
+
+    private static bool CanMerge(EventBatch batch, long maxOffset, long maxRevision)
+    {
+        if (batch.ByteOffset >= maxOffset)
+            return false;
+        WatchItem.Events events = batch.Seal();
+        return batch.ByteOffset + events.Bytes <= maxOffset && events.Revision <= maxRevision;
+    }
+
+    /// <summary>Takes a part of a batch that stays in the queue, or pauses if that part has been sent. Call with the lock held.</summary>
+    private WatchItem? TakeFirstRevisions(WatchItem.Events batch, long maxRevision)
+    {
+        ImmutableArray<WatchEvent> due =
+            [.. batch.Items.Where(change => change.Revision >= _nextRevision && change.Revision <= maxRevision)];
+        return due.IsEmpty ? PauseAt(maxRevision) : AdvancePast(WatchItem.Events.FromRevisions(due));
+    }
+
+    /// <summary>Returns those of the queue's events that the watch has yet to deliver, if any. Call with the lock held.</summary>
+    private WatchItem.Events? AdvancePast(WatchItem.Events events)
+    {
         if (events.Revision < _nextRevision)
             return null;
         if (events.Items[0].Revision < _nextRevision || (_eventsToSkip > 0 && _nextRevision == _startRevision))
@@ -333,12 +362,15 @@ internal sealed partial class Watch
     }
 
     /// <summary>Reads the next page of events. Once the watch has caught up, it joins the shared reader.</summary>
-    private WatchItem? ReadChangelog()
+    private WatchItem? ReadChangelog(long maxRevision)
     {
         try
         {
             for (int pages = 0; pages < MaxPagesPerCall; pages++)
             {
+                bool isPastMaxRevision = _nextRevision > maxRevision && IsBetweenRevisions;
+                if (isPastMaxRevision && _isHistoryVerified)
+                    return PauseAt(maxRevision);
                 if (TakeScannedEvents() is { } scanned)
                 {
                     Schedule();
@@ -357,7 +389,10 @@ internal sealed partial class Watch
                 {
                     case ChangelogRead.Records { Items: [var first, ..] } when !_decoder.ContinuesHistory(first):
                         return EndWith(HistoryMismatch());
-                    case ChangelogRead.Records { Items: var records } when DecodeEvents(records, maxBytes) is { } events:
+                    case ChangelogRead.Records { Items: [var first, ..] } when BeginsRevisionAfter(first, maxRevision):
+                        _changelogReader = null;
+                        return PauseAt(maxRevision);
+                    case ChangelogRead.Records { Items: var records } when DecodeEvents(records, maxBytes, maxRevision) is { } events:
                         // Try to switch from reading the changelog to having TableWatches push the events. Do not wait for the end of the
                         // changelog, because under steady writes the watch might never reach it.
                         if (_decoder.IsRevisionComplete
@@ -426,11 +461,23 @@ internal sealed partial class Watch
     /// </summary>
     private WatchEndReason HistoryMismatch() => _isHistoryVerified ? new WatchEndReason.Replaced() : new WatchEndReason.OtherHistory();
 
-    private WatchItem.Events? DecodeEvents(ImmutableArray<StoredChange> records, int maxBytes)
+    private static bool BeginsRevisionAfter(in StoredChange record, long revision) => record.Revision > revision && record.Part == 0;
+
+    private WatchItem.Events? DecodeEvents(ImmutableArray<StoredChange> records, int maxBytes, long maxRevision)
     {
         List<WatchEvent> decoded = [];
         foreach (StoredChange record in records)
+        {
+            if (BeginsRevisionAfter(record, maxRevision))
+            {
+                // A new reader will read the rest of the page again.
+                _changelogReader = null;
+                break;
+            }
+
             _decoder.Decode(record, decoded);
+        }
+
         _isHistoryVerified = true;
         if (_decoder.IsRevisionComplete)
             (_nextRevision, _previousChain) = (_decoder.Revision + 1, _decoder.Chain);

@@ -22,6 +22,12 @@ let rec private drain (watch: Watch) : WatchItem list =
     | :? WatchItem.Ended as last -> [ last ]
     | item -> item :: drain watch
 
+let private revisionsOf (items: WatchItem list) =
+    [ for item in items do
+          match item with
+          | :? WatchItem.Events as events -> yield! Seq.map (fun (event: WatchEvent) -> event.Revision) events.Items
+          | _ -> () ]
+
 let private everything = WatchSubscription(Core.KeyRange.From(ReadOnlyMemory [| 0uy |]), false)
 
 /// A watch of all keys that has nothing to say yet.
@@ -168,6 +174,50 @@ let tests =
                   Expect.isTrue (watch.RetainedBytes > 2500L * 80L && watch.RetainedBytes < 512L * 1024L) $"{watch.RetainedBytes} bytes"
                   drain watch |> ignore
                   Expect.equal watch.RetainedBytes 0L "bytes after the last message"
+                  do! watches.DisposeAsync()
+              })
+
+          testCaseTask
+              "a watch that waits for its stream's progress notification keeps no later events, and sends them afterwards"
+              (fun () ->
+                  task {
+                      let table = LeaderSiteTable(Random 1, incarnation)
+                      table.Put "a"
+                      table.Put "b"
+                      table.WriteMany 500
+                      let watches = TableWatches(table, Turns.WithoutScans, table.Time)
+
+                      for start, withPrevious in List.allPairs [ 1L; 3L ] [ true; false ] do
+                          let watch =
+                              watches.Watch(WatchSubscription(everything.Range, withPrevious), WatchStart(start, 0L, Nullable()), ignore)
+
+                          watch.RequestProgress 2L
+
+                          if start = 1L then
+                              Expect.equal (revisionsOf [ nonNull (watch.Next 2L) ]) [ 1L; 2L ] "the events before the notification"
+                              Expect.equal watch.RetainedBytes 0L "bytes after those events"
+
+                          Expect.equal (nonNull (watch.Next 2L) :?> WatchItem.Progress).Revision 2L "the notification"
+                          Expect.equal watch.RetainedBytes 0L "bytes while it waits"
+                          Expect.equal (revisionsOf (drain watch)) (List.replicate 500 3L) "the later events"
+
+                      do! watches.DisposeAsync()
+                  })
+
+          testCaseTask "a watch that waits for its stream's progress notification leaves later events in its bounded queue" (fun () ->
+              task {
+                  let table = LeaderSiteTable(Random 1, incarnation)
+                  let watches = TableWatches(table, Turns.WithoutScans, table.Time)
+                  let watch = follow watches false 1L (Nullable())
+                  table.Put "a"
+                  table.Put "b"
+                  watch.RequestProgress 1L
+                  Expect.equal (revisionsOf [ nonNull (watch.Next 1L) ]) [ 1L ] "the events before the notification"
+                  Expect.equal (nonNull (watch.Next 1L) :?> WatchItem.Progress).Revision 1L "the notification"
+                  // This overflows the queue, so the watch must read all later events from the changelog again.
+                  table.WriteMany 500
+                  Expect.equal watch.NextRevision 2L "the first revision that the watch does not have in memory"
+                  Expect.equal (revisionsOf (drain watch)) (2L :: List.replicate 500 3L) "the later events"
                   do! watches.DisposeAsync()
               })
 

@@ -33,6 +33,10 @@ type private Client
     let mutable isReady = false
     let mutable watch: Watch option = None
     let mutable ended: WatchEndReason option = None
+    // The revision of the stream's pending progress request, whether the watch has reached it, and the last one that it has reached.
+    let mutable barrier: int64 option = None
+    let mutable isAtBarrier = false
+    let mutable lastBarrier = 0L
 
     let openWatch () =
         let subscription = WatchSubscription(keys, withPrevious, IgnoredKinds = ignored)
@@ -57,11 +61,16 @@ type private Client
     member _.Read() =
         isReady <- false
 
-        match watch.Value.Next() with
+        match watch.Value.Next(defaultArg barrier Int64.MaxValue) with
         | :? WatchItem.Events as events when not (hasCapacity ()) ->
             watch <- Some(watch.Value.RestartFrom events)
             watch.Value.Start()
+        | :? WatchItem.Progress as progress when barrier |> Option.exists (fun revision -> progress.Revision >= revision) ->
+            isAtBarrier <- true
+            lastBarrier <- barrier.Value
         | :? WatchItem.Events as events ->
+            Expect.isGreaterThan events.Items[0].Revision lastBarrier "an event after its stream's progress notification"
+            Expect.isLessThanOrEqual (Seq.last events.Items).Revision (defaultArg barrier Int64.MaxValue) "an event before it"
             received.AddRange(events.Items |> Seq.map (fun event -> Seen.ofEvent event, { Oldest = table.Oldest; Record = event.Previous }))
 
             let sent = if events.IsRevisionComplete then events.Revision else events.Revision - 1L
@@ -89,7 +98,22 @@ type private Client
     /// Goes away, whatever was under way, and comes back where it was.
     member _.Reconnect() =
         watch.Value.Close()
+        barrier <- None
         if ended.IsNone then openWatch ()
+
+    member _.IsBeforeBarrier = barrier.IsSome && not isAtBarrier && ended.IsNone
+
+    /// Begins a progress request of the whole stream, or ends one that the watch has answered.
+    member _.ToggleBarrier() =
+        if barrier.IsNone && start <= table.Revision + 1L then
+            barrier <- Some table.Revision
+            isAtBarrier <- false
+            watch.Value.RequestProgress table.Revision
+        elif barrier.IsSome && isAtBarrier then
+            barrier <- None
+            watch.Value.Start()
+
+    member client.EndBarrier() = if barrier.IsSome then client.ToggleBarrier()
 
     member _.RequestProgress() = watch.Value.RequestProgress()
 
@@ -166,8 +190,9 @@ let private run seed =
         table.AfterRead <- busy
         let clients = ResizeArray<Client>()
 
-        for _ in 1..300 do
+        for step in 1..300 do
             match random.Next 100 with
+            | _ when step = 150 -> writeMany ()
             | draw when draw < 40 ->
                 for _ in 0 .. random.Next 4 do
                     table.Write()
@@ -177,6 +202,7 @@ let private run seed =
                 let ignored = enum<WatchEventKinds>(pick [ 0; 0; 0; 0; 1; 2; 3 ])
                 clients.Add(Client(table, watches, keys, start, random.Next 2 = 0, Nullable(), (fun () -> random.Next 5 > 0), ignored))
             | draw when draw < 60 -> turns.Step() |> ignore
+            | draw when draw < 65 && clients.Count > 0 -> clients[random.Next clients.Count].ToggleBarrier()
             | draw when draw < 90 && clients.Count > 0 ->
                 let client = clients[random.Next clients.Count]
                 if client.IsReady then client.Read()
@@ -190,11 +216,16 @@ let private run seed =
         let replacing = withPrevious table
         let mutable kept, lost = 0, 0
 
-        for client in clients do
-            client.RequestProgress()
-
+        let readAll (client: Client) =
             while client.IsReady || turns.Step() do
                 if client.IsReady then client.Read()
+
+        for client in clients do
+            readAll client
+            Expect.isFalse client.IsBeforeBarrier $"seed {seed}: a progress request is not answered"
+            client.EndBarrier()
+            client.RequestProgress()
+            readAll client
 
         for client in clients do
             match client.Ended with
