@@ -52,8 +52,7 @@ internal sealed class GrpcMethodRegistry(PortCallPolicy port, UnaryGrpcFastPath 
             context.AddServerStreamingMethod(
                 MemoryLimitedMarshaller.Wrap(method),
                 [],
-                (_, request, replies, call) =>
-                    guarded.RunAsync(() => handler!(request, new MemoryReservingStreamWriter<TResponse>(replies, call), call), call));
+                (_, request, replies, call) => guarded.RunAsync(() => handler!(request, Wrap(replies, call), call), call));
         }
 
         public override void AddMethod<TRequest, TResponse>(
@@ -77,8 +76,10 @@ internal sealed class GrpcMethodRegistry(PortCallPolicy port, UnaryGrpcFastPath 
                 MemoryLimitedMarshaller.Wrap(method),
                 [],
                 (_, requests, replies, call) => guarded.RunAsync(
-                    () => handler!(new ErrorMappingStreamReader<TRequest>(requests, call),
-                        new MemoryReservingStreamWriter<TResponse>(replies, call), call), call));
+                    () => handler!(new ErrorMappingStreamReader<TRequest>(requests, call), Wrap(replies, call), call), call));
         }
+
+        private MemoryReservingStreamWriter<T> Wrap<T>(IServerStreamWriter<T> replies, ServerCallContext call) =>
+            new(new ResettingStreamWriter<T>(replies, call, port.NodeStopping), call);
     }
 }

@@ -28,6 +28,9 @@ internal sealed record PortCallPolicy(CallGuard ExceptionTranslator, Func<Server
     /// <summary>Whether calls on this port follow etcd's semantics; see <see cref="Call.HasEtcdSemantics"/>.</summary>
     public bool UsesEtcdSemantics { get; init; }
 
+    /// <summary>Cancelled when the node begins to stop.</summary>
+    public CancellationToken NodeStopping { get; init; }
+
     /// <summary>If null, slow requests are not logged.</summary>
     public SlowRequestLog? SlowRequests { get; init; }
 

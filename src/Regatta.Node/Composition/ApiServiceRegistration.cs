@@ -1,4 +1,5 @@
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
 using Regatta.Api.Etcd;
 using Regatta.Api.Http.Kv;
 using Regatta.Api.Messages;
@@ -61,6 +62,7 @@ internal static class ApiServiceRegistration
         .AddSingleton<ILeaderSiteForwarder, GrpcLeaderSiteForwarder>()
         .AddSingleton(static provider => new PortCallPolicy(provider.Get<CallGuard>(), V1Errors.StatusOf)
         {
+            NodeStopping = provider.Get<IHostApplicationLifetime>().ApplicationStopping,
             SlowRequests = provider.Get<SlowRequestLog>(),
             HotKeys = provider.Get<HotKeyTracker>(),
             OidcIssuers = provider.GetService<OidcIssuerRegistry>(),

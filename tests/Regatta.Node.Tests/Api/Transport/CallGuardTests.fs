@@ -139,6 +139,41 @@ let private disconnectCase name operation expected =
                 Expect.stringContains line part "of what"
         })
 
+/// Cancels a write that waits for the client. The thread that resets the stream is slow, so any other reset comes first.
+let private cancelWaitingWrite _ (replies: IServerStreamWriter<WatchResponse>) (context: ServerCallContext) =
+    task {
+        let http = context.GetHttpContext()
+        let stream = http.Features.GetRequiredFeature<IHttpResetFeature>()
+
+        http.Features.Set<IHttpResetFeature>
+            { new IHttpResetFeature with
+                member _.Reset code =
+                    http.RequestAborted.WaitHandle.WaitOne(TimeSpan.FromSeconds 1.) |> ignore
+                    stream.Reset code }
+
+        use stall = new CancellationTokenSource()
+        let write = replies.WriteAsync(WatchResponse(ChainHash = Bytes.ofLength 2_000_000), stall.Token)
+        do! stall.CancelAsync()
+        do! write
+    }
+
+let private slowClient =
+    Nodes.test "a write that is cancelled while it waits for the client ends its call with CANCELLED" (fun () ->
+        task {
+            let service = SingleCallService cancelWaitingWrite
+
+            let readLate (channel: GrpcChannel) =
+                task {
+                    use call = KV.KVClient(channel).Watch()
+                    do! service.Ended
+                    let! status = Status.ofCall (call.ResponseStream.MoveNext CancellationToken.None)
+                    Expect.equal status.StatusCode StatusCode.Cancelled status.Detail
+                }
+
+            let! messages = logsOf service readLate
+            Expect.isEmpty messages "errors in the log"
+        })
+
 let private deadlineCase name operation =
     Nodes.test name (fun () ->
         task {
@@ -179,6 +214,7 @@ let tests =
               "has made no mistake if it reads when the client has left"
               (fun requests _ -> requests.MoveNext CancellationToken.None :> Task)
               []
+          slowClient
           deadlineCase "has made no mistake if it writes at its deadline" (fun replies _ -> replies.WriteAsync(WatchResponse()))
           deadlineCase "has made no mistake if it sends headers at its deadline" (fun _ context ->
               ReplyCompression.SetEncodingAsync("gzip", context))

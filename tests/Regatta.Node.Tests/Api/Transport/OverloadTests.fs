@@ -7,17 +7,19 @@ open Google.Protobuf
 open Grpc.Core
 open Regatta.Protocol.V1
 
-/// Thirty pages on their way to a client that takes none of them.
-let private iterate (node: RunningNode) =
+let private fill (node: RunningNode) =
     task {
         let value = Bytes.ofLength 1_000_000
 
         for i in 0..29 do
             let! _ = node.Clients.Kv.PutAsync(PutRequest(Table = Bytes.text "t", Key = Bytes.text $"k{i:D2}", Value = value))
             ()
+    }
 
+/// Pages on their way to a client that takes none of them.
+let private iterate (node: RunningNode) =
+    task {
         let call = node.Clients.Kv.IterateRange(RangeRequest(Table = Bytes.text "t", Key = Bytes.zero, RangeEnd = Bytes.zero))
-
         let! _ = call.ResponseHeadersAsync
         return call
     }
@@ -48,28 +50,48 @@ let tests =
                       Expect.equal status.Tables["t"].Revision (uint64 acceptedCount) "a refused write did nothing"
                   }))
 
-          Nodes.test "a client that does not read for too long loses its view and gets an error, not the end of the stream" (fun () ->
+          Nodes.test "a client that does not read for too long loses its view and gets CANCELLED, not the end of the stream" (fun () ->
               Nodes.using [ "tables.names", "t"; "api.stall-timeout", "300ms" ] (fun node ->
                   task {
+                      do! fill node
                       use! call = iterate node
                       // Receives nothing until the node has cancelled the call.
                       do! node.Iterations.WaitForIdleAsync CancellationToken.None
 
                       let! status = drain call
-                      // CANCELLED or, if Kestrel ends the stream itself, INTERNAL: no status can be sent after a page that the client does
-                      // not read.
-                      Expect.notEqual status.StatusCode StatusCode.OK "cut off, and not taken for the end of the range"
+                      Expect.equal status.StatusCode StatusCode.Cancelled "cut off, and not taken for the end of the range"
+                  }))
+
+          Nodes.test "a slow watch of a node that stops gets a status after which clients resume" (fun () ->
+              Nodes.using [ "tables.names", "t" ] (fun node ->
+                  task {
+                      do! fill node
+                      let watches = [ for _ in 1..4 -> new Watching(node.Clients.Kv) ]
+
+                      for watch in watches do
+                          do! watch.Create(Watching.all 1L "t" 1UL)
+                          let! _ = watch.Events 1
+                          ()
+
+                      let! _ = node.Node.StopAsync()
+
+                      for watch in watches do
+                          use _ = watch
+                          let! status = Status.ofCall (watch.Events 30)
+                          Expect.contains [ StatusCode.Unavailable; StatusCode.Internal ] status.StatusCode "the end of the stream"
                   }))
 
           Nodes.test "a slow client does not prevent closing a table, and gets an error, not the end of the stream" (fun () ->
               Nodes.using [ "tables.names", "t"; "api.stall-timeout", "10m" ] (fun node ->
                   task {
+                      do! fill node
                       use! call = iterate node
                       let! _ = node.Clients.Tables.DeleteAsync(DeleteTableRequest(Name = "t"))
                       do! node.Iterations.WaitForIdleAsync CancellationToken.None
 
                       let! status = drain call
-                      Expect.notEqual status.StatusCode StatusCode.OK "cut off, and not taken for the end of the range"
+                      // UNAVAILABLE if the table closed before the first page waited for the client.
+                      Expect.contains [ StatusCode.Cancelled; StatusCode.Unavailable ] status.StatusCode "the end of the stream"
                   }))
 
           Nodes.test "below the disk's low-water mark writes are refused, reads are served, and /readyz reports it" (fun () ->
