@@ -89,7 +89,8 @@ public sealed record ClientOptions
 
     /// <summary>
     /// Supplies a bearer token that changes, such as a pod's ID token. Overrides <see cref="Token"/>. It is called for every request, on
-    /// any thread, so it must be fast and must not throw. It must return the same token until that is renewed.
+    /// any thread, so it must be fast and must not throw. It must return the same token until that is renewed. While a
+    /// listing, a backup, a restore or an import runs, it is also called every second, and a new token takes over from the old one.
     /// </summary>
     public Func<string>? TokenSource { get; init; }
 

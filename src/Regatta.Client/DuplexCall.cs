@@ -9,7 +9,8 @@ namespace Regatta.Client;
 /// Converts a gRPC error to the exception to throw. If the node is at fault, it also switches the client to another endpoint.
 /// </param>
 internal sealed class DuplexCall<TRequest, TReply>(
-    AsyncDuplexStreamingCall<TRequest, TReply> call, bool isWrite, Func<RpcException, bool, CancellationToken, Exception> handleError)
+    AsyncDuplexStreamingCall<TRequest, TReply> call, StreamTokenRenewer? renewer, bool isWrite,
+    Func<RpcException, bool, CancellationToken, Exception> handleError)
     : IDisposable
     where TReply : class
 {
@@ -63,5 +64,9 @@ internal sealed class DuplexCall<TRequest, TReply>(
         }
     }
 
-    public void Dispose() => call.Dispose();
+    public void Dispose()
+    {
+        renewer?.Dispose();
+        call.Dispose();
+    }
 }

@@ -28,8 +28,9 @@ internal sealed partial class FailoverCallRunner
             CallAttempt attempt = new(_channels.Current, session, session?.Token, telemetry);
             using CancellationTokenSource idleTimeout = new(Timeout.InfiniteTimeSpan, Clock);
             using CancellationTokenRegistration registration = token.Register(idleTimeout.Cancel);
-            using AsyncServerStreamingCall<TReply> stream = call(
-                attempt.Invoker, new CallOptions(GetHeaders(attempt.SentSessionToken), cancellationToken: idleTimeout.Token));
+            using StreamTokenRenewer? renewer = StartRenewer(attempt.Node);
+            CallOptions callOptions = new(GetStreamHeaders(attempt.SentSessionToken, renewer), cancellationToken: idleTimeout.Token);
+            using AsyncServerStreamingCall<TReply> stream = call(attempt.Invoker, callOptions);
             for (bool hasStarted = false; ; hasStarted = true)
             {
                 Task<StreamReadOutcome> next = ReadNextAsync(stream, idleTimeout, attempt, hasStarted, round, token);

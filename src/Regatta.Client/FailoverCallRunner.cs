@@ -112,8 +112,19 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
         where TReply : class
     {
         CallAttempt attempt = new(_channels.Current, Session: null, SentSessionToken: null, Telemetry: null);
-        CallOptions callOptions = new(GetHeaders(sessionToken: null), cancellationToken: token);
-        return new DuplexCall<TRequest, TReply>(call(attempt.Invoker, callOptions), isWrite, (e, mayHaveWritten, callToken) =>
+        StreamTokenRenewer? renewer = StartRenewer(attempt.Node);
+        try
+        {
+            CallOptions callOptions = new(GetStreamHeaders(sessionToken: null, renewer), cancellationToken: token);
+            return new DuplexCall<TRequest, TReply>(call(attempt.Invoker, callOptions), renewer, isWrite, HandleError);
+        }
+        catch
+        {
+            renewer?.Dispose();
+            throw;
+        }
+
+        Exception HandleError(RpcException e, bool mayHaveWritten, CancellationToken callToken)
         {
             if (e.StatusCode == StatusCode.Cancelled && callToken.IsCancellationRequested)
                 return new OperationCanceledException(e.Message, mayHaveWritten ? ToException(attempt, e, isWrite: true) : e, callToken);
@@ -121,7 +132,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
             if (RpcErrors.IsUnavailable(e) || (e.StatusCode == StatusCode.DataLoss && !mayHaveWritten))
                 FailOver(attempt, e);
             return ToException(attempt, e, mayHaveWritten);
-        });
+        }
     }
 
     /// <summary>Runs a watch that fails over to other endpoints; see <see cref="ResumingWatch"/>.</summary>
@@ -250,6 +261,16 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
         if (options.TokenSource is { } source)
             headers.Add("authorization", "Bearer " + source().Trim());
         return headers;
+    }
+
+    /// <returns>Null if the client's token never changes.</returns>
+    private StreamTokenRenewer? StartRenewer(ChannelRoute node) =>
+        options.TokenSource is { } source ? new StreamTokenRenewer(node.Invoker, source, Clock) : null;
+
+    private Metadata? GetStreamHeaders(string? sessionToken, StreamTokenRenewer? renewer)
+    {
+        Metadata? headers = GetHeaders(sessionToken);
+        return renewer is null ? headers : [.. headers ?? [], renewer.Header];
     }
 
     private static bool IsSessionRejected(in CallAttempt attempt, RpcException e) =>

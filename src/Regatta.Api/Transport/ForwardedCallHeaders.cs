@@ -36,6 +36,9 @@ internal static class ForwardedCallHeaders
     /// <summary>The header in which a client names the site that it wants to change: the site's id in base64.</summary>
     public const string ExpectedSiteHeader = "regatta-expected-site";
 
+    /// <summary>The header in which a client names a stream, so that it can renew the stream's token.</summary>
+    public const string StreamIdHeader = "regatta-stream-id";
+
     /// <summary>Marks a forwarded call as a renewal of leases, so that a port without memory can admit it before reading it.</summary>
     public const string RenewalHeader = "regatta-renewal";
 

@@ -26,6 +26,7 @@ internal sealed class IncomingGrpcCall : Call
     private bool _isSessionParsed;
     private CallStageTimer _stages;
     private string? _streamClientName;
+    private volatile string? _renewedToken;
 
     /// <summary>
     /// Creates the call and attaches it to the request's context, so that services can retrieve it with <see cref="Of"/>.
@@ -79,7 +80,7 @@ internal sealed class IncomingGrpcCall : Call
     public override IReadOnlyList<Caller> ForwardingPath =>
         field ??= CallingSite is { } last ? [.. ForwardedCallHeaders.ReadRelayPath(Headers), last] : [];
 
-    public override string? BearerToken => BearerTokenOf(Headers, _portPolicy);
+    public override string? BearerToken => _renewedToken ?? BearerTokenOf(Headers, _portPolicy);
 
     /// <summary>
     /// Whether the client set etcd's require-leader flag. Clients of etcd's JSON gateway add the prefix "grpc-metadata-" to the header
@@ -140,10 +141,18 @@ internal sealed class IncomingGrpcCall : Call
 
     public string? ExpectedSite => Headers[ForwardedCallHeaders.ExpectedSiteHeader];
 
+    /// <summary>The secret with which a client can renew its stream's token; see <see cref="RenewableStreams"/>. Null if none.</summary>
+    public string? StreamId { get; private set; }
+
     private IHeaderDictionary Headers => _http.Request.Headers;
 
-    /// <summary>Finds the client's name once. A stream's last message can arrive when its headers are no longer valid.</summary>
-    public void BeginStream() => _streamClientName = FindClientName();
+    /// <summary>Reads the client's name and the stream's id once. A last message can arrive when the headers are no longer valid.</summary>
+    public void BeginStream()
+    {
+        _streamClientName = FindClientName();
+        if (!IsFromSite)
+            StreamId = Headers[ForwardedCallHeaders.StreamIdHeader];
+    }
 
     /// <summary>Counts the call, or a message of its stream, for <c>regatta top</c>.</summary>
     public void RecordRequest() => _portPolicy.HotKeys?.RecordRequest(this);
@@ -175,11 +184,11 @@ internal sealed class IncomingGrpcCall : Call
         return (_stages.Longest, _stages.GetLongestDuration(time));
     }
 
-    /// <summary>Continues a stream with a renewed token. Authorize the call again afterwards.</summary>
+    /// <summary>Continues a stream with a renewed token, which its later checks of access use. Thread-safe.</summary>
     public Task ReplaceBearerTokenAsync(string token)
     {
-        Headers.Authorization = BearerScheme + token;
-        return _portPolicy.RefreshSigningKeysAsync(_context);
+        _renewedToken = token;
+        return _portPolicy.OidcIssuers?.RefreshKeysIfNeededAsync(token) ?? Task.CompletedTask;
     }
 
     public static string? BearerTokenOf(IHeaderDictionary headers)

@@ -40,6 +40,9 @@ internal sealed record PortCallPolicy(CallGuard ExceptionTranslator, Func<Server
     /// <summary>Null if OpenID Connect sign-in is disabled.</summary>
     public OidcIssuerRegistry? OidcIssuers { get; init; }
 
+    /// <summary>If null, no stream's token can be renewed.</summary>
+    public RenewableStreams? RenewableStreams { get; init; }
+
     /// <summary>
     /// Refreshes the OpenID Connect issuer's signing keys if the call's token was signed with an unknown key. This is rare, so the task
     /// almost always completes immediately. Never throws.

@@ -33,6 +33,7 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
             await port.RefreshSigningKeysAsync(context);
             call.BeginStream();
             Admit(call, context, isStream: true);
+            port.RenewableStreams?.Add(call);
             if (ReplyCompression.Negotiate(context) is { } encoding)
                 await ReplyCompression.SetEncodingAsync(encoding, context);
             await handler();
@@ -42,6 +43,10 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
         catch (Exception e)
         {
             throw await OnFailureAsync(e, call, context, request: null);
+        }
+        finally
+        {
+            port.RenewableStreams?.Remove(call);
         }
     }
 

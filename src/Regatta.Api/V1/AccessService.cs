@@ -10,7 +10,8 @@ using WireRule = Regatta.Protocol.V1Ext.AccessRule;
 
 namespace Regatta.Api.V1;
 
-internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInviter inviter, Authorizer access) : Access.AccessBase
+internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInviter inviter, Authorizer access, RenewableStreams streams)
+    : Access.AccessBase
 {
     public override Task<AccessChanged> Grant(WireRule request, ServerCallContext context) =>
         admin.GrantAsync(IncomingGrpcCall.Of(context), FromWire(request));
@@ -46,6 +47,14 @@ internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInvi
 
     public override Task<SignInInfo> GetSignIn(GetSignInRequest request, ServerCallContext context) =>
         Task.FromResult(access.GetSignInInfo(IncomingGrpcCall.Of(context)));
+
+    public override async Task<RenewStreamResponse> RenewStream(RenewStreamRequest request, ServerCallContext context)
+    {
+        IncomingGrpcCall call = IncomingGrpcCall.Of(context);
+        access.AuthorizeIdentified(call, "renew the token of a stream");
+        await streams.RenewAsync(request.StreamId, call);
+        return new RenewStreamResponse();
+    }
 
     public override Task<SiteChange> SetPlacement(SetPlacementRequest request, ServerCallContext context) =>
         sites.SetPlacementAsync(

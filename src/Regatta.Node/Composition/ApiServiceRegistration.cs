@@ -36,6 +36,7 @@ internal static class ApiServiceRegistration
         .Add<TablesService>()
         .Add<SiteService>()
         .Add<AccessService>()
+        .Add<RenewableStreams>()
         .Add<HistoryService>()
         .Add<ImportService>()
         .Add<DryRunMethods>()
@@ -66,6 +67,7 @@ internal static class ApiServiceRegistration
             SlowRequests = provider.Get<SlowRequestLog>(),
             HotKeys = provider.Get<HotKeyTracker>(),
             OidcIssuers = provider.GetService<OidcIssuerRegistry>(),
+            RenewableStreams = provider.Get<RenewableStreams>(),
             AuthenticationCheck = new ClientAuthenticationCheck(provider.Get<Authorizer>()),
         })
         .Add<ReplicationServices>()

@@ -130,6 +130,7 @@ let private requiredRights =
           "Access.Revoke", "admin"
           "Access.List", "admin"
           "Access.GetSignIn", ""
+          "Access.RenewStream", "identity"
           "Access.CreateToken", "admin"
           "Access.DeleteTokens", "admin"
           "Access.RevokeKey", "admin"

@@ -24,7 +24,7 @@ let private allowedMethods =
         [ for service, names in
               [ "regatta.v1.Cluster", "MemberList"
                 "regatta.v1.Tables", "List"
-                "regatta.v1ext.Access", "GetSignIn"
+                "regatta.v1ext.Access", "GetSignIn RenewStream"
                 "regatta.v1ext.Quotas", "List"
                 "regatta.v1ext.Site", "Following Nodes Sites Health RecentMetrics"
                 "replication.v1.Metadata", "Get Meet SendReports ListReports Inventory Revoke Offer Trace"
