@@ -34,6 +34,9 @@ internal sealed class EndpointHealthChecker(
     private readonly EndpointSelector _selector = new(endpoints, EndpointSelector.StaleLagThreshold, time);
     private readonly Dictionary<(Uri, ByteString), (Task<bool> Result, long StartedAt)> _checksByNodeAndTable = [];
 
+    /// <inheritdoc cref="ChannelSet.BeginWaitingCall"/>
+    public ReconnectingHandler.WaitingCall? BeginWaitingCall(ChannelRoute node) => endpoints.BeginWaitingCall(node);
+
     /// <summary>Completes when a waiting call should move to another endpoint. Sends nothing if there is only one.</summary>
     public async Task WaitForFailoverAsync(ChannelRoute node, ByteString table, CancellationToken token)
     {

@@ -31,6 +31,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
             ConnectTimeout = GetConnectTimeout(options),
             PingDelay = TimeSpan.FromSeconds(30),
             PingTimeout = TimeSpan.FromSeconds(10),
+            ReplacesSilentConnections = true,
             MaxReceiveBytes = options.MaxReceiveBytes,
             Clock = options.Clock,
             OpenChannel = options.OpenChannel,
@@ -94,7 +95,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
             }
             catch (OperationCanceledException) when (monitor.CallCancellation.IsCancellationRequested && !token.IsCancellationRequested)
             {
-                // Another endpoint is better.
+                // Another endpoint or connection is better.
             }
         }
     }

@@ -3,15 +3,17 @@ using Regatta.Protocol.Channels;
 
 namespace Regatta.Client;
 
-/// <summary>Reviews the node of a call that waits for changes, and cancels the call once another endpoint is better.</summary>
+/// <summary>Reviews the node of a call that waits for changes, and cancels it once another endpoint or connection is better.</summary>
 internal sealed class WaitingCallFailoverMonitor : IAsyncDisposable
 {
+    private readonly ReconnectingHandler.WaitingCall? _waitingCall;
     private readonly CancellationTokenSource _cancellation;
     private readonly Task _monitorTask;
 
     public WaitingCallFailoverMonitor(EndpointHealthChecker healthChecker, ChannelRoute node, ByteString table, CancellationToken token)
     {
-        _cancellation = CancellationTokenSource.CreateLinkedTokenSource(token);
+        _waitingCall = healthChecker.BeginWaitingCall(node);
+        _cancellation = CancellationTokenSource.CreateLinkedTokenSource(token, _waitingCall?.ConnectionReplaced ?? default);
         _monitorTask = MonitorAsync(healthChecker, node, table);
     }
 
@@ -23,6 +25,7 @@ internal sealed class WaitingCallFailoverMonitor : IAsyncDisposable
         await _cancellation.CancelAsync().ConfigureAwait(false);
         await _monitorTask.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         _cancellation.Dispose();
+        _waitingCall?.Dispose();
     }
 
     private async Task MonitorAsync(EndpointHealthChecker healthChecker, ChannelRoute node, ByteString table)

@@ -28,6 +28,7 @@ let private slowTests: Test list = []
 #else
 let private slowTests =
     [ ClientFailoverTests.all
+      ClientDeadConnectionTests.all
       ClientTokenRenewalTests.all
       Builds.exclusive SampleTests.tests
       Builds.exclusive PageTests.tests

@@ -8,7 +8,7 @@ open System.Net.Sockets
 open System.Threading
 open System.Threading.Tasks
 
-/// A relay on loopback that can be closed, opened again, delayed, and cut after a number of bytes.
+/// A relay on loopback that can be closed, opened again, paused, delayed, and cut after a number of bytes.
 type Relay() =
     let listener = new TcpListener(IPAddress.Loopback, 0)
     let stop = new CancellationTokenSource()
@@ -20,6 +20,8 @@ type Relay() =
     let mutable maxFrameBytes: int option = None
     let mutable downstreamBytes = 0L
     let mutable latency = TimeSpan.Zero
+    let mutable acceptedCount = 0
+    let pauses = Dictionary<TcpClient, Task>()
 
     let close (client: TcpClient) =
         lock gate (fun () -> connections.Remove client |> ignore)
@@ -66,6 +68,7 @@ type Relay() =
                                 return read, true
                             }
 
+                    do! lock gate (fun () -> pauses.GetValueOrDefault(source, Task.CompletedTask))
                     let length = min read remaining
                     remaining <- remaining - length
                     running <- length > 0 && remaining > 0 && isWhole
@@ -95,6 +98,8 @@ type Relay() =
 
             let targetPort =
                 lock gate (fun () ->
+                    acceptedCount <- acceptedCount + 1
+
                     if target.IsSome then
                         connections.Add client |> ignore
                         connections.Add upstream |> ignore
@@ -143,6 +148,15 @@ type Relay() =
 
     /// Connections that are there stay.
     member _.ForwardTo(port: int option) = lock gate (fun () -> target <- port)
+
+    /// The connections that are open now forward nothing until the task completes, and are not reset. New ones work.
+    member _.PauseUntil(resumed: Task) =
+        lock gate (fun () ->
+            for client in connections do
+                pauses[client] <- resumed.WaitAsync stop.Token)
+
+    /// The connections so far, also those that were refused.
+    member _.AcceptedCount = lock gate (fun () -> acceptedCount)
 
     /// The delay in each direction from now on; a round trip takes twice as long.
     member _.Delay(oneWay: TimeSpan) = latency <- oneWay

@@ -11,9 +11,9 @@ internal sealed class ActivityTrackingStream(Socket socket, TimeSpan handshakeTi
 {
     private DeadConnectionDetector? _deadConnectionDetector;
 
-    public void EndHandshake(ChannelSettings settings) =>
+    public void EndHandshake(ChannelSettings settings, IdleConnectionCallback? onIdle) =>
         // The handler's pings follow the system's clock, whichever clock the channel has.
-        _deadConnectionDetector = new DeadConnectionDetector(Socket, settings, TimeProvider.System);
+        _deadConnectionDetector = new DeadConnectionDetector(Socket, settings, TimeProvider.System) { OnIdle = onIdle };
 
     public override ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
     {

@@ -17,6 +17,7 @@ public sealed class ChannelSet : IDisposable
     private readonly ChannelSettings _settings;
     private readonly ConcurrentDictionary<Uri, Lazy<ChannelBase>> _channels = new();
     private readonly ConcurrentDictionary<Uri, SocketReadCounter> _receiveActivityByNode = new();
+    private readonly ConcurrentDictionary<Uri, ReconnectingHandler?> _reconnectorsByNode = new();
     private volatile RouteList _routes;
 
     /// <param name="addresses">
@@ -35,6 +36,7 @@ public sealed class ChannelSet : IDisposable
     internal ChannelSet(ChannelSet other)
     {
         (_settings, _channels, _receiveActivityByNode) = (other._settings, other._channels, other._receiveActivityByNode);
+        _reconnectorsByNode = other._reconnectorsByNode;
         _routes = CreateRouteList(other.Addresses, other._routes.CurrentIndex);
     }
 
@@ -122,6 +124,10 @@ public sealed class ChannelSet : IDisposable
     internal SocketReadCounter GetReadCounter(Uri address) =>
         _receiveActivityByNode.GetOrAdd(address, static _ => new SocketReadCounter());
 
+    /// <returns>Null if the node's channel does not replace its connections.</returns>
+    internal ReconnectingHandler.WaitingCall? BeginWaitingCall(ChannelRoute node) =>
+        _reconnectorsByNode.GetValueOrDefault(node.Address)?.BeginWaitingCall();
+
     private RouteList CreateRouteList(ImmutableArray<Uri> addresses, int first) =>
         new(addresses,
         [
@@ -132,9 +138,15 @@ public sealed class ChannelSet : IDisposable
             CurrentIndex = addresses.IsEmpty ? 0 : first % addresses.Length,
         };
 
-    private ChannelBase OpenChannelTo(Uri address) =>
-        _settings.OpenChannel?.Invoke(address, _settings, GetReadCounter(address))
-        ?? new TcpGrpcChannelFactory(address, _settings, GetReadCounter(address)).Open();
+    private ChannelBase OpenChannelTo(Uri address)
+    {
+        if (_settings.OpenChannel?.Invoke(address, _settings, GetReadCounter(address)) is { } custom)
+            return custom;
+        TcpGrpcChannelFactory factory = new(address, _settings, GetReadCounter(address));
+        ChannelBase channel = factory.Open();
+        _reconnectorsByNode[address] = factory.Reconnector;
+        return channel;
+    }
 
     /// <summary>One list of node addresses with their channels; <c>Redirect</c> replaces it as a whole.</summary>
     private sealed class RouteList(ImmutableArray<Uri> addresses, Lazy<ChannelBase>[] channels)
@@ -205,6 +217,9 @@ public sealed record ChannelSettings
 
     /// <summary>Whether to limit the memory of parsed replies; see <see cref="RemoteMessageParser"/>.</summary>
     internal bool LimitsResponseMemory { get; init; }
+
+    /// <summary>Whether to leave a silent connection before its ping times out; see <see cref="ReconnectingHandler"/>.</summary>
+    internal bool ReplacesSilentConnections { get; init; }
 
     /// <summary>Returns the proxy for a new connection to an https:// address, or null to connect directly.</summary>
     internal Func<Uri, HttpsProxy?> ProxySelector { get; init; } = static _ => HttpsProxy.FromEnvironment;

@@ -22,6 +22,8 @@ internal sealed class DeadConnectionDetector : IDisposable
     private readonly Lock _gate = new();
     private volatile bool _hasReadSinceTick;
     private volatile bool _hasWrittenSinceTick;
+    private volatile bool _hasWrittenSinceRead;
+    private bool _hadWrittenSinceReadAtTick;
     private TimeSpan _idleTime;
     private TimeSpan _unansweredTime;
     private (long Acknowledged, bool HasBacklog) _lastTcpSendProgress;
@@ -37,14 +39,25 @@ internal sealed class DeadConnectionDetector : IDisposable
         _checkTimer = time.CreateTimer(_ => OnTick(), null, period - phase, period);
     }
 
+    /// <summary>Called at each tick at which no bytes have moved, until the connection is closed.</summary>
+    public IdleConnectionCallback? OnIdle { get; init; }
+
     private TimeSpan TickInterval => (_settings.PingDelay < _settings.PingTimeout ? _settings.PingDelay : _settings.PingTimeout) / 4;
 
     /// <summary>The handler's setting for a ping by the given delay. It pings up to a quarter late, and accepts a second or more.</summary>
     public static TimeSpan GetHandlerPingDelay(TimeSpan delay) => delay * 0.8 >= TimeSpan.FromSeconds(1) ? delay * 0.8 : delay;
 
-    public void RecordRead() => _hasReadSinceTick = true;
+    public void RecordRead()
+    {
+        _hasReadSinceTick = true;
+        _hasWrittenSinceRead = false;
+    }
 
-    public void RecordWrite() => _hasWrittenSinceTick = true;
+    public void RecordWrite()
+    {
+        _hasWrittenSinceTick = true;
+        _hasWrittenSinceRead = true;
+    }
 
     public void Dispose() => _checkTimer.Dispose();
 
@@ -53,6 +66,8 @@ internal sealed class DeadConnectionDetector : IDisposable
         lock (_gate)
         {
             (var previous, _lastTcpSendProgress) = (_lastTcpSendProgress, ReadSendProgress());
+            bool hadUnansweredWrite = _hadWrittenSinceReadAtTick;
+            _hadWrittenSinceReadAtTick = _hasWrittenSinceRead;
             // Acknowledgements count only during a backlog, because the kernel of a frozen server still acknowledges small requests.
             if (_hasReadSinceTick || (previous.HasBacklog && _lastTcpSendProgress.Acknowledged > previous.Acknowledged))
             {
@@ -68,6 +83,8 @@ internal sealed class DeadConnectionDetector : IDisposable
             TimeSpan overdue = _idleTime - _settings.PingDelay - _settings.PingTimeout;
             if (overdue >= (_unansweredTime >= _settings.PingTimeout ? TimeSpan.Zero : IdleTimeoutWithoutPing))
                 _socket.Dispose();
+            else
+                OnIdle?.Invoke(_idleTime, hadUnansweredWrite);
         }
     }
 
@@ -89,3 +106,8 @@ internal sealed class DeadConnectionDetector : IDisposable
         }
     }
 }
+
+/// <summary>Must not block.</summary>
+/// <param name="idleTime">How long nothing has arrived, and no upload has advanced.</param>
+/// <param name="isAnswerOverdue">Whether a write has had no answer for a whole tick. It may need none.</param>
+internal delegate void IdleConnectionCallback(TimeSpan idleTime, bool isAnswerOverdue);

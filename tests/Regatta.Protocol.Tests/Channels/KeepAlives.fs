@@ -63,6 +63,29 @@ let private upload () =
 
     Expect.isTrue (second > 30 && second < 88) $"closed in second {second}"
 
+/// Runs `step` before each of six seconds. Returns the seconds in which the detector reports that an answer is overdue.
+let private overdueAt (step: int -> DeadConnectionDetector -> unit) =
+    use socket = new Socket(SocketType.Stream, ProtocolType.Tcp)
+    let clock, seconds = Clock(), ResizeArray()
+    let start = clock.GetTimestamp()
+    let record _ isOverdue = if isOverdue then seconds.Add(int (clock.GetElapsedTime start).TotalSeconds)
+    use keepAlive = new DeadConnectionDetector(socket, settings 4., clock, OnIdle = IdleConnectionCallback record)
+
+    for second in 1..6 do
+        step second keepAlive
+        clock.Advance(TimeSpan.FromSeconds 1.)
+
+    List.ofSeq seconds
+
+let private overdue () =
+    let requestAfterReply (keepAlive: DeadConnectionDetector) =
+        keepAlive.RecordRead()
+        keepAlive.RecordWrite()
+
+    Expect.equal (overdueAt (fun second keepAlive -> if second = 3 then keepAlive.RecordWrite())) [ 4; 5; 6 ] "after a pause"
+    Expect.equal (overdueAt (fun second keepAlive -> if second <= 3 then requestAfterReply keepAlive)) [ 4; 5; 6 ] "after a download"
+    Expect.isEmpty (overdueAt (fun _ _ -> ())) "without requests"
+
 /// The server answers the preface, and nothing else.
 let private silentServer () =
     task {
@@ -88,4 +111,5 @@ let tests =
           testCase "only after a slow upload has stopped" upload
           testCase "that gets no pings only after the server's own ping is overdue" (fun () ->
               Expect.equal (closedAt (fun _ _ _ -> ())) 88 "the second")
+          testCase "only after it has reported a request without an answer" overdue
           case "of a channel, and its calls fail with an unknown outcome" silentServer ]
