@@ -119,6 +119,32 @@ let private otherTable =
             do! runAll sites.Eu.Run [ promote; $"kv put key new {options}" ]
         })
 
+let private tableBeforeEpoch =
+    onlySimulated "a node whose catalogue has a session's epoch, but whose table does not, makes the session wait" (fun fleet ->
+        task {
+            let! eu = fleet.Leader(named "eu")
+            let! us = fleet.Follower(eu, named "us")
+            do! untilPrints "Healthy: 2 sites" (fun () -> eu.Run "status")
+            do! eu.Stop()
+            let restore = eu.CopyDisk()
+            let session = $"""--session {fleet.Path "us"}"""
+            do! runAll us.Run [ promote; $"kv put key at-us {session}" ]
+
+            // The start from the copy makes a break that skips the session's revision.
+            us.Link.Close()
+            do! sleep 5000.
+            restore ()
+            do! eu.Start [ "--replication.start-wait"; "100ms" ]
+            eu.Link.Close()
+            do! eu.Run "kv put key at-eu" |> succeeds
+
+            eu.DelayCommits("default", TimeSpan.FromSeconds 30.)
+            [ eu; us ] |> List.iter _.Reconnect()
+            do! fleet.WaitForLog "Follower after CatalogueEpochReplicated"
+            do! eu.Run $"kv get key {session} --timeout 3s" |> expectFailure "has not reached this node yet"
+            do! untilPrints "at-us" (fun () -> eu.Run $"kv get key {session}")
+        })
+
 let private forged =
     split "a forged token holds no writes, and chooses neither the epoch nor the revision" (fun fleet sites ->
         task {
@@ -276,6 +302,7 @@ let tests =
         [ lostPromotion "" "at the leader site" _.Eu
           lostPromotion "--bump-revision 1000000000000" "with --bump-revision, at a follower site," _.Ap
           otherTable
+          tableBeforeEpoch
           forged
           replacedAtOldSite
           overlapping

@@ -295,6 +295,22 @@ let private forced =
               Expect.equal value (Some "v") "the new leader site's write"
           })
 
+      onlySimulated "is found out by a former leader site that nobody can call, before its start ends" (fun fleet ->
+          task {
+              let! formerLeader = fleet.Leader()
+              let! next = fleet.Follower formerLeader
+              do! exchangeAddresses formerLeader [ next ]
+              do! formerLeader.Stop()
+              let! _ = promote next true
+              next.Link.Delay(System.TimeSpan.FromMilliseconds 30.)
+              let earlier = formerLeader.Log.Length
+              formerLeader.Launch()
+              formerLeader.Link.Close()
+              do! formerLeader.WaitForReady()
+              let log = formerLeader.Log.Substring earlier
+              Expect.stringContains (log.Remove(log.IndexOf "Node 1 started")) "Follower after EpochAnnounced" "the log of the start"
+          })
+
       simulated "lets a node stop just after its catalogue has reached the new epoch" (fun fleet ->
           task {
               let! formerLeader = fleet.Leader()
