@@ -160,7 +160,8 @@ internal sealed partial class GrpcRemoteSites(
             return SnapshotCompression.Decode(await reply);
         await call.CancelAsync();
         await ((Task)reply).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        throw new LeaderSiteException(LeaderSiteFailure.Unreachable, $"this node has switched from {sender.Authority} to another node");
+        throw new LeaderSiteException(LeaderSiteFailure.Unreachable, $"this node has switched from {sender.Authority} to another node")
+        { IsConnectionFailure = true };
     }
 
     public void Dispose()
@@ -246,7 +247,8 @@ internal sealed partial class GrpcRemoteSites(
                 nodes.Leave(route);
             throw new LeaderSiteException(
                 isUnreachable(e) ? LeaderSiteFailure.Unreachable : LeaderSiteFailure.Refused,
-                LeaderSiteChannelFactory.DescribeFailure(e, route.Address), e);
+                LeaderSiteChannelFactory.DescribeFailure(e, route.Address), e)
+            { IsConnectionFailure = BrokenCall.Broke(e) };
         }
     }
 

@@ -76,7 +76,7 @@ public sealed class LeaderSiteException(LeaderSiteFailure failure, string messag
 {
     public LeaderSiteFailure Failure { get; } = failure;
 
-    /// <summary>True if the connection failed, as opposed to the other node answering with an error.</summary>
+    /// <summary>True if the connection failed or this node has left it, as opposed to the other node answering with an error.</summary>
     public bool IsConnectionFailure { get; init; }
 
     /// <summary>Whether this node has ended the stream itself, to continue at another node.</summary>

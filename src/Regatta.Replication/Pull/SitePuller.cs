@@ -32,6 +32,9 @@ public sealed partial class SitePuller(
 {
     private readonly ConcurrentDictionary<long, RunningPuller> _pullersByGroup = new();
 
+    /// <inheritdoc cref="TablePuller.NextReconnection"/>
+    public Func<Task>? NextReconnection { get; init; }
+
     public PullStatus? GetStatus(long groupId) => Find(groupId)?.Status;
 
     public TablePuller? Find(long groupId) =>
@@ -111,6 +114,7 @@ public sealed partial class SitePuller(
             Epoch = target.Epoch,
             GetPause = target.GetPause,
             DiskPolicy = target.DiskPolicy,
+            NextReconnection = NextReconnection,
         };
         CancellationTokenSource cancellation = new();
         LogStarts(target.Name, target.Group.GroupId, target.Group.Reader.Revision);

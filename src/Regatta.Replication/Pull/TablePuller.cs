@@ -44,6 +44,12 @@ public sealed partial class TablePuller(
     /// <summary>Called whenever a change stream ends. By then, <see cref="Status"/> holds the reason. Must not block.</summary>
     public Action? StreamEnded { get; init; }
 
+    /// <summary>
+    /// Returns a task that completes when this node next has a new, working connection to its upstream. That ends the backoff after a
+    /// failed connection, but not after a refusal.
+    /// </summary>
+    public Func<Task>? NextReconnection { get; init; }
+
     public int SnapshotAttempts { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
     /// <summary>Whether the leader site has accepted the table's history, and sends its changes. The table might still lag.</summary>
@@ -73,6 +79,7 @@ public sealed partial class TablePuller(
         while (!cancellationToken.IsCancellationRequested)
         {
             Task retry = Volatile.Read(ref _retryRequested).Task;
+            Task? reconnection = NextReconnection?.Invoke();
             TimeSpan delay;
             try
             {
@@ -94,6 +101,8 @@ public sealed partial class TablePuller(
                 // Leaving a node that works says nothing about the leader site, so it must not suggest a promotion.
                 bool wasHealthy = e.IsNodeSwitch && _state.State is PullState.Following or PullState.CatchingUp;
                 SetState(wasHealthy ? PullState.CatchingUp : StateOf(e.Failure), e.Message);
+                if (e.IsConnectionFailure && reconnection is not null)
+                    retry = Task.WhenAny(retry, reconnection);
                 delay = backoff.Next();
             }
             catch (Exception e) when (e is InvalidDataException or StorageException)
@@ -297,7 +306,8 @@ public sealed partial class TablePuller(
         catch (Exception e) when (e is IOException or TimeoutException)
         {
             throw new LeaderSiteException(
-                LeaderSiteFailure.SnapshotFetchFailed, $"the table needs a snapshot and cannot get one: {e.Message}", e);
+                LeaderSiteFailure.SnapshotFetchFailed, $"the table needs a snapshot and cannot get one: {e.Message}", e)
+            { IsConnectionFailure = e.InnerException is LeaderSiteException { IsConnectionFailure: true } };
         }
     }
 

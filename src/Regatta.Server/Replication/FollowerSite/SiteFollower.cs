@@ -68,7 +68,8 @@ internal sealed class SiteFollower
 
         SitePuller CreatePuller(IUpstreamSource source) => new(
             () => GetTargetsFor(source.Kind), options.RaftNodeId, source.Kind.ComparesHistory, source.Changes, pullOptions, Random.Shared,
-            time, logger, source.Snapshots);
+            time, logger, source.Snapshots)
+        { NextReconnection = () => probe.Reconnected.Next };
     }
 
     public ReplicationPauseGate PauseGate { get; }

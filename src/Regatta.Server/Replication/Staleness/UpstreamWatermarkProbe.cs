@@ -32,11 +32,17 @@ internal sealed class UpstreamWatermarkProbe(
 
     private volatile UpstreamOutage? _outage;
 
+    // The node that has answered the last probe, or null if that probe has failed.
+    private Uri? _answeringNode;
+
     // When the first probe was sent that the upstream has not answered, or 0 if there is none.
     private long _unansweredSince;
 
     // The shortest recent round trip. It drifts upwards with each probe, to follow a longer route. A lost update does no harm.
     private TimeSpan _baselineRoundTrip = ProbeTimeout;
+
+    /// <summary>Raised when the upstream answers a probe after a failure, or with another node.</summary>
+    public WakeAllSignal Reconnected { get; } = new();
 
     /// <summary>The failures since the current upstream last answered a probe in time, or null if there are none.</summary>
     public UpstreamOutage? Outage => _outage is { } outage && outage.Upstream == sites.UpstreamAddresses ? outage : null;
@@ -99,6 +105,7 @@ internal sealed class UpstreamWatermarkProbe(
         if (sites.UpstreamAddresses.IsEmpty)
             return "the leader site's address is not known yet";
         (long sentAt, ImmutableArray<Uri> upstream) = (time.GetTimestamp(), sites.UpstreamAddresses);
+        Uri node = sites.UpstreamNode;
         if (request.Table.IsEmpty)
             Interlocked.CompareExchange(ref _unansweredSince, sentAt, 0);
         try
@@ -136,6 +143,7 @@ internal sealed class UpstreamWatermarkProbe(
                 return;
             if (failure?.Failure != LeaderSiteFailure.Unreachable)
                 Volatile.Write(ref _unansweredSince, 0);
+            RecordAnsweringNode(failure is null ? node : null);
             TimeSpan elapsed = time.GetElapsedTime(sentAt);
             IsSlow = elapsed > _baselineRoundTrip + ProbeTimeout;
             if (failure is null)
@@ -147,6 +155,13 @@ internal sealed class UpstreamWatermarkProbe(
             long startedAt = Outage?.StartedAt ?? time.GetTimestamp();
             _outage = failure is null ? null : new UpstreamOutage(upstream, startedAt, time.GetElapsedTime(startedAt), failure);
         }
+    }
+
+    private void RecordAnsweringNode(Uri? node)
+    {
+        Uri? previous = Interlocked.Exchange(ref _answeringNode, node);
+        if (node is not null && node != previous)
+            Reconnected.Raise();
     }
 }
 

@@ -253,6 +253,23 @@ let private distantFailover =
             Expect.all waits (fun wait -> wait < TimeSpan.FromSeconds 11.) "the waits"
         })
 
+let private reconnection =
+    onlySimulated "a table does not wait out its backoff once the upstream answers again" (fun fleet ->
+        task {
+            let! eu = fleet.Leader()
+            let! us = fleet.Follower eu
+
+            // The link returns at each phase of the backoff.
+            for outageSeconds in 20..24 do
+                eu.Link.ForwardTo None
+                eu.Link.ResetConnections()
+                do! eu.Run $"kv put k {outageSeconds}" |> succeeds
+                do! sleepSeconds outageSeconds
+                eu.Link.ForwardTo(Some eu.Ports.Replication)
+                do! sleepSeconds 2
+                do! expectValue (string outageSeconds) [ us ]
+        })
+
 let private replacedSite =
     onlySimulated "a watch leaves a replaced leader site that lacks a revision which it has seen" (fun fleet ->
         task {
@@ -392,6 +409,7 @@ let tests =
         [ yield! failovers @ hungSnapshot @ lostLink
           hungDownload
           distantFailover
+          reconnection
           replacedSite
           staleSite
           hungDisk
