@@ -1,4 +1,7 @@
+using System.Runtime.CompilerServices;
+using Grpc.Core;
 using Regatta.Core;
+using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
 using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
@@ -11,14 +14,13 @@ namespace Regatta.Api.RemoteSites;
 internal sealed partial class GrpcRemoteSites
 {
     private readonly ReplicationStreamClient _followClient = new(endpoints, time, options.MaxReplicationBytesInFlight);
+    private readonly PartialBatchCache _promotionBatches = new(time);
 
     public IAsyncEnumerable<PulledItem> PullAsync(string table, FeedPosition position, CancellationToken cancellationToken)
     {
         if (!IsForPromotion)
             return _followClient.PullTableChangesAsync(table, position, cancellationToken);
-        ReplicateRequest request = ReplicationMessageMapper.ToRequest(table, position);
-        request.ForPromotion = true;
-        return PullAsync(endpoints.Current, request, cancellationToken);
+        return PullForPromotionAsync(table, position, cancellationToken);
     }
 
     public Task ReselectUpstreamNodeAsync(Func<Uri, CancellationToken, Task<TimeSpan?>> getLag, CancellationToken cancellationToken) =>
@@ -43,6 +45,32 @@ internal sealed partial class GrpcRemoteSites
         {
             // Do not switch nodes here, because the link might just be slow. The stream detects a stalled node and switches by itself.
             throw new LeaderSiteException(LeaderSiteFailure.Unreachable, $"{upstreamNode.Authority} did not answer a probe in time", e);
+        }
+    }
+
+    private async IAsyncEnumerable<PulledItem> PullForPromotionAsync(
+        string table, FeedPosition position, [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        ChannelRoute route = endpoints.Current;
+        BatchReassembler partial = _promotionBatches.Take(table);
+        try
+        {
+            ReplicateRequest request = ReplicationMessageMapper.ToRequest(table, position);
+            request.ForPromotion = true;
+            request.Received = partial.DescribeReceivedPrefix() ?? new BatchPrefix();
+            using AsyncServerStreamingCall<ReplicateResponse> call =
+                new Log.LogClient(route.Invoker).Replicate(request, cancellationToken: cancellationToken);
+            while (await MoveNextAsync(call, route, cancellationToken))
+            {
+                // Until a batch is complete, each part reports only the table's state. A node of 1.0.0-rc.2 sends whole batches.
+                TableUpdate update = new() { State = call.ResponseStream.Current, Part = call.ResponseStream.Current.Part };
+                partial.TryAssemble(update, endpoints.MaxReceiveBytes ?? Array.MaxLength);
+                yield return ReplicationMessageMapper.ToItem(update);
+            }
+        }
+        finally
+        {
+            _promotionBatches.Store(table, partial);
         }
     }
 }

@@ -1,5 +1,4 @@
 using System.Collections.Immutable;
-using System.Runtime.CompilerServices;
 using Google.Protobuf;
 using Grpc.Core;
 using Regatta.Api.Transport;
@@ -250,15 +249,6 @@ internal sealed partial class GrpcRemoteSites(
                 LeaderSiteChannelFactory.DescribeFailure(e, route.Address), e)
             { IsConnectionFailure = BrokenCall.Broke(e) };
         }
-    }
-
-    private async IAsyncEnumerable<PulledItem> PullAsync(
-        ChannelRoute route, ReplicateRequest request, [EnumeratorCancellation] CancellationToken cancellationToken)
-    {
-        using AsyncServerStreamingCall<ReplicateResponse> call =
-            new Log.LogClient(route.Invoker).Replicate(request, cancellationToken: cancellationToken);
-        while (await MoveNextAsync(call, route, cancellationToken))
-            yield return ReplicationMessageMapper.ToItem(call.ResponseStream.Current);
     }
 
     private async Task<bool> MoveNextAsync<T>(AsyncServerStreamingCall<T> call, ChannelRoute route, CancellationToken cancellationToken)

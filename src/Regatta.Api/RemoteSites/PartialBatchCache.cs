@@ -54,8 +54,14 @@ internal sealed class BatchReassembler
     {
         if (update.Part is { } part)
         {
-            if ((part.Offset != 0 && part.Offset != _receivedBytes) || part.Offset + part.Data.Length > part.TotalBytes
-                || part.TotalBytes > maxBytes)
+            if (part.TotalBytes > maxBytes)
+            {
+                throw new InvalidDataException(
+                    $"a batch of changes is too large to replicate ({part.TotalBytes} bytes; the limit is {maxBytes}); "
+                    + "raise replication.max-recv-message-size-bytes at this site");
+            }
+
+            if ((part.Offset != 0 && part.Offset != _receivedBytes) || part.Offset + part.Data.Length > part.TotalBytes)
             {
                 throw new InvalidDataException(
                     $"the leader site sent an invalid part of a batch: {part.Data.Length} of {part.TotalBytes} bytes at {part.Offset}");

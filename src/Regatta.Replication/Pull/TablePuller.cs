@@ -26,6 +26,8 @@ public sealed partial class TablePuller(
 {
     private volatile PullStatus _state = new(PullState.CatchingUp, "", 0, 0);
     private TaskCompletionSource _retryRequested = new();
+    private long _firstFailureAt;
+    private long _failureSeriesTicks;
 
     /// <summary>
     /// The epoch of the leader site that this site follows. A table that is still in an earlier epoch might contain writes that the leader
@@ -51,6 +53,12 @@ public sealed partial class TablePuller(
     public Func<Task>? NextReconnection { get; init; }
 
     public int SnapshotAttempts { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
+    /// <summary>
+    /// While the leader site is unreachable: the time from the first failed attempt to the last. The attempt in progress does not count.
+    /// </summary>
+    public TimeSpan UnreachableDuration =>
+        _state.State == PullState.LeaderUnreachable ? new TimeSpan(Volatile.Read(ref _failureSeriesTicks)) : TimeSpan.Zero;
 
     /// <summary>Whether the leader site has accepted the table's history, and sends its changes. The table might still lag.</summary>
     public bool IsStreaming => _state.State == PullState.Following;
@@ -98,6 +106,7 @@ public sealed partial class TablePuller(
             }
             catch (LeaderSiteException e)
             {
+                RecordFailure();
                 // Leaving a node that works says nothing about the leader site, so it must not suggest a promotion.
                 bool wasHealthy = e.IsNodeSwitch && _state.State is PullState.Following or PullState.CatchingUp;
                 SetState(wasHealthy ? PullState.CatchingUp : StateOf(e.Failure), e.Message);
@@ -121,6 +130,13 @@ public sealed partial class TablePuller(
             if (await Task.WhenAny(retry, DelayAsync(delay, cancellationToken)).ConfigureAwait(false) == retry)
                 backoff.Reset();
         }
+    }
+
+    private void RecordFailure()
+    {
+        if (_state.State != PullState.LeaderUnreachable)
+            _firstFailureAt = time.GetTimestamp();
+        Volatile.Write(ref _failureSeriesTicks, time.GetElapsedTime(_firstFailureAt).Ticks);
     }
 
     private static PullState StateOf(LeaderSiteFailure failure) => failure switch

@@ -54,7 +54,7 @@ internal sealed partial class PromotionCatchUp(
 
     private const string NotPromotedMessage = "this site was not promoted";
 
-    // The promotion fails if the site that we are copying from stays unreachable for this long.
+    // The promotion fails if, for this long, each attempt to reach the site that we are copying from has failed.
     private static readonly TimeSpan UnreachableTimeout = TimeSpan.FromSeconds(10);
 
     private static readonly TimeSpan ConflictCheckTimeout = TimeSpan.FromSeconds(3);
@@ -320,7 +320,6 @@ internal sealed partial class PromotionCatchUp(
         Task pullTask = puller.RunAsync(cancellation.Token);
         try
         {
-            long lastContactAt = time.GetTimestamp();
             while (true)
             {
                 ChangeWaiter next = new();
@@ -329,11 +328,9 @@ internal sealed partial class PromotionCatchUp(
                 if ((group.Reader.Epoch, group.Reader.Revision).CompareTo(best.Position) >= 0)
                     return;
                 PullStatus status = puller.Status;
-                if (status.State != PullState.LeaderUnreachable)
-                    lastContactAt = time.GetTimestamp();
                 ThrowIfConflict(status.State, keepsLocalCatalogue, best, remotes);
                 bool hasStopped = status.State is PullState.LeaderBehind or PullState.Refused || pullTask.IsCompleted;
-                bool isStuck = puller.SnapshotAttempts > MaxSnapshotAttempts || time.GetElapsedTime(lastContactAt) > UnreachableTimeout;
+                bool isStuck = puller.SnapshotAttempts > MaxSnapshotAttempts || puller.UnreachableDuration > UnreachableTimeout;
                 if (hasStopped || isStuck || deadline.Token.IsCancellationRequested)
                 {
                     throw ServerError.FailedPrecondition(

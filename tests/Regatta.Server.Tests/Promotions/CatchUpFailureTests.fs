@@ -83,10 +83,13 @@ type private CatchUp(openStream: unit -> ChannelReader<PulledItem>) =
     member _.ExpireDeadline() = deadlineClock.Advance(TimeSpan.FromMinutes 1.)
     member _.Finish() = running.GetAwaiter().GetResult()
 
-    member _.RunClock() =
-        while not running.IsCompleted do
+    /// Advances the clock until the condition holds, or the catch-up has ended.
+    member _.RunClockUntil(condition: unit -> bool) =
+        while not (running.IsCompleted || condition ()) do
             site.Time.Advance(TimeSpan.FromMilliseconds 100.)
             Thread.Yield() |> ignore
+
+    member catchUp.RunClock() = catchUp.RunClockUntil(fun () -> false)
 
     interface IDisposable with
         member _.Dispose() = (site :> IDisposable).Dispose()
@@ -113,6 +116,14 @@ let tests =
               catchUp.RunClock()
               expectAnswer $"{gaveUp} (no route)" catchUp.Finish
               Expect.isGreaterThan catchUp.Elapsed (TimeSpan.FromSeconds 10.) "the time on the fake clock")
+          testCase "only once its attempt has failed, however long the first message takes" (fun () ->
+              let slow, attempts = Channel.CreateUnbounded<PulledItem>(), ref 0
+              let broken = failing (LeaderSiteException(LeaderSiteFailure.Unreachable, "reset"))
+              use catchUp = new CatchUp(fun () -> if Interlocked.Increment &attempts.contents = 1 then broken () else slow.Reader)
+              catchUp.RunClockUntil(fun () -> attempts.Value > 1 && catchUp.Elapsed > TimeSpan.FromMinutes 1.)
+              slow.Writer.Complete(LeaderSiteException(LeaderSiteFailure.Unreachable, "no ping"))
+              catchUp.RunClock()
+              expectAnswer $"{gaveUp} (no ping)" catchUp.Finish)
           testCase "at the deadline" (fun () ->
               use catchUp = new CatchUp(sending [])
               catchUp.ExpireDeadline()

@@ -29,7 +29,7 @@ internal sealed class FollowerSubscription(
     private Action<FeedItem>? _checkMaySend;
     private Action? _unpinChangelog;
     private BatchPrefix? _receivedPrefix;
-    private SplitBatch? _splitBatch;
+    private (EncodedChanges Batch, SplitBatch Parts)? _splitBatch;
     private volatile SharedTableFeed? _feed;
     private volatile ServerError? _failure;
     private volatile bool _hasPassedReadBarrier;
@@ -193,13 +193,16 @@ internal sealed class FollowerSubscription(
                 return false;
             // If the port is short of memory, the batch goes out whole, and waits for memory like any large message.
             if (pacer.TryReserveMemory(batch))
-                _splitBatch = new SplitBatch(batch, _receivedPrefix);
+                _splitBatch = (batch, new SplitBatch(batch.Commands, _receivedPrefix));
         }
 
-        if (_splitBatch is null)
+        if (_splitBatch?.Parts is not { } parts)
+        {
             update.Commands = batch.Commands;
-        else
-            update.Part = _splitBatch.NextPart(pacer!.Window.ChunkBytes);
-        return _splitBatch?.IsFullySent ?? true;
+            return true;
+        }
+
+        update.Part = parts.NextPart(pacer!.Window.ChunkBytes);
+        return parts.IsFullySent;
     }
 }

@@ -6,30 +6,28 @@ namespace Regatta.Server.Replication.Feed;
 
 /// <summary>A large batch of changes that is being sent in parts. Not thread-safe.</summary>
 /// <param name="receivedPrefix">What the follower kept from a broken stream. It is skipped if the batch begins with the same bytes.</param>
-internal sealed class SplitBatch(EncodedChanges batch, BatchPrefix? receivedPrefix)
+internal sealed class SplitBatch(ByteString commands, BatchPrefix? receivedPrefix)
 {
-    private int _sentBytes = CountBytesToSkip(batch, receivedPrefix);
+    private int _sentBytes = CountBytesToSkip(commands, receivedPrefix);
 
-    public EncodedChanges Batch => batch;
-
-    public bool IsFullySent => _sentBytes == batch.Commands.Length;
+    public bool IsFullySent => _sentBytes == commands.Length;
 
     public static BatchPrefix FingerprintPrefix(ReadOnlySpan<byte> bytes) =>
         new() { Length = (uint)bytes.Length, Hash = ByteString.CopyFrom(XxHash128.Hash(bytes)) };
 
     public BatchPart NextPart(int maxBytes)
     {
-        ReadOnlyMemory<byte> data = batch.Commands.Memory.Slice(_sentBytes, Math.Min(maxBytes, batch.Commands.Length - _sentBytes));
-        BatchPart part = new() { Offset = (uint)_sentBytes, TotalBytes = (uint)batch.Commands.Length, Data = WireBytes.Wrap(data) };
+        ReadOnlyMemory<byte> data = commands.Memory.Slice(_sentBytes, Math.Min(maxBytes, commands.Length - _sentBytes));
+        BatchPart part = new() { Offset = (uint)_sentBytes, TotalBytes = (uint)commands.Length, Data = WireBytes.Wrap(data) };
         _sentBytes += data.Length;
         return part;
     }
 
-    private static int CountBytesToSkip(EncodedChanges batch, BatchPrefix? prefix)
+    private static int CountBytesToSkip(ByteString commands, BatchPrefix? prefix)
     {
-        if (prefix is null || prefix.Length >= batch.Commands.Length)
+        if (prefix is null || prefix.Length >= commands.Length)
             return 0;
         int length = (int)prefix.Length;
-        return prefix.Equals(FingerprintPrefix(batch.Commands.Span[..length])) ? length : 0;
+        return prefix.Equals(FingerprintPrefix(commands.Span[..length])) ? length : 0;
     }
 }

@@ -112,6 +112,25 @@ let private lateTable =
             do! waitForValue next "late" "key" "value"
         })
 
+let private acrossResets =
+    onRealNodes "a forced promotion fetches a large value although no connection lasts for all of it" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! third = fleet.Follower(leader, named "third")
+            let! next = fleet.Follower leader
+            do! waitForReachable next "third"
+            do! next.Stop()
+            let value = Noise.text 1 1_000_000
+            let! revision = leader.Put("large", value)
+            do! third.WaitForRevision revision
+            do! leader.Stop()
+            third.Link.Relay.CutAfter(Some(fun () -> 200_000))
+            do! next.Start()
+            do! next.Run "site promote --force --yes" |> succeeds
+            let! read = next.Run "kv get large" |> output
+            Expect.isTrue (read = value) "the value is intact"
+        })
+
 let private missing =
     onRealNodes "a forced promotion is refused while a table is missing, unless another site has it or it is given up by name" (fun fleet ->
         task {
@@ -419,4 +438,4 @@ let tests =
         "forced promotion"
         ([ missed; living; unconfirmed; unfinished; lateTable; limited; sameName; slowed; waitingWrite; waitingRevert ]
          @ [ thirdSite; silentThirdSite ]
-         @ List.map Tier.medium [ ahead; missing; replaced; deposed; moved ])
+         @ List.map Tier.medium [ ahead; acrossResets; missing; replaced; deposed; moved ])

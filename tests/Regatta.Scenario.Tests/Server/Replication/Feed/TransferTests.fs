@@ -76,19 +76,16 @@ let private abandoned =
             Expect.isFalse (List.exists (endsBatch 1UL) updates) "the first value was completed"
         })
 
-let private split (commands: ByteString) prefix =
-    SplitBatch(EncodedChanges(Regatta.Replication.Feed.FeedItem.CaughtUp(), commands, 2L, Nullable()), prefix)
-
 let private resumption =
     testCase "an interrupted batch resumes only if the next one begins with the same bytes" (fun () ->
         for next, offset in [ noise 1 1000, 400u; noise 1 2000, 400u; noise 1 300, 0u; noise 2 1000, 0u ] do
             let partial = BatchReassembler()
 
             Expect.isFalse
-                (partial.TryAssemble(TableUpdate(Part = (split (noise 1 1000) null).NextPart 400), 2000))
+                (partial.TryAssemble(TableUpdate(Part = SplitBatch(noise 1 1000, null).NextPart 400), 2000))
                 "complete after a part"
 
-            let rest = TableUpdate(Part = (split next (partial.DescribeReceivedPrefix())).NextPart 2000)
+            let rest = TableUpdate(Part = SplitBatch(next, partial.DescribeReceivedPrefix()).NextPart 2000)
             Expect.equal rest.Part.Offset offset "where it resumes"
             Expect.equal (partial.TryAssemble(rest, 2000), rest.Commands, partial.IsEmpty) (true, next, true) "the joined batch")
 
