@@ -3,6 +3,7 @@ using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
+using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Server.Leadership;
 using Metadata = Regatta.Protocol.Replication.Metadata;
@@ -30,11 +31,12 @@ internal sealed partial class GrpcRemoteSites
         _followClient.CloseStreamsToRemovedNodes();
     }
 
-    public async Task<bool> TryPreconnectUpstreamAsync(Uri node, CancellationToken cancellationToken)
+    public async Task<bool> TryPreconnectUpstreamAsync(Uri node, Guid history, CancellationToken cancellationToken)
     {
-        // Channels connect only for a call. Its answer does not matter.
+        // Channels connect only for a call. Its answer does not matter, and this one is small.
         CallOptions options = new(deadline: DeadlineAfter(ResponseTimeout), cancellationToken: cancellationToken);
-        using AsyncUnaryCall<MetadataResponse> call = new Metadata.MetadataClient(endpoints.GetInvoker(node)).GetAsync(new(), options);
+        OfferRequest request = new() { HistoryId = CommandProtoMapper.Id(history) };
+        using AsyncUnaryCall<OfferResponse> call = new Metadata.MetadataClient(endpoints.GetInvoker(node)).OfferAsync(request, options);
         try
         {
             await call;

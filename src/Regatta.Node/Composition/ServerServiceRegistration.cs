@@ -144,6 +144,7 @@ internal static class ServerServiceRegistration
             provider.Get<TrustedCaComparison>().DifferFromLeaderSite, token))
         .AddLoop<UpstreamSelector>(static selector => selector.RunAsync)
         .AddLoop<UpstreamSelector>(static selector => selector.RunNodeSelectionAsync)
+        .AddLoop<SpareUpstreamConnections>(static connections => connections.RunAsync)
         .AddLoop<ReplicationServeGate>(static gate => gate.RunAsync)
         .AddLoop<WitnessLeaseRenewer>(static renewal => renewal.RunAsync)
         .AddLoop<WitnessReconfiguration>(static changes => changes.RunAsync)

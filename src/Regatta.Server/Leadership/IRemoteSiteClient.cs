@@ -29,7 +29,7 @@ internal interface IRemoteSiteClient : ILeaderSiteClient
 
     /// <summary>Opens the connection over which this node would replicate from an address.</summary>
     /// <returns>False if the node there is unavailable.</returns>
-    Task<bool> TryPreconnectUpstreamAsync(Uri node, CancellationToken cancellationToken);
+    Task<bool> TryPreconnectUpstreamAsync(Uri node, Guid history, CancellationToken cancellationToken);
 
     /// <summary>Asks a node of any site which tables it could send as an upstream, and how stale they are.</summary>
     Task<OfferResponse> GetOfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken);

@@ -21,13 +21,18 @@ internal sealed class RoundTripTracker(TimeProvider time)
 
     private static readonly TimeSpan SlowThreshold = TimeSpan.FromMilliseconds(250);
 
-    private readonly ConcurrentDictionary<Uri, TimeSpan> _slowLatencies = new();
+    private static readonly TimeSpan DistantThreshold = TimeSpan.FromMilliseconds(500);
+
+    private readonly ConcurrentDictionary<Uri, (TimeSpan Latency, int DistantAnswers)> _slowNodes = new();
+
+    /// <summary>How many of a node's latest answers in a row took more than half a second.</summary>
+    public int CountDistantAnswers(Uri node) => _slowNodes.GetValueOrDefault(node).DistantAnswers;
 
     /// <summary>How long to wait for a node, given how long its last answer took.</summary>
     /// <param name="minTimeout">The minimum wait, which is used for a node that answers quickly or has never answered.</param>
     /// <param name="trips">How many round trips the call may need.</param>
     public TimeSpan GetTimeout(Uri node, TimeSpan minTimeout, int trips = 2) =>
-        TimeSpan.FromTicks(Math.Min((minTimeout + (trips * _slowLatencies.GetValueOrDefault(node))).Ticks, MaxTimeout.Ticks));
+        TimeSpan.FromTicks(Math.Min((minTimeout + (trips * _slowNodes.GetValueOrDefault(node).Latency)).Ticks, MaxTimeout.Ticks));
 
     /// <summary>Makes a call, and waits for it for at most <paramref name="timeout"/>.</summary>
     /// <param name="call">
@@ -65,11 +70,11 @@ internal sealed class RoundTripTracker(TimeProvider time)
 
     private void Record(Uri node, TimeSpan elapsed)
     {
-        if (_slowLatencies.Count > MaxTrackedAddresses)
-            _slowLatencies.Clear();
+        if (_slowNodes.Count > MaxTrackedAddresses)
+            _slowNodes.Clear();
         if (elapsed > SlowThreshold)
-            _slowLatencies[node] = elapsed;
+            _slowNodes[node] = (elapsed, elapsed > DistantThreshold ? CountDistantAnswers(node) + 1 : 0);
         else
-            _slowLatencies.TryRemove(node, out _);
+            _slowNodes.TryRemove(node, out _);
     }
 }

@@ -46,6 +46,7 @@ internal static class SiteReplicationServices
         .Add<ExcludedTableEraser>()
         .Add<UpstreamRoutes>()
         .Add<UpstreamSelector>()
+        .Add<SpareUpstreamConnections>()
         .Add<UpstreamOfferExchange>()
         .Add<RelayRequestHandler>()
         .Add<ReplicationCycleDetector>()

@@ -73,6 +73,14 @@ internal sealed class UpstreamRoutes(
                     site.Key, [site.ElementAt((int)((index + offset) % site.Count()))], _configuredAddresses.IndexOf(site.First()))))];
     }
 
+    /// <summary>Returns the nodes of the leader site and of all relays, unless this site leads.</summary>
+    public Uri[] PossibleUpstreamNodes()
+    {
+        if (leadership.LatestEpoch.Site == leadership.SiteId || leadership.IsLeaderSite)
+            return [];
+        return [.. _configuredAddresses.Where(address => RelayAt(address) is not null).Union(LeaderAddresses())];
+    }
+
     /// <summary>
     /// Picks a few trusted nodes to ask for the id of the original leader site (<see cref="FirstLeaderSite"/>). The configured relays
     /// normally report this id, but they might be down or have forgotten it in a restart.

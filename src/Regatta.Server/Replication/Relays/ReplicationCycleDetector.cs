@@ -33,13 +33,15 @@ internal sealed class ReplicationCycleDetector(
     public bool IsRecheckDue => _wasTraceIncomplete && _retryGate.CanRetry(time);
 
     /// <summary>Switches the upstream to a relay's node, unless that would create a replication cycle. Calls must not overlap.</summary>
+    /// <param name="isFailover">If true, the trace gets little time. One that is incomplete is repeated after the switch.</param>
     /// <returns>Null if the upstream was switched, otherwise a description of the cycle.</returns>
-    public async Task<string?> TrySwitchAsync(Uri node, Action switchUpstream, CancellationToken cancellationToken)
+    public async Task<string?> TrySwitchAsync(Uri node, Action switchUpstream, bool isFailover, CancellationToken cancellationToken)
     {
+        TimeSpan timeout = isFailover ? linkTrips.GetTimeout(node, RequestTimeout, trips: 1) : GetTraceTimeout(node);
         _pendingUpstream = node;
         try
         {
-            string? cycle = await FindCycleAsync(node, isRecheck: false, cancellationToken);
+            string? cycle = await FindCycleAsync(node, isRecheck: false, timeout, cancellationToken);
             if (cycle is null)
                 switchUpstream();
             return cycle;
@@ -50,25 +52,9 @@ internal sealed class ReplicationCycleDetector(
         }
     }
 
-    /// <param name="isRecheck">Whether this node already follows the relay.</param>
-    /// <returns>A description of the cycle that following the given relay node would create, or null if there is no cycle.</returns>
-    public async Task<string?> FindCycleAsync(Uri node, bool isRecheck, CancellationToken cancellationToken)
-    {
-        TraceResponse trace = await TraceAsync(node, new TraceRequest { Path = { gossip.Self }, IsRecheck = isRecheck }, cancellationToken);
-        if (trace.Cycle is { Count: > 0 } cycle)
-        {
-            string names = string.Join(" follows ", cycle.Append(cycle[0]).Select(static hop => $"'{hop.SiteName}'"));
-            return $"the upstream at {node.Authority} is not used, because it would close a cycle: {UntrustedText.SanitizeLine(names)}; "
-                + "change replication.leader-address at one of these sites";
-        }
-
-        _wasTraceIncomplete = trace.IsIncomplete;
-        if (trace.IsIncomplete)
-            _retryGate.RecordFailure(time);
-        else
-            _retryGate.RecordSuccess();
-        return null;
-    }
+    /// <summary>Returns a description of the cycle that the relay in use is part of, or null if there is none.</summary>
+    public Task<string?> RecheckAsync(Uri node, CancellationToken cancellationToken) =>
+        FindCycleAsync(node, isRecheck: true, GetTraceTimeout(node), cancellationToken);
 
     /// <summary>
     /// Answers a site that asks whether this site gets its data from it, directly or indirectly. Each node of this site passes the question
@@ -100,7 +86,8 @@ internal sealed class ReplicationCycleDetector(
         // complete and clear _pendingUpstream between the two reads, and we would miss the new relay.
         Uri?[] upstreams = [request.IsRecheck ? null : _pendingUpstream, leadership.Upstream.Relay is null ? null : sites.UpstreamNode];
         return FirstCycleAsync(
-            token => upstreams.OfType<Uri>().Distinct().Select(node => TraceAsync(node, request, token)), cancellationToken);
+            token => upstreams.OfType<Uri>().Distinct().Select(node => TraceAsync(node, request, GetTraceTimeout(node), token)),
+            cancellationToken);
     }
 
     /// <summary>
@@ -127,12 +114,34 @@ internal sealed class ReplicationCycleDetector(
         return result;
     }
 
+    /// <param name="isRecheck">Whether this node already follows the relay.</param>
+    /// <returns>A description of the cycle that following the given relay node would create, or null if there is no cycle.</returns>
+    private async Task<string?> FindCycleAsync(Uri node, bool isRecheck, TimeSpan timeout, CancellationToken cancellationToken)
+    {
+        TraceRequest request = new() { Path = { gossip.Self }, IsRecheck = isRecheck };
+        TraceResponse trace = await TraceAsync(node, request, timeout, cancellationToken);
+        if (trace.Cycle is { Count: > 0 } cycle)
+        {
+            string names = string.Join(" follows ", cycle.Append(cycle[0]).Select(static hop => $"'{hop.SiteName}'"));
+            return $"the upstream at {node.Authority} is not used, because it would close a cycle: {UntrustedText.SanitizeLine(names)}; "
+                + "change replication.leader-address at one of these sites";
+        }
+
+        _wasTraceIncomplete = trace.IsIncomplete;
+        if (trace.IsIncomplete)
+            _retryGate.RecordFailure(time);
+        else
+            _retryGate.RecordSuccess();
+        return null;
+    }
+
     private async Task<TraceResponse> TracePeerAsync(long node, TraceRequest request, CancellationToken cancellationToken) =>
         (await rpc.TryCallAsync(node, new NodeRequest { Trace = request }, RoundTripTracker.MaxTimeout, cancellationToken))?.Trace ?? new();
 
-    private async Task<TraceResponse> TraceAsync(Uri node, TraceRequest request, CancellationToken cancellationToken)
+    private TimeSpan GetTraceTimeout(Uri node) => _traceRoundTrips.GetTimeout(node, linkTrips.GetTimeout(node, RequestTimeout));
+
+    private async Task<TraceResponse> TraceAsync(Uri node, TraceRequest request, TimeSpan timeout, CancellationToken cancellationToken)
     {
-        TimeSpan timeout = _traceRoundTrips.GetTimeout(node, linkTrips.GetTimeout(node, RequestTimeout));
         return await _traceRoundTrips.CallAsync(node, timeout, CallAsync, cancellationToken) ?? new TraceResponse { IsIncomplete = true };
 
         async Task<TraceResponse?> CallAsync(CancellationToken token) => await sites.TraceUpstreamsAsync(node, request, token);

@@ -80,19 +80,25 @@ internal sealed class UpstreamOfferExchange(
     /// <summary>Asks the node at an address which site it belongs to, and records the answer.</summary>
     /// <returns>True if the node answers and belongs to the same deployment as this site (their history ids match).</returns>
     public async Task<bool> TryIdentifySiteAsync(Uri node, TimeSpan timeout, CancellationToken cancellationToken) =>
-        await RequestOfferAsync(node, new OfferRequest(), timeout, cancellationToken) is not null;
+        await RequestOfferAsync(node, new OfferRequest(), trips.GetTimeout(node, timeout), cancellationToken) is not null;
+
+    /// <inheritdoc cref="IRemoteSiteClient.TryPreconnectUpstreamAsync"/>
+    public Task<bool> TryPreconnectAsync(Uri node, CancellationToken cancellationToken) =>
+        sites.TryPreconnectUpstreamAsync(node, catalogue.HistoryId, cancellationToken);
 
     /// <summary>
     /// Asks each node of a possible upstream which tables it can supply and how stale they are. Returns one of the best offers.
     /// To spread the load, the nodes of a site prefer different ones.
     /// </summary>
-    public async Task<UpstreamOffer> GetBestOfferAsync(UpstreamRoute route, CancellationToken cancellationToken)
+    /// <param name="isFailover">If true, a distant node gets one round trip to answer, instead of two.</param>
+    public async Task<UpstreamOffer> GetBestOfferAsync(UpstreamRoute route, bool isFailover, CancellationToken cancellationToken)
     {
+        int roundTrips = isFailover ? 1 : 2;
         UpstreamOffer?[] responses = await Task.WhenAll(route.Addresses.Select(node =>
             RequestOfferAsync(node, new OfferRequest
             {
                 FollowedEpoch = CommandProtoMapper.ToProto(leadership.LatestEpoch),
-            }, RequestTimeout, cancellationToken)));
+            }, trips.GetTimeout(node, RequestTimeout, roundTrips), cancellationToken)));
         int first = (int)(options.RaftNodeId % Math.Max(1, responses.Length));
         UpstreamOffer[] offers = [.. responses[first..].Concat(responses[..first]).OfType<UpstreamOffer>()];
         long[] tables = [.. offers.SelectMany(static offer => offer.StalenessByGroup.Keys).Distinct()];
@@ -147,10 +153,10 @@ internal sealed class UpstreamOfferExchange(
         Latency = time.GetElapsedTime(sentAt),
     };
 
-    private Task<UpstreamOffer?> RequestOfferAsync(Uri node, OfferRequest request, TimeSpan minTimeout, CancellationToken cancellationToken)
+    private Task<UpstreamOffer?> RequestOfferAsync(Uri node, OfferRequest request, TimeSpan timeout, CancellationToken cancellationToken)
     {
         request.HistoryId = CommandProtoMapper.Id(catalogue.HistoryId);
-        return trips.CallAsync(node, trips.GetTimeout(node, minTimeout), CallAsync, cancellationToken);
+        return trips.CallAsync(node, timeout, CallAsync, cancellationToken);
 
         async Task<UpstreamOffer?> CallAsync(CancellationToken token)
         {

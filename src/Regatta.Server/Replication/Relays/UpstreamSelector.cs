@@ -137,14 +137,14 @@ internal sealed partial class UpstreamSelector(
         UpstreamRoute[] allRoutes, int current, UpstreamOffer local, bool isHealthy, CancellationToken cancellationToken)
     {
         TimeSpan queriedAt = Now;
-        // During an outage, ask all upstreams at once: a distant node that is silent takes seconds to time out.
-        Task<UpstreamOffer>[]? queries =
-            upstream.Outage is null ? null : [.. allRoutes.Select(route => offers.GetBestOfferAsync(route, cancellationToken))];
+        OfferRound round = new(offers, allRoutes, time, cancellationToken);
+        if (upstream.Outage is not null)
+            round.BeginFailover();
         UpstreamOffer currentOffer = UpstreamOffer.None;
         if (isHealthy)
             currentOffer = local;
         else if (current >= 0)
-            currentOffer = await GetOfferAsync(current);
+            currentOffer = await round.GetOfferOfCurrentAsync(current);
         bool isFreshEnough = isHealthy || WorstStaleness(currentOffer, local) <= _queryOffersStaleness;
         UpstreamCandidate[] candidates = await Task.WhenAll(allRoutes.Select(GetCandidateAsync));
         cancellationToken.ThrowIfCancellationRequested();
@@ -158,7 +158,7 @@ internal sealed partial class UpstreamSelector(
             // Keep a working upstream until the relay is connected. That takes four round trips, in which no change would arrive.
             bool mayLeave = !isFreshEnough || upstream.Outage is not null || allRoutes[next].Relay is null
                 || await TryPreconnectAsync(allRoutes[next].Addresses[0], cancellationToken);
-            if (mayLeave && await TrySwitchAsync(allRoutes[next], candidates[next].Offer.NodeUrl!, cancellationToken))
+            if (mayLeave && await TrySwitchAsync(allRoutes[next], candidates[next].Offer.NodeUrl!, round.IsFailover, cancellationToken))
                 return;
             candidates[next] = candidates[next] with { Offer = UpstreamOffer.None };
         }
@@ -183,16 +183,14 @@ internal sealed partial class UpstreamSelector(
                 return new(route.PreferenceRank, currentOffer);
             if (isFreshEnough && route.PreferenceRank >= allRoutes[current].PreferenceRank)
                 return new(route.PreferenceRank, UpstreamOffer.None);
-            return new(route.PreferenceRank, await GetOfferAsync(index));
+            return new(route.PreferenceRank, await round.GetOfferAsync(index));
         }
-
-        Task<UpstreamOffer> GetOfferAsync(int index) => queries?[index] ?? offers.GetBestOfferAsync(allRoutes[index], cancellationToken);
     }
 
     /// <summary>Gives up if the current upstream fails meanwhile, so that a silent relay does not delay the failover.</summary>
     private async Task<bool> TryPreconnectAsync(Uri relay, CancellationToken cancellationToken)
     {
-        Task<bool> connecting = sites.TryPreconnectUpstreamAsync(relay, cancellationToken);
+        Task<bool> connecting = offers.TryPreconnectAsync(relay, cancellationToken);
         while (!connecting.IsCompleted && upstream.Outage is null)
             await await Task.WhenAny(connecting, Task.Delay(CheckInterval, time, cancellationToken));
         return connecting.IsCompleted && await connecting;
@@ -200,19 +198,20 @@ internal sealed partial class UpstreamSelector(
 
     private async Task LeaveCycleAsync(Uri relay, CancellationToken cancellationToken)
     {
-        if (await cycles.FindCycleAsync(relay, isRecheck: true, cancellationToken) is not { } cycle)
+        if (await cycles.RecheckAsync(relay, cancellationToken) is not { } cycle)
             return;
         ReportCycle(cycle);
         routes.ClearUpstream();
     }
 
-    private async Task<bool> TrySwitchAsync(UpstreamRoute route, Uri node, CancellationToken cancellationToken)
+    private async Task<bool> TrySwitchAsync(UpstreamRoute route, Uri node, bool isFailover, CancellationToken cancellationToken)
     {
+        string? cycle = null;
         if (route.Relay is null)
-        {
             routes.SetUpstream(route, node);
-        }
-        else if (await cycles.TrySwitchAsync(route.Addresses[0], () => routes.SetUpstream(route), cancellationToken) is { } cycle)
+        else
+            cycle = await cycles.TrySwitchAsync(route.Addresses[0], () => routes.SetUpstream(route), isFailover, cancellationToken);
+        if (cycle is not null)
         {
             ReportCycle(cycle);
             return false;
