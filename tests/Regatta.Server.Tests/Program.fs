@@ -24,6 +24,7 @@ let private tests =
       RequireLeaderTests.tests
       BackupLocationTests.tests
       CatchUpFailureTests.tests
+      UpstreamProbeTests.tests
       WorkLoopTests.tests
       VerdictTests.tests
       IntervalTreeTests.tests

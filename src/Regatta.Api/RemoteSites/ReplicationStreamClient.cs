@@ -53,12 +53,7 @@ internal sealed class ReplicationStreamClient(ChannelSet upstream, TimeProvider 
         List<UpstreamReplicationStream> openCalls;
         lock (_gate)
             openCalls = _streams.FindAll(static call => !call.HasEnded);
-        return Task.WhenAll(openCalls.Select(async call =>
-        {
-            if (await new EndpointSelector(upstream, EndpointSelector.MinLagGainToSwitch, time)
-                .TrySwitchAsync(call.Route, probe, cancellationToken))
-                call.Dispose();
-        }));
+        return Task.WhenAll(openCalls.Select(call => CloseIfLaggingAsync(call, probe, cancellationToken)));
     }
 
     public void CloseStreamsToRemovedNodes()
@@ -74,6 +69,18 @@ internal sealed class ReplicationStreamClient(ChannelSet upstream, TimeProvider 
             _isDisposed = true;
             _streams.ForEach(static call => call.Dispose());
         }
+    }
+
+    private async Task CloseIfLaggingAsync(UpstreamReplicationStream stream, LagProbe probe, CancellationToken cancellationToken)
+    {
+        using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        EndpointSelector selector = new(upstream, EndpointSelector.MinLagGainToSwitch, time);
+        Task<bool> review = selector.TrySwitchAsync(stream.Route, probe, cancellation.Token);
+        // The review of a stream that has ended would only delay that of the next one.
+        await Task.WhenAny(review, stream.Completion);
+        await cancellation.CancelAsync();
+        if (await review)
+            stream.Dispose();
     }
 
     private UpstreamReplicationStream GetOrOpenStream()

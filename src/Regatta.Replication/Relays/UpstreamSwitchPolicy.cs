@@ -24,6 +24,7 @@ public sealed class UpstreamSwitchPolicy(TimeSpan margin)
     private static readonly TimeSpan FetchGracePeriod = TimeSpan.FromSeconds(30);
 
     private TimeSpan? _betterUpstreamSince;
+    private int? _lastBetterIndex;
     private TimeSpan? _failedBackAt;
     private TimeSpan _failbackDelay = MinFailbackDelay;
 
@@ -31,7 +32,7 @@ public sealed class UpstreamSwitchPolicy(TimeSpan margin)
     public bool IsSwitchPending => _betterUpstreamSince is not null;
 
     /// <summary>Forgets a pending switch. Call this after switching upstreams, and when the node stops comparing them.</summary>
-    public void Reset() => _betterUpstreamSince = null;
+    public void Reset() => (_betterUpstreamSince, _lastBetterIndex) = (null, null);
 
     /// <param name="local">The tables that the node needs, with their staleness on the node.</param>
     /// <param name="candidates">The possible upstreams. If several are equally good, the first is chosen.</param>
@@ -44,14 +45,17 @@ public sealed class UpstreamSwitchPolicy(TimeSpan margin)
     {
         ArgumentNullException.ThrowIfNull(local);
         ArgumentNullException.ThrowIfNull(candidates);
-        if (FindBetter(local, candidates, current) is not var (better, delay))
+        if (FindBetter(local, candidates, current) is not var (better, delay, isSlow))
         {
             Reset();
             return null;
         }
 
         _betterUpstreamSince ??= queriedAt;
-        if (now - _betterUpstreamSince < delay)
+        // A slow node answers later than the others, so it looks fresher if its whole site has just caught up. The next round shows that.
+        bool isConfirmed = !isSlow || current < 0 || better == _lastBetterIndex;
+        _lastBetterIndex = better;
+        if (!isConfirmed || now - _betterUpstreamSince < delay)
             return null;
         if (current >= 0)
             RecordSwitch(isFailback: candidates[better].PreferenceRank < candidates[current].PreferenceRank, now);
@@ -65,7 +69,8 @@ public sealed class UpstreamSwitchPolicy(TimeSpan margin)
         _failedBackAt = isFailback ? now : null;
     }
 
-    private (int Index, TimeSpan Delay)? FindBetter(UpstreamOffer local, IReadOnlyList<UpstreamCandidate> candidates, int current)
+    private (int Index, TimeSpan Delay, bool IsSlow)? FindBetter(
+        UpstreamOffer local, IReadOnlyList<UpstreamCandidate> candidates, int current)
     {
         int[] usable = [.. Enumerable.Range(0, candidates.Count).Where(index => IsUsable(candidates[index].Offer, local))];
         if (usable.Length == 0)
@@ -78,20 +83,24 @@ public sealed class UpstreamSwitchPolicy(TimeSpan margin)
         // much fresher than ours.
         TimeSpan maxStaleness = best.Values.DefaultIfEmpty().Min() + margin;
         best = best.Where(table => table.Value <= maxStaleness || table.Value + margin < local.StalenessOf(table.Key)).ToDictionary();
-        int freshest = usable.MinBy(index => (LaggingTables(index, margin).Length, Rank(index)));
+        int freshest = usable.MinBy(index => (LaggingTables(index, margin).Length, IsSlow(index), Rank(index)));
         if (current < 0)
-            return (freshest, TimeSpan.Zero);
+            return (freshest, TimeSpan.Zero, IsSlow(freshest));
 
         long[] lagging = LaggingTables(current, margin);
         if (LaggingTables(freshest, margin).Length < lagging.Length)
-            return (freshest, lagging.All(candidates[current].Offer.TablesStillSyncing.Contains) ? FetchGracePeriod : FailoverDelay);
-        int[] preferred =
-            [.. usable.Where(index => candidates[index].PreferenceRank < candidates[current].PreferenceRank
-                && LaggingTables(index, margin / 2).Length <= lagging.Length)];
-        return preferred.Length > 0 ? (preferred.MinBy(Rank), _failbackDelay) : null;
+        {
+            bool isFetching = lagging.All(candidates[current].Offer.TablesStillSyncing.Contains);
+            return (freshest, isFetching ? FetchGracePeriod : FailoverDelay, IsSlow(freshest));
+        }
 
-        (int Preference, bool IsSlow) Rank(int index) =>
-            (candidates[index].PreferenceRank, usable.Any(other => IsMuchSlower(candidates[index], candidates[other])));
+        int[] preferred = [.. usable.Where(index => Rank(index) < Rank(current) && !IsSlow(index))
+            .Where(index => LaggingTables(index, margin / 2).Length <= lagging.Length)];
+        return preferred.Length > 0 ? (preferred.MinBy(Rank), _failbackDelay, false) : null;
+
+        int Rank(int index) => candidates[index].PreferenceRank;
+
+        bool IsSlow(int index) => usable.Any(other => IsMuchSlower(candidates[index], candidates[other]));
 
         long[] LaggingTables(int index, TimeSpan threshold) =>
             [.. best.Keys.Where(table => candidates[index].Offer.StalenessOf(table) > best[table] + threshold)];

@@ -57,6 +57,25 @@ let private slowNode =
         Expect.equal (returnsTo 0.1, returnsTo 0.5) (0, 1) "the candidates"
     }
 
+let private lateAnswer =
+    let slow = UpstreamCandidate(0, UpstreamOffer((offer [ 0. ]).StalenessByGroup, Latency = seconds 1.))
+    let fast (staleness: float) = UpstreamCandidate(0, offer [ staleness ])
+    let leaderSite = UpstreamCandidate(1, offer [ 0. ])
+
+    /// The choice after each round of offers. A round takes two seconds.
+    let choices (current: int) (rounds: UpstreamCandidate list list) =
+        let policy = UpstreamSwitchPolicy(seconds 2.)
+
+        [ for round, candidates in List.indexed rounds do
+              let start = 2. * float round
+              Option.ofNullable (policy.Choose(offer [ 3. ], candidates, current, seconds start, seconds (start + 2.))) ]
+
+    [ "stays if only a late answer shows that its relay has caught up", choices 0 [ [ fast 3.; slow ]; [ fast 0.; slow ] ], [ None; None ]
+      "moves to a slow node that alone stays fresh", choices 0 [ [ fast 3.; slow ]; [ fast 5.; slow ] ], [ None; Some 1 ]
+      "prefers another site to a slow node", choices 0 [ [ fast 3.; slow; leaderSite ] ], [ Some 2 ]
+      "does not return to a slow node", choices 2 (List.replicate 2 [ fast 3.; slow; leaderSite ]), [ None; None ] ]
+    |> List.map (fun (name, actual, expected) -> test $"a node {name}" { Expect.equal actual expected "the choices" })
+
 let private flapping =
     test "a node waits longer each time before it returns to a relay that fails under its load" {
         let choice = UpstreamSwitchPolicy(seconds 2.)
@@ -107,4 +126,4 @@ let private verdicts =
         Expect.equal other [ true; false; false ] "the relay has an earlier incarnation, the same, a later one"
     }
 
-let tests = testList "rules of relays" (slowNode :: flapping :: serving :: verdicts :: choices)
+let tests = testList "rules of relays" (slowNode :: flapping :: serving :: verdicts :: choices @ lateAnswer)

@@ -31,12 +31,16 @@ internal sealed class UpstreamWatermarkProbe(
     private static readonly TimeSpan BaselineDriftPerProbe = TimeSpan.FromMilliseconds(10);
 
     private volatile UpstreamOutage? _outage;
+    private volatile bool _wasLastProbeSlow;
 
     // The node that has answered the last probe, or null if that probe has failed.
     private Uri? _answeringNode;
 
     // When the first probe was sent that the upstream has not answered, or 0 if there is none.
     private long _unansweredSince;
+
+    // When the first probe was sent since the last one that has ended, or 0 if there is none.
+    private long _pendingSince;
 
     // The shortest recent round trip. It drifts upwards with each probe, to follow a longer route. A lost update does no harm.
     private TimeSpan _baselineRoundTrip = ProbeTimeout;
@@ -45,14 +49,28 @@ internal sealed class UpstreamWatermarkProbe(
     public WakeAllSignal Reconnected { get; } = new();
 
     /// <summary>The failures since the current upstream last answered a probe in time, or null if there are none.</summary>
-    public UpstreamOutage? Outage => _outage is { } outage && outage.Upstream == sites.UpstreamAddresses ? outage : null;
+    public UpstreamOutage? Outage
+    {
+        get
+        {
+            if (_outage is not { } outage || outage.Upstream != sites.UpstreamAddresses)
+                return null;
+            // On a thin link a probe can wait for many seconds. It has failed as soon as it is late.
+            bool isLate = ElapsedSince(ref _pendingSince) > MaxRoundTrip;
+            return isLate ? outage with { Duration = time.GetElapsedTime(outage.StartedAt) } : outage;
+        }
+    }
 
     /// <summary>For how long the upstream has answered no probe in time, although this node has sent some.</summary>
-    public TimeSpan UnansweredDuration =>
-        Volatile.Read(ref _unansweredSince) is not 0 and var sentAt ? time.GetElapsedTime(sentAt) : TimeSpan.Zero;
+    public TimeSpan UnansweredDuration => ElapsedSince(ref _unansweredSince);
 
-    /// <summary>Whether the last probe of the upstream took a second longer than usual, so that it has waited in a queue.</summary>
-    public bool IsSlow { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+    /// <summary>Whether the last probe of the upstream, or the one in progress, has taken a second longer than usual.</summary>
+    public bool IsSlow => _wasLastProbeSlow || IsProbeOverdue;
+
+    /// <summary>Whether both have, so that probes wait in a queue. A single pause of the other node does not count.</summary>
+    public bool IsCongested => _wasLastProbeSlow && IsProbeOverdue;
+
+    private bool IsProbeOverdue => UnansweredDuration > _baselineRoundTrip + ProbeTimeout;
 
     /// <summary>Probes the upstream once more, and returns whether it answers within a second, even if only with an error.</summary>
     public async Task<bool> IsReachableAsync(CancellationToken deadline)
@@ -107,7 +125,11 @@ internal sealed class UpstreamWatermarkProbe(
         (long sentAt, ImmutableArray<Uri> upstream) = (time.GetTimestamp(), sites.UpstreamAddresses);
         Uri node = sites.UpstreamNode;
         if (request.Table.IsEmpty)
+        {
             Interlocked.CompareExchange(ref _unansweredSince, sentAt, 0);
+            Interlocked.CompareExchange(ref _pendingSince, sentAt, 0);
+        }
+
         try
         {
             ProbeResponse reply = await sites.ProbeWatermarksAsync(request, timeout, cancellationToken);
@@ -141,11 +163,12 @@ internal sealed class UpstreamWatermarkProbe(
             // The probe of one table goes to the leader site, which need not be the upstream.
             if (!request.Table.IsEmpty)
                 return;
+            Volatile.Write(ref _pendingSince, 0);
             if (failure?.Failure != LeaderSiteFailure.Unreachable)
                 Volatile.Write(ref _unansweredSince, 0);
             RecordAnsweringNode(failure is null ? node : null);
             TimeSpan elapsed = time.GetElapsedTime(sentAt);
-            IsSlow = elapsed > _baselineRoundTrip + ProbeTimeout;
+            _wasLastProbeSlow = elapsed > _baselineRoundTrip + ProbeTimeout;
             if (failure is null)
             {
                 TimeSpan maxBaseline = _baselineRoundTrip + BaselineDriftPerProbe;
@@ -156,6 +179,9 @@ internal sealed class UpstreamWatermarkProbe(
             _outage = failure is null ? null : new UpstreamOutage(upstream, startedAt, time.GetElapsedTime(startedAt), failure);
         }
     }
+
+    private TimeSpan ElapsedSince(ref long timestamp) =>
+        Volatile.Read(ref timestamp) is not 0 and var start ? time.GetElapsedTime(start) : TimeSpan.Zero;
 
     private void RecordAnsweringNode(Uri? node)
     {

@@ -367,6 +367,36 @@ let private lostLink =
                   do! expectProblem $"us: node {broken + 1}: cut off" (eu :: us)
               }) ]
 
+let private slowLink =
+    [ for name, slowLinks, moves in [ "only its own link", 1, true; "the links of all nodes", 3, false ] ->
+          let verb = if moves then "hands over" else "keeps"
+
+          onlySimulated $"a node {verb} a quiet table if probes wait for seconds on {name}" (fun fleet ->
+              task {
+                  let! eu = fleet.Leader()
+                  let us = fleet.FollowerSite([ eu ], 3, [])
+                  let! links = startLinked fleet us eu
+                  do! us[0].Run "table move-leader default --to 1" |> succeeds
+                  do! sleepSeconds 5
+                  links |> List.take slowLinks |> List.iter _.Delay(TimeSpan.FromMilliseconds 900.)
+                  do! sleepSeconds 10
+                  Expect.equal (fleet.Log.Contains "Leadership of table default") moves "whether the table has moved"
+              }) ]
+
+let private silentSuccessor =
+    onlySimulated "a site does not wait for a slow node's first answer before it compares it with the others" (fun fleet ->
+        task {
+            let eu = fleet.LeaderSite(5, [])
+            do! Fleet.Start eu
+            // The site begins with the second node, and tries the third next.
+            let! us = startFollowerOf fleet "us" eu []
+            dropPackets eu[1].Link
+            eu[2].Link.Delay(TimeSpan.FromMilliseconds 1400.)
+            do! eu[0].Run "kv put k new" |> succeeds
+            do! sleepSeconds 10
+            do! expectValue "new" [ us ]
+        })
+
 let private cutOffSite =
     onlySimulated "a follower site that is cut off as a whole stays ready throughout" (fun fleet ->
         task {
@@ -406,7 +436,8 @@ let private lostWitnesses =
 let tests =
     testList
         "progress"
-        [ yield! failovers @ hungSnapshot @ lostLink
+        [ yield! failovers @ hungSnapshot @ lostLink @ slowLink
+          silentSuccessor
           hungDownload
           distantFailover
           reconnection
