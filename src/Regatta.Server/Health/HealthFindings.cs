@@ -1,3 +1,4 @@
+using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
@@ -11,6 +12,9 @@ internal static class HealthFindings
         new() { Kind = kind, Message = message, Detail = detail };
 
     public static IEnumerable<HealthFinding> Of(Kind kind, IEnumerable<string> messages) => messages.Select(message => Of(kind, message));
+
+    /// <summary>Whether the finding's node will withdraw it as soon as it hears of this epoch. Its report can lag by seconds.</summary>
+    public static bool IsOutdatedBy(this HealthFinding finding, SiteEpoch epoch) => finding.HasEpoch && finding.Epoch < epoch.Number;
 
     /// <summary>Turns problems into messages, for a reply or a report.</summary>
     public static IEnumerable<string> ToMessages(this IEnumerable<NodeProblem> problems) =>

@@ -18,8 +18,8 @@ internal sealed class EpochConflictTracker(SiteLeadership leadership, TimeProvid
     /// <summary>A description for the operator, or null if there is no conflict with a site.</summary>
     public string? Message => Current?.Message;
 
-    /// <summary>The same for a conflict with a client. A follower site can have one, too.</summary>
-    public string? UnknownHistoryMessage => KeepIfRecent(_unknownHistory)?.Message;
+    /// <summary>The conflict with a client, or null. A follower site can have one, too.</summary>
+    public Conflict? UnknownHistory => KeepIfRecent(_unknownHistory);
 
     /// <summary>The number that a new epoch must exceed, or 0.</summary>
     public long RivalEpoch => Current?.RivalEpoch ?? 0;
@@ -38,5 +38,6 @@ internal sealed class EpochConflictTracker(SiteLeadership leadership, TimeProvid
     private Conflict? KeepIfRecent(Conflict? conflict) =>
         conflict?.LocalEpoch == leadership.LatestEpoch && time.GetElapsedTime(conflict.SeenAt) < ConflictTtl ? conflict : null;
 
-    private sealed record Conflict(string Message, long RivalEpoch, SiteEpoch LocalEpoch, long SeenAt);
+    /// <param name="LocalEpoch">The latest epoch that this node knew. The conflict ends with it.</param>
+    internal sealed record Conflict(string Message, long RivalEpoch, SiteEpoch LocalEpoch, long SeenAt);
 }

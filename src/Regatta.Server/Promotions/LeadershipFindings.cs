@@ -39,8 +39,8 @@ internal sealed class LeadershipFindings(
         // With this finding in the site's report, any node begins a new epoch on request.
         if (gate.HasPassedStartup && conflicts.Message is { } conflict)
             findings.Add(HealthFindings.Of(Kind.Diverged, conflict));
-        if (conflicts.UnknownHistoryMessage is { } claim)
-            findings.Add(HealthFindings.Of(Kind.UnknownHistory, claim));
+        if (conflicts.UnknownHistory is { } claim)
+            findings.Add(new HealthFinding { Kind = Kind.UnknownHistory, Message = claim.Message, Epoch = claim.LocalEpoch.Number });
         if (gossip.MayHaveLostDisks)
             findings.Add(HealthFindings.Of(Kind.Other, LostDisksMessage));
         if (witnesses.PendingReason is { } waiting)

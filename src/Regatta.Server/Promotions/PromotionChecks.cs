@@ -1,6 +1,7 @@
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Health;
 using Regatta.Server.Health.Reports;
 using Regatta.Server.Leadership;
 using Regatta.Server.Leadership.Witnesses;
@@ -116,8 +117,12 @@ internal sealed class PromotionChecks(
         return [.. PromotedTableRows.List(catalogue.Epoch, served.Snapshot.Tables, before, deadline)];
     }
 
-    private static bool IsConflict(HealthFinding finding) =>
-        finding is { Kind: HealthFinding.Types.Kind.Diverged, Table: "" } or { Kind: HealthFinding.Types.Kind.UnknownHistory };
+    private bool IsConflict(HealthFinding finding)
+    {
+        if (finding.IsOutdatedBy(catalogue.Epoch))
+            return false;
+        return finding is { Kind: HealthFinding.Types.Kind.Diverged, Table: "" } or { Kind: HealthFinding.Types.Kind.UnknownHistory };
+    }
 
     /// <summary>A site that has not reported since the request might have been promoted, and then lost.</summary>
     private bool AwaitsClients(TimeSpan requestedAt) => reports.Uptime < requestedAt + ClientArrivalWindow
@@ -128,9 +133,9 @@ internal sealed class PromotionChecks(
     /// </summary>
     private bool? HasConflict(TimeSpan requestedAt)
     {
-        if (conflicts.Message is not null || conflicts.UnknownHistoryMessage is not null)
+        if (conflicts.Message is not null || conflicts.UnknownHistory is not null)
             return true;
-        TimestampedReport[] diverged = [.. reports.Recent.Where(static site => site.Report.Findings.Any(IsConflict))];
+        TimestampedReport[] diverged = [.. reports.Recent.Where(site => site.Report.Findings.Any(IsConflict))];
         if (diverged.Length == 0)
             return AwaitsFirstReports || AwaitsClients(requestedAt) ? null : false;
         if (!catalogue.Epoch.IsForced)

@@ -47,8 +47,9 @@ internal sealed class HealthRequestHandler(
             local.Upstream = fleet.Sites[0].Upstream;
         local.StandbyChecks = HealthDiagnosis.IsSilent(fleet.Sites[0]) ? null : fleet.Sites[0].StandbyChecks;
         SitePatterns.ThrowUnlessEachMatches(sites, [.. fleet.Sites.Select(static report => report.Name)]);
+        SiteReport[] others = [.. fleet.Sites.Skip(1).Select(WithoutOutdatedFindings)];
         HealthResponse health =
-            HealthDiagnosis.Evaluate(local, [.. fleet.Sites.Skip(1)], sites, fleet.IsPartial, latest.Uptime, leadership.TimeSincePromotion);
+            HealthDiagnosis.Evaluate(local, others, sites, fleet.IsPartial, latest.Uptime, leadership.TimeSincePromotion);
         health.Warnings.AddRange(accessFindings.TokenExpiryWarnings(canReadAll ? null : access.GetCaller(call).Name));
         health.Warnings.AddRange(reports.RebuiltSiteWarnings(fleet));
         health.Nodes.AddRange(site.Nodes.Members);
@@ -57,6 +58,14 @@ internal sealed class HealthRequestHandler(
         foreach (IReportPart part in parts)
             part.AddToStatus(health, call);
         return health;
+    }
+
+    private SiteReport WithoutOutdatedFindings(SiteReport report)
+    {
+        SiteReport current = report.Clone();
+        current.Findings.Clear();
+        current.Findings.AddRange(report.Findings.Where(finding => !finding.IsOutdatedBy(leadership.LatestEpoch)));
+        return current;
     }
 
     /// <summary>Null if the <see cref="NodeStallDetector.GetLagScore">lag</see> is unknown, or the caller may not list tables.</summary>
