@@ -22,6 +22,9 @@ public sealed record UpstreamOffer(IReadOnlyDictionary<long, TimeSpan> Staleness
     /// </summary>
     public IReadOnlySet<long> TablesStillSyncing { get; init; } = ImmutableHashSet<long>.Empty;
 
+    /// <summary>Whether the node has a problem that another node of its site does not have, such as a disk that hangs.</summary>
+    public bool IsImpaired { get; init; }
+
     public Uri? NodeUrl { get; init; }
 
     public TimeSpan Latency { get; init; }

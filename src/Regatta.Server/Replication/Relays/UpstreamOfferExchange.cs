@@ -54,6 +54,7 @@ internal sealed class UpstreamOfferExchange(
             IsFounder = options.ReplicationLeaderAddress.IsEmpty,
             Founder = routes.FirstLeaderSite is { } firstLeader ? CommandProtoMapper.Id(firstLeader) : ByteString.Empty,
             Epoch = CommandProtoMapper.ToProto(leadership.LatestEpoch),
+            IsImpaired = progress.HasHealthierPeer,
         };
         if (request.FollowedEpoch is null)
             return reply;
@@ -81,6 +82,10 @@ internal sealed class UpstreamOfferExchange(
     /// <returns>True if the node answers and belongs to the same deployment as this site (their history ids match).</returns>
     public async Task<bool> TryIdentifySiteAsync(Uri node, TimeSpan timeout, CancellationToken cancellationToken) =>
         await RequestOfferAsync(node, new OfferRequest(), trips.GetTimeout(node, timeout), cancellationToken) is not null;
+
+    /// <summary>Like <see cref="TryIdentifySiteAsync"/>, but also false for a node that sends its callers to a peer.</summary>
+    public async Task<bool> TakesCallsAsync(Uri node, TimeSpan timeout, CancellationToken cancellationToken) =>
+        await RequestOfferAsync(node, new OfferRequest(), trips.GetTimeout(node, timeout), cancellationToken) is { IsImpaired: false };
 
     /// <inheritdoc cref="IRemoteSiteClient.TryPreconnectUpstreamAsync"/>
     public Task<bool> TryPreconnectAsync(Uri node, CancellationToken cancellationToken) =>
@@ -149,6 +154,7 @@ internal sealed class UpstreamOfferExchange(
         static table => TimeSpan.FromMilliseconds(Math.Min(table.Value, UpstreamOffer.UnknownStaleness.TotalMilliseconds))))
     {
         TablesStillSyncing = reply.Fetching.ToHashSet(),
+        IsImpaired = reply.IsImpaired,
         NodeUrl = node,
         Latency = time.GetElapsedTime(sentAt),
     };

@@ -112,8 +112,8 @@ internal sealed partial class UpstreamSelector(
     }
 
     /// <summary>
-    /// Checks whether a node that follows a relay can also reach the leader site directly. If not, calls go through the relay, so that they
-    /// do not hang at a firewall that drops packets.
+    /// Checks whether a node that follows a relay can also reach a working node of the leader site directly. If not, calls go through the
+    /// relay, so that they do not hang at a firewall that drops packets.
     /// </summary>
     private async Task<TimeSpan> CheckReachabilityAsync(CancellationToken cancellationToken)
     {
@@ -121,7 +121,7 @@ internal sealed partial class UpstreamSelector(
             return Timeout.InfiniteTimeSpan;
         bool[] results =
             await Task.WhenAll(
-                routes.LeaderAddresses().Select(node => offers.TryIdentifySiteAsync(node, ReachabilityInterval, cancellationToken)));
+                routes.LeaderAddresses().Select(node => offers.TakesCallsAsync(node, ReachabilityInterval, cancellationToken)));
         leadership.Apply(new SiteEvent.ReachabilityChanged(CanReachLeaderSite: results.Contains(true)));
         return leadership.Upstream.ForwardsViaRelay ? ReachabilityInterval : Timeout.InfiniteTimeSpan;
     }
