@@ -21,7 +21,8 @@ internal abstract record NodeProblem
 
     public sealed record Removed : NodeProblem
     {
-        public override string Describe() => "this node was removed from its site: stop it";
+        public override string Describe() =>
+            "this node is leaving its site. Keep it running while `regatta node list` shows it, because its tables may need its vote";
     }
 
     public sealed record Starting(string Status) : NodeProblem
