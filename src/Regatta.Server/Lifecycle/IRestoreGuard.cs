@@ -20,11 +20,13 @@ internal interface IRestoreGuard
 
     /// <summary>Reads a copy that has just been installed, and returns the check to run before the copy gets its name.</summary>
     /// <param name="source">The incarnation from which the copy was taken.</param>
-    RestoreCheck CreateCheck(ITableReader copy, Incarnation source);
+    /// <param name="nameInBackup">For advice to the operator.</param>
+    RestoreCheck CreateCheck(ITableReader copy, Incarnation source, string nameInBackup);
 
     /// <summary>Removes from an installed copy what ties it to other tables. Called before its history break.</summary>
+    /// <param name="name">The name that the copy is about to get.</param>
     /// <param name="incarnation">The incarnation that the copy is about to become.</param>
-    Task DetachAsync(ITableGroup copy, Incarnation incarnation, CancellationToken cancellationToken);
+    Task DetachAsync(ITableGroup copy, string name, Incarnation incarnation, CancellationToken cancellationToken);
 }
 
 /// <summary>The guard of a node on which all tables are ordinary.</summary>
@@ -32,7 +34,9 @@ internal sealed class NoRestoreGuard : IRestoreGuard
 {
     public Task<bool> ProtectsAsync(CatalogueTable? existing, CancellationToken cancellationToken) => Task.FromResult(false);
 
-    public RestoreCheck CreateCheck(ITableReader copy, Incarnation source) => static (_, _) => Task.FromResult<ServerError?>(null);
+    public RestoreCheck CreateCheck(ITableReader copy, Incarnation source, string nameInBackup) =>
+        static (_, _) => Task.FromResult<ServerError?>(null);
 
-    public Task DetachAsync(ITableGroup copy, Incarnation incarnation, CancellationToken cancellationToken) => Task.CompletedTask;
+    public Task DetachAsync(ITableGroup copy, string name, Incarnation incarnation, CancellationToken cancellationToken) =>
+        Task.CompletedTask;
 }

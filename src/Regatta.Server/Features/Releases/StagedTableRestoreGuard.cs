@@ -27,20 +27,23 @@ internal sealed class StagedTableRestoreGuard(
     public async Task<bool> ProtectsAsync(CatalogueTable? existing, CancellationToken cancellationToken) =>
         await FindDecisionAsync(existing, cancellationToken) is not null;
 
-    public RestoreCheck CreateCheck(ITableReader copy, Incarnation source)
+    public RestoreCheck CreateCheck(ITableReader copy, Incarnation source, string nameInBackup)
     {
         using StagedView view = new(copy, source);
         Decision? backup = view.ReadDecision();
-        return (existing, token) => CheckRestoreAsync(existing, backup, token);
+        return (existing, token) => CheckRestoreAsync(existing, backup, nameInBackup, token);
     }
 
-    /// <summary>Turns a copy of a ring table into an ordinary table.</summary>
-    public async Task DetachAsync(ITableGroup copy, Incarnation incarnation, CancellationToken cancellationToken)
+    /// <summary>Turns a copy of a ring table, or of a staged table with another name, into an ordinary table.</summary>
+    public async Task DetachAsync(ITableGroup copy, string name, Incarnation incarnation, CancellationToken cancellationToken)
     {
-        if (!copy.Reader.RevisionScheme.IsRingCopy)
+        if (!copy.Reader.RevisionScheme.IsStaged)
             return;
-        using StagedView ring = new(copy.Reader, incarnation);
-        ReleaseCommand unstage = RingCommands.Unstage(ring);
+        using StagedView view = new(copy.Reader, incarnation);
+        bool staysStaged = !view.Staging.IsRingCopy && view.ReadDecision()?.Table == name;
+        if (staysStaged)
+            return;
+        ReleaseCommand unstage = RingCommands.Unstage(view);
         await PrefilledTableCreator.ProposeUntilRevisionAsync(
             copy, unstage.NewRevision, () => copy.ProposeAsync(unstage, cancellationToken).AsTask(), cancellationToken);
     }
@@ -83,14 +86,15 @@ internal sealed class StagedTableRestoreGuard(
     /// <see cref="FindDecisionAsync"/>.
     /// </summary>
     /// <param name="backup">The release state stored in the backup, if any.</param>
-    private async Task<ServerError?> CheckRestoreAsync(CatalogueTable? existing, Decision? backup, CancellationToken cancellationToken)
+    private async Task<ServerError?> CheckRestoreAsync(
+        CatalogueTable? existing, Decision? backup, string nameInBackup, CancellationToken cancellationToken)
     {
         if (await FindDecisionAsync(existing, cancellationToken) is not { Table: var name } current
             || string.Join(" and ", DescribeLosses(current, backup)) is not { Length: > 0 } losses)
             return null;
         return ServerError.FailedPrecondition(
             $"restoring table '{name}' would {losses}; nothing was changed. To roll out the backup's data as a staged release instead, "
-            + $"repeat `regatta backup restore` with `--tables {name} --as TEMP_TABLE`, "
+            + $"repeat `regatta backup restore` with `--tables {nameInBackup} --as TEMP_TABLE`, "
             + $"then run `regatta table revert {StagedTableNames.DraftOf(name)} --like TEMP_TABLE` and `regatta release start {name}`. "
             + $"To replace the table anyway, first turn off staged releases with `regatta release remove {name}`");
     }

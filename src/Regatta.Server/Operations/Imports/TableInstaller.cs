@@ -37,8 +37,8 @@ internal sealed partial class TableInstaller(
                 throw error.ToException();
             long firstRevision =
                 breaks.GetBreakRevision(Math.Max(manifest.Applied.Revision, HighestKnownRevision(name)), table.BumpRevision);
-            // A dry run needs the files only if the guard must compare them with the existing table.
-            bool needsFiles = !table.DryRun || await guard.ProtectsAsync(catalogue.Find(name), cancellationToken);
+            // A dry run needs the files only to look for leases, or if the guard must compare them with the existing table.
+            bool needsFiles = !table.DryRun || BecomesDraft(table) || await guard.ProtectsAsync(catalogue.Find(name), cancellationToken);
             if (!needsFiles)
             {
                 await creator.ThrowIfCannotCreateAsync(name, cancellationToken);
@@ -57,6 +57,15 @@ internal sealed partial class TableInstaller(
     private static ServerError AlreadyExistsError(string name) => new(
         ErrorKind.AlreadyExists,
         $"table '{name}' already exists, so it was not restored: restore under another name (--as), or use --replace to overwrite it");
+
+    private static ServerError LeasesInDraftError(string draft) => ServerError.FailedPrecondition(
+        $"cannot restore to '{draft}', because the backup has leases, and a draft cannot have any; nothing was changed. "
+        + $"Restore with `--as TEMP_TABLE`, then run `regatta table revert {draft} --like TEMP_TABLE`");
+
+    // A client of 1.0.0-rc.2 does not send the name.
+    private static string GetNameInBackup(RestoreTable table) => table.NameInBackup.Length > 0 ? table.NameInBackup : table.Name;
+
+    private static bool BecomesDraft(RestoreTable table) => StagedTableNames.IsDraft(table.Name) && GetNameInBackup(table) != table.Name;
 
     /// <summary>Refuses to create a draft for a table that is not staged. Nothing would release or remove that draft.</summary>
     private async Task<ServerError?> FindOrphanDraftErrorAsync(RestoreTable table, CancellationToken cancellationToken)
@@ -85,7 +94,9 @@ internal sealed partial class TableInstaller(
         {
             await creator.InstallFilesAsync(group, files, cancellationToken);
             reauthorize();
-            check = guard.CreateCheck(group.Reader, files.Manifest.Applied.Incarnation);
+            if (BecomesDraft(table) && group.Reader.LeaseCount > 0)
+                throw LeasesInDraftError(table.Name).ToException();
+            check = guard.CreateCheck(group.Reader, files.Manifest.Applied.Incarnation, GetNameInBackup(table));
             if (!table.DryRun)
                 await BreakHistoryAsync(restore, group, cancellationToken);
         }
@@ -108,7 +119,7 @@ internal sealed partial class TableInstaller(
     private async Task BreakHistoryAsync(PendingRestore restore, ITableGroup group, CancellationToken cancellationToken)
     {
         Incarnation incarnation = new(catalogue.HistoryId, restore.IncarnationNumber);
-        await guard.DetachAsync(group, incarnation, cancellationToken);
+        await guard.DetachAsync(group, restore.Name, incarnation, cancellationToken);
         BreakCommand breakCommand =
             new(restore.FirstRevision, default, incarnation) { PreviousBreakRevision = group.Reader.Break.Revision };
         await PrefilledTableCreator.ProposeUntilRevisionAsync(

@@ -38,6 +38,7 @@ let private beforeInit =
             do! expectRestoreRefused node turnsOffMessage location
             do! expectRestoreRefused node turnsOffMessage $"{location} --tables default"
             do! expectRestoreRefused node turnsOffMessage $"{location} --tables app --as default"
+            do! expectRestoreRefused node "`--tables app --as TEMP_TABLE`" $"{location} --tables app --as default"
             do! node.ExpectContent("app", "b=1")
             do! expectStaged node
 
@@ -187,4 +188,30 @@ let private ownDraft =
                 do! expectStaged rebuilt
         })
 
-let tests = testList "restore onto a staged table" [ beforeInit; otherSources; olderDecision; races; orphanDraft; ownDraft ]
+let private leasesInDraft =
+    simulated "a table with leases does not become a draft, and the way in the error works" (fun fleet ->
+        task {
+            let location = fleet.Path "backups"
+            let! node = startStaged fleet
+            do! run node [ "table create app"; "kv put a 2 -t app"; "kv put b 2 -t app --ttl 1h"; $"backup create {location}" ]
+            do! expectRestoreRefused node "the backup has leases" $"{location} --tables app --as default@draft"
+            do! node.ExpectContent("default@draft", "a=1")
+
+            do! run node [ $"backup restore {location} --tables app --as old"; "table revert default@draft --like old --yes" ]
+            do! node.ExpectContent("default@draft", "a=2")
+        })
+
+let private renamedCopy =
+    simulated "a staged table that is restored under another name takes writes at once, also after a promotion" (fun fleet ->
+        task {
+            let location = fleet.Path "backups"
+            let! node = startStaged fleet
+            do! run node [ $"backup create {location}"; "site promote --force --yes --bump-revision 1" ]
+            do! run node [ $"backup restore {location} --tables default --as copy"; "kv put b 2 -t copy" ]
+            do! node.ExpectContent("copy", "a=1 b=2")
+        })
+
+let tests =
+    testList
+        "restore onto a staged table"
+        [ beforeInit; otherSources; olderDecision; races; orphanDraft; ownDraft; leasesInDraft; renamedCopy ]
