@@ -30,7 +30,7 @@ internal sealed class TableCountLimit(long nodeId, OpenFileLimit files)
     public static string TooManyTablesMessage(long nodeId, int maxTables) =>
         string.Create(CultureInfo.InvariantCulture, $"node {nodeId} would exceed its limit of {maxTables} tables. {RaiseLimitHint}");
 
-    private const string RaiseLimitHint =
+    public const string RaiseLimitHint =
         "Raise the limit of open files (ulimit -n, or LimitNOFILE of its service), raise limits.max-tables if you have set it, "
         + "add memory if the node has less than 1 MiB for each table, and restart the node; or delete tables";
 }

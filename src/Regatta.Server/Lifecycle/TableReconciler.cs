@@ -310,14 +310,11 @@ internal sealed partial class TableReconciler(
     private partial void LogStartFailed(Exception e, string table, long groupId);
 
     [LoggerMessage(LogLevel.Error,
-        "{Count} tables are not served here. The node serves {Most}; more would exceed its limit of {Files} open files, or its memory. "
-            + "Raise the limit (ulimit -n, or LimitNOFILE of its service) or add memory, and restart the node, or delete tables. "
-            + "Not served are {Tables} and so on.")]
+        "{Count} tables are not served here, such as {Tables}. The node serves at most {Most}, and may open {Files} files. "
+            + TableCountLimit.RaiseLimitHint)]
     private partial void LogNotOpened(int count, int most, long files, string tables);
 
-    [LoggerMessage(LogLevel.Warning,
-        "The node has {Tables} tables, and its limit of open files or its memory allows {Most}. Raise the limit (ulimit -n, "
-            + "or LimitNOFILE of its service) or add memory, and restart the node.")]
+    [LoggerMessage(LogLevel.Warning, "The node has {Tables} tables, and its limit is {Most}. " + TableCountLimit.RaiseLimitHint)]
     private partial void LogNearLimit(int tables, int most);
 
     [LoggerMessage(LogLevel.Information, "Data of deleted group {GroupId} removed")]
