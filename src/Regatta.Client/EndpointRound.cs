@@ -1,4 +1,5 @@
 using Grpc.Core;
+using Regatta.Protocol.Channels;
 using Regatta.Security.Connections;
 
 namespace Regatta.Client;
@@ -16,6 +17,7 @@ internal sealed class EndpointRound(int endpointCount, TimeSpan timeout, TimePro
     private readonly long _startedAt = time.GetTimestamp();
     private int _failureCount;
     private List<Task>? _lookups;
+    private RpcException? _lastAnswer;
 
     /// <summary>Whether the round has an endpoint after the current one.</summary>
     public bool HasNextEndpoint => _failureCount + 1 < endpointCount;
@@ -24,9 +26,11 @@ internal sealed class EndpointRound(int endpointCount, TimeSpan timeout, TimePro
     public void Advance() => _failureCount++;
 
     /// <summary>Counts the current endpoint as tried. After the last one, waits for the lookups that have timed out.</summary>
-    /// <returns>False if the call must fail with this error.</returns>
+    /// <returns>False if the call must fail.</returns>
     public async ValueTask<bool> TryAdvanceAsync(RpcException error, CancellationToken token)
     {
+        if (!BrokenCall.NeverSent(error) && !BrokenCall.Broke(error))
+            _lastAnswer = error;
         if (error.Status.DebugException?.InnerException is ConnectException { PendingLookup: { } lookup })
             (_lookups ??= []).Add(lookup);
         if (HasNextEndpoint)
@@ -41,6 +45,9 @@ internal sealed class EndpointRound(int endpointCount, TimeSpan timeout, TimePro
         _lookups = null;
         return true;
     }
+
+    /// <summary>Returns the error to report. One node's reason says more than that a later node is down.</summary>
+    public RpcException ChooseError(RpcException lastError) => BrokenCall.NeverSent(lastError) ? _lastAnswer ?? lastError : lastError;
 
     private async Task<bool> WaitForAnyAnswerAsync(List<Task> lookups, CancellationToken token)
     {

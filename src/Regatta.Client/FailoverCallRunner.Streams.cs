@@ -104,7 +104,7 @@ internal sealed partial class FailoverCallRunner
             RecordFailure(attempt, e);
             if (!hasStarted && TryRestartSession(attempt, e))
                 return StreamReadOutcome.Retry;
-            throw ToException(attempt, e, isWrite: false);
+            throw ToException(attempt, round.ChooseError(e), isWrite: false);
         }
     }
 }

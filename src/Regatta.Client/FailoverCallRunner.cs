@@ -202,7 +202,7 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
             {
                 FailOver(attempt, e);
                 if (!await round.TryAdvanceAsync(e, token).ConfigureAwait(false))
-                    throw ToException(attempt, e, isWrite);
+                    throw ToException(attempt, round.ChooseError(e), isWrite);
             }
             catch (RpcException e)
             {

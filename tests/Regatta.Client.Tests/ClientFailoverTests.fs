@@ -122,6 +122,17 @@ let private failover =
                   Expect.sequenceEqual site.State.Calls [ "Put" ] "and then the next one"
               })
 
+          testCaseTask "if one node refuses and the last one is down, the error has the first one's reason" (fun () ->
+              task {
+                  use! leaderless = start ()
+                  use down = new RefusingEndpoint()
+                  leaderless.State.Fault <- fun _ _ -> refuseWithOutcome WriteOutcome.NotApplied StatusCode.Unavailable "no leader"
+                  use client = connect longTimeout [ leaderless.Endpoint; down.Endpoint ]
+                  let! e = catchFailure (client.Kv.PutAsync(put "a" "1", noCancellation))
+                  Expect.equal e.Kind FailureKind.Unreachable "nothing was written"
+                  Expect.stringContains e.Message "no leader" "the node's own words"
+              })
+
           testCaseTask "after a write timed out at a node, the next call goes to another one, and the write is not repeated" (fun () ->
               task {
                   use! silent = start ()
