@@ -24,7 +24,10 @@ let private expectUsable (project: string) (packages: string) =
         [ $"cd '{project}'"
           $"export NUGET_PACKAGES='{project}-cache'"
           "dotnet new console"
-          yield! commandsOf [ "nuget"; "add" ]
+          // By default the source goes into the user's settings, even if the project has its own.
+          for command in commandsOf [ "nuget" ] do
+              $"{command} --configfile nuget.config"
+          yield! commandsOf [ "add" ]
           "echo 'Console.Write(typeof(Regatta.Client.Caching.TableCache<int>).Name);' > Program.cs"
           "dotnet run" ]
 
