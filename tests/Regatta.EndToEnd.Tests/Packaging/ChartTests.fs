@@ -143,7 +143,7 @@ let private upgrade =
         inCluster
             scratch
             [ "start_apiserver"
-              $"git archive $(git log -1 --format=%%H -- tests/baselines/data/1.0.0-rc.2.zip) {chart} | tar -xC {scratch.Path}"
+              $"git archive $(git log -1 --format=%%H -- tests/baselines/data/1.0.0-rc.2.zip) {chart} docs/monitoring | tar -xC {scratch.Path}"
               install "eu" "tls.certManager.issuer.name=a,serviceMonitor.enabled=true,podSpec.priorityClassName=high"
               $"before=$({options})"
               for flag in [ "--reuse-values"; "--reset-then-reuse-values" ] do
