@@ -1,4 +1,4 @@
-/// The rules of `tests/run release`, in a repository where it has three short steps instead of its own.
+/// The rules of `tests/run release`, in a repository where it has five short steps instead of its own.
 module Regatta.EndToEnd.Tests.Packaging.ReleaseCheckTests
 
 open System.IO
@@ -9,11 +9,13 @@ open Regatta.Testing.Nodes
 /// Each step notes that it has run, and then does what the variable of its name says.
 let private shortSteps =
     """
-steps=(first beside last) first_steps=(first) background_steps=(beside)
-covers=([first]=a [beside]=b [last]=c)
+steps=(first beside left right last) first_steps=(first) background_steps=(beside) shared_steps=(left right)
+covers=([first]=a [beside]=b [last]=c [left]=d [right]=e)
 require_programs() { :; }
 step_first() { echo first >> ../ran; eval "${FIRST:-}"; }
 step_beside() { echo beside >> ../ran; eval "${BESIDE:-}"; }
+step_left() { echo left >> ../ran; eval "${LEFT:-}"; }
+step_right() { echo right >> ../ran; eval "${RIGHT:-}"; }
 step_last() { echo last >> ../ran; eval "${LAST:-}"; }
 """
 
@@ -51,6 +53,12 @@ let tests =
                 "shows \"commit $(git rev-parse --short=8 HEAD)\""
                 "shows 'the seed 7.'"
                 "shows '| beside | b | passed |'" ]
+          check
+              "runs the shared steps side by side, and the last one after them"
+              [ "mkfifo ../pipe"
+                "LEFT='echo > ../pipe' RIGHT='read < ../pipe' LAST='[ -e $work/left.result -a -e $work/right.result ]' tests/run release"
+                "ran left 1"
+                "ran right 1" ]
           check
               "goes on after a failed step, and repeats it only in a new attempt"
               [ "BESIDE='false; true' fails"
