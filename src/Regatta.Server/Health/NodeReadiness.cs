@@ -138,7 +138,8 @@ internal sealed class NodeReadiness(
 
         // Name a new table only if no other table is blocked.
         WritesBlocked? firstNewTable = null;
-        foreach (ServedTable table in tables.Tables)
+        // Without its leader, this node's copy can lack an epoch that the table has long entered. That is no reason for a promotion.
+        foreach (ServedTable table in tables.Tables.Where(static table => FaultOf(table) is null && !IsLeaderless(table)))
         {
             WriteBlockReason? reason = RecoveryState.GetTableWriteBlock(site, gate.EpochStateOf(table));
             if (reason is WriteBlockReason.AwaitingEpoch(IsNewTable: true))
