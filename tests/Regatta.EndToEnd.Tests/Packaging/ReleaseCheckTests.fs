@@ -1,4 +1,4 @@
-/// The rules of `tests/run release`, in a repository where it has five short steps instead of its own.
+/// The rules of `tests/run release`, in a repository where it has four short steps instead of its own.
 module Regatta.EndToEnd.Tests.Packaging.ReleaseCheckTests
 
 open System.IO
@@ -9,13 +9,12 @@ open Regatta.Testing.Nodes
 /// Each step notes that it has run, and then does what the variable of its name says.
 let private shortSteps =
     """
-steps=(first beside left right last) first_steps=(first) background_steps=(beside) shared_steps=(left right)
-covers=([first]=a [beside]=b [last]=c [left]=d [right]=e)
+steps=(first beside other last) stages=(first "beside | other" last) required_steps=(first)
+covers=([first]=a [beside]=b [last]=c [other]=d)
 require_programs() { :; }
 step_first() { echo first >> ../ran; eval "${FIRST:-}"; }
 step_beside() { echo beside >> ../ran; eval "${BESIDE:-}"; }
-step_left() { echo left >> ../ran; eval "${LEFT:-}"; }
-step_right() { echo right >> ../ran; eval "${RIGHT:-}"; }
+step_other() { echo other >> ../ran; eval "${OTHER:-}"; }
 step_last() { echo last >> ../ran; eval "${LAST:-}"; }
 """
 
@@ -54,11 +53,10 @@ let tests =
                 "shows 'the seed 7.'"
                 "shows '| beside | b | passed |'" ]
           check
-              "runs the shared steps side by side, and the last one after them"
+              "runs the lists of a stage side by side, and the next stage after them"
               [ "mkfifo ../pipe"
-                "LEFT='echo > ../pipe' RIGHT='read < ../pipe' LAST='[ -e $work/left.result -a -e $work/right.result ]' tests/run release"
-                "ran left 1"
-                "ran right 1" ]
+                "export BESIDE='echo > ../pipe' OTHER='read < ../pipe'"
+                "LAST='[ -e $work/beside.result -a -e $work/other.result ]' tests/run release" ]
           check
               "goes on after a failed step, and repeats it only in a new attempt"
               [ "BESIDE='false; true' fails"
