@@ -13,6 +13,7 @@ using Regatta.Server.Leadership;
 using Regatta.Server.Options;
 using Regatta.Server.Replication.FollowerSite;
 using Regatta.Server.Replication.Staleness;
+using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Replication.Relays;
 
@@ -23,7 +24,8 @@ namespace Regatta.Server.Replication.Relays;
 internal sealed class UpstreamOfferExchange(
     Authorizer access, ReplicationServeGate gate, UpstreamRoutes routes, ServedTables served, ReadFreshnessGate freshness,
     SiteLeadership leadership, SiteFollower follower, TableCatalogue catalogue, EpochGossip gossip, IRemoteSiteClient sites,
-    RoundTripTracker trips, ServerOptions options, NodeStallDetector progress, UpstreamWatermarkProbe upstream, TimeProvider time)
+    RoundTripTracker trips, ServerOptions options, NodeStallDetector progress, UpstreamWatermarkProbe upstream, IGroupHost groups,
+    TimeProvider time)
 {
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(1);
 
@@ -61,13 +63,14 @@ internal sealed class UpstreamOfferExchange(
         freshness.RecordDemand();
         SiteEpoch followedEpoch = CommandProtoMapper.FromProto(request.FollowedEpoch);
         Func<string, bool> isAllowed = access.GetReplicableTableFilter(call);
-        bool isCatalogueFresh = Staleness(gate.Catalogue) <= StalenessMargin;
+        // Followers wait for a relay that is fetching a table. That is in vain if it is cut off, or has no room.
+        bool canFetch = Staleness(gate.Catalogue) <= StalenessMargin && groups.DiskShortage is null;
         foreach (ServedTable table in AllTables.Where(table => (table == gate.Catalogue || isAllowed(table.Name)) && IsOfferable(table)))
         {
             RelayRefusal? refusal = gate.GetRefusal(table, followedEpoch);
             if (refusal is null)
                 reply.StalenessMs[table.Group.GroupId] = (ulong)ReadFreshnessGate.CeilingMs(Staleness(table));
-            else if (isCatalogueFresh && refusal is RelayRefusal.InitialSyncPending or RelayRefusal.BeforeEpoch)
+            else if (canFetch && refusal is RelayRefusal.InitialSyncPending or RelayRefusal.BeforeEpoch)
                 reply.Fetching.Add(table.Group.GroupId);
             // This relay refuses the table until it has caught up with a promotion. Report the catalogue's staleness as unknown, so that a
             // value from before the promotion does not make the relay look like the best upstream.
