@@ -29,12 +29,13 @@ type private Observations() =
 
     member val Acknowledged = ConcurrentBag<int64 * ByteString>()
 
-/// All pages of one revision, which it returns.
+/// Reads all pages of one revision. Returns that revision, and whether the table had the end key by then.
 let private list (client: EtcdClient) (observations: Observations) (limit: int64) =
     task {
         let modRevisions = List<int64>()
         let mutable revision, count = 0L, 0L
         let mutable next = Some first
+        let mutable hasEndKey = false
 
         while next.IsSome do
             let request = RangeRequest(Key = next.Value, RangeEnd = last, Limit = limit, Revision = revision)
@@ -45,12 +46,13 @@ let private list (client: EtcdClient) (observations: Observations) (limit: int64
                 count <- page.Count
 
             modRevisions.AddRange(page.Kvs |> Seq.map _.ModRevision)
+            if page.Kvs |> Seq.exists (fun pair -> pair.Key = endKey) then hasEndKey <- true
 
             next <- if page.More then Some(ByteString.CopyFrom [| yield! page.Kvs[page.Kvs.Count - 1].Key; 0uy |]) else None
 
         Expect.equal (int64 modRevisions.Count) count $"the pages at revision {revision} have as many objects as the first one said"
         observations.Lists.Add(revision, List.ofSeq modRevisions)
-        return revision
+        return revision, hasEndKey
     }
 
 /// Watches until the last event, from `start` or, if that is 0, from the revision of a list. When a node is lost it goes on at another one.
@@ -64,14 +66,16 @@ let private follow (clients: EtcdClient array) (observations: Observations) (ran
 
             try
                 if start = 0L && (reached < 0L || random.Next 4 = 0) then
-                    let! revision = list client observations limit
+                    let! revision, hasEndKey = list client observations limit
                     Expect.isGreaterThanOrEqual revision reached "a linearizable list is not older than what was watched"
                     reached <- revision
+                    // A watch from this revision would never see the end key.
+                    isOver <- hasEndKey
 
                 use watch = client.Watch.Watch()
                 let create = WatchCreateRequest(Key = first, RangeEnd = last, StartRevision = reached + 1L, PrevKv = true)
                 do! watch.RequestStream.WriteAsync(WatchRequest(CreateRequest = create))
-                let mutable isRunning = true
+                let mutable isRunning = not isOver
 
                 while isRunning do
                     let! hasNext = watch.ResponseStream.MoveNext CancellationToken.None
@@ -209,6 +213,8 @@ let private load =
                     let! _ = Task.WhenAll writers
                     let! _ = leader[0].Kv.PutAsync(PutRequest(Key = endKey), options ()).ResponseAsync
                     let! _ = Task.WhenAll watches
+                    // After a kill, a watcher can come back this late.
+                    do! follow follower observations (random 0) limit 0L
                     // Since nothing was compacted, all events are still there.
                     do! follow leader observations (random 0) limit 2L
                     check observations
