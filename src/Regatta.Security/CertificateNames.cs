@@ -13,6 +13,12 @@ public static class CertificateNames
     private const string CommonNameOid = "2.5.4.3";
     private const string OrganizationOid = "2.5.4.10";
     private const string OrgUnitOid = "2.5.4.11";
+    private const string EllipticCurveKeyOid = "1.2.840.10045.2.1";
+    private const string RsaKeyOid = "1.2.840.113549.1.1.1";
+
+    private const byte DerNullTag = 0x05;
+    private const byte DerOidTag = 0x06;
+    private const byte UncompressedPointPrefix = 0x04;
 
     /// <summary>The certificate's host names and IP addresses, separated by commas, or "no host" if it has none.</summary>
     public static string Of(X509Certificate2 certificate)
@@ -58,6 +64,18 @@ public static class CertificateNames
         ArgumentNullException.ThrowIfNull(key);
         return Convert.ToHexStringLower(SHA256.HashData(key.ExportSubjectPublicKeyInfo()));
     }
+
+    /// <summary>
+    /// Whether a key is encoded in the usual way: an EC key as an uncompressed point on a named curve, and an RSA key with NULL as its
+    /// parameters. In any other encoding, the same key has another <see cref="HashOf">hash</see>, which its revocation does not match.
+    /// </summary>
+    internal static bool HasUsualEncoding(PublicKey key) => key.Oid.Value switch
+    {
+        EllipticCurveKeyOid =>
+            key.EncodedParameters?.RawData is [DerOidTag, ..] && key.EncodedKeyValue.RawData is [UncompressedPointPrefix, ..],
+        RsaKeyOid => key.EncodedParameters?.RawData is [DerNullTag, 0],
+        _ => true,
+    };
 
     /// <summary>Replaces control characters in untrusted text, so that logging the text cannot forge log lines.</summary>
     public static string Printable(string text) => string.Concat(text.Select(static c => char.IsControl(c) ? '?' : c));

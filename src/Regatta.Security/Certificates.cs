@@ -249,6 +249,12 @@ public sealed class Certificates
         if (PeerCertificateValidator.Validate(certificate, chain, errors, expectedHost) is { } problem)
             return problem;
         X509Certificate2 remote = (X509Certificate2)certificate!;
+        if (!CertificateNames.HasUsualEncoding(remote.PublicKey))
+        {
+            return $"the certificate of {CertificateNames.Subject(remote)} has a key in an unusual encoding, such as a compressed point, "
+                + "which a revocation could miss; issue a certificate for a new key";
+        }
+
         if (_connections.IsKeyRevoked(CertificateNames.HashOf(remote.PublicKey)))
             return $"the certificate of {CertificateNames.Subject(remote)} has a revoked key";
         if (IsWithinSite && CheckPeerExpiry(chain!) is { } expired)

@@ -31,6 +31,13 @@ internal static class CertificateKeyRevocation
             using X509Certificate2 certificate = X509Certificate2.CreateFromPem(FileArgumentReader.ReadText(file));
             if (certificate.Extensions.OfType<X509BasicConstraintsExtension>().Any(static extension => extension.CertificateAuthority))
                 throw CommandException.UsageError($"{file} is the certificate of a CA", "to stop trusting a CA, remove it from tls.ca");
+            if (!CertificateNames.HasUsualEncoding(certificate.PublicKey))
+            {
+                throw CommandException.UsageError(
+                    $"{file} has a key in an unusual encoding, so nodes refuse it already",
+                    "if another certificate has the same key, revoke that one");
+            }
+
             return CertificateNames.HashOf(certificate.PublicKey);
         }
         catch (CryptographicException)

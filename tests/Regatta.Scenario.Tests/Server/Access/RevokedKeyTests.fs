@@ -10,6 +10,7 @@ open Regatta.Scenario.Tests.Inviting
 open Regatta.Protocol
 open Regatta.Security
 open Regatta.Testing
+open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
 /// A certificate of the group home, with a new key. It is a node's if it has hosts.
@@ -59,6 +60,31 @@ let private clients =
                 do! tls.Run(home, $"access revoke --certificate {tls.File file} *") |> expectFailure error
 
             do! Task.WhenAll(revoked, expired)
+        })
+
+let private encodings =
+    onRealNodes "a key is refused in an encoding that its revocation would not match" (fun fleet ->
+        task {
+            for name in [ "openssl"; "curl" ] do
+                Machine.needsCommand "certificates in other encodings" name
+
+            let tls = SecuredFleet fleet
+            let! home = tls.Leader [ "--tables.names"; "default" ]
+            do! tls.Run(home, "kv put a secret") |> succeeds
+            let openssl (arguments: string) = Machine.runOrFail "openssl" (List.ofArray (arguments.Split ' ')) |> ignore
+            let ca, caKey, rootKey = tls.File "ca.crt", tls.File "ca.key", tls.File "root.key"
+
+            let readWith (form: string) =
+                let certificate, key = tls.File $"{form}.crt", tls.File $"{form}.key"
+                openssl $"ec -in {rootKey} -conv_form {form} -out {key}"
+                let subject = "-subj /CN=root -addext basicConstraints=CA:false"
+                openssl $"req -x509 -key {key} -out {certificate} -CA {ca} -CAkey {caKey} {subject}"
+                let url = $"https://127.0.0.1:{home.Ports.Rest}/v1/kv/default/a"
+                (Machine.run (TimeSpan.FromMinutes 1.) "curl" [ "-s"; "--cacert"; ca; "--cert"; certificate; "--key"; key; url ]).Out
+
+            Expect.equal (readWith "uncompressed") "secret" "the usual encoding"
+            Expect.notEqual (readWith "compressed") "secret" "a compressed point"
+            do! tls.Run(home, $"""access revoke --certificate {tls.File "compressed.crt"} *""") |> expectFailure "unusual encoding"
         })
 
 let private peers =
@@ -137,4 +163,4 @@ let private recoveries =
                 Expect.isFalse isAdmitted $"the key is accepted after %A{rules} and a restore"
         })
 
-let tests = testList "revoked keys" (List.map Tier.medium [ clients; peers; servers; recoveries ])
+let tests = testList "revoked keys" (List.map Tier.medium [ clients; encodings; peers; servers; recoveries ])
