@@ -1,6 +1,5 @@
 using System.Text;
 using System.Text.Json;
-using System.Text.Unicode;
 
 namespace Regatta.Protocol;
 
@@ -11,13 +10,11 @@ internal static class StrictJson
     public static bool IsLenientName(string name) => name.EndsWith(".jsonc", StringComparison.OrdinalIgnoreCase);
 
     /// <summary>Describes the first thing that only a lenient parser accepts, or returns null if there is none.</summary>
-    /// <param name="json">Text that a lenient parser has accepted.</param>
+    /// <param name="json">Valid UTF-8 that a lenient parser has accepted.</param>
     public static string? FindViolation(ReadOnlySpan<byte> json)
     {
         if (json.StartsWith(Encoding.UTF8.Preamble))
             return "byte order mark";
-        if (!Utf8.IsValid(json))
-            return "invalid UTF-8";
         if (JsonComments.FindNext(json, offset: 0) is { } comment)
             return $"comment at line {json[..comment.Start].Count((byte)'\n') + 1}";
         Utf8JsonReader reader = new(json);

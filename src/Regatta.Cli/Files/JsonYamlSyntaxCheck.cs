@@ -20,6 +20,8 @@ internal static partial class JsonYamlSyntaxCheck
     {
         if (ConfigParser.IsYaml(path) && FindForbiddenYamlCharacter(path, content) is { } character)
             throw SyntaxError(character, FixHint);
+        if (ConfigParser.IsJson(path) && !Utf8.IsValid(content.Span))
+            throw SyntaxError($"{path}: invalid JSON: invalid UTF-8", FixHint);
         if (FindError(path, content) is { } problem)
         {
             if (!IsTemplate(path, content))

@@ -83,15 +83,18 @@ let private optIn =
         shell.Write [ "in/a.json", "{" ]
         shell.ExpectFailure(ExitCode.Usage, "apply ~/in -y --lenient-json", "unexpected end")
         shell.Write [ "in/a.json", "{} {}" ]
-        shell.ExpectFailure(ExitCode.Usage, "apply ~/in -y", "text after the end")
-        File.WriteAllBytes(shell.Path "in/a.json", [| 0x22uy; 0xFCuy; 0x22uy |])
-        shell.ExpectFailure(ExitCode.Usage, "apply ~/in -y", "invalid UTF-8"))
+        shell.ExpectFailure(ExitCode.Usage, "apply ~/in -y", "text after the end"))
+
+/// A string with a letter in Latin-1.
+let private invalidUtf8 = [| 0x22uy; 0xFCuy; 0x22uy |]
 
 let private encoding =
-    oneSite "apply refuses YAML that is not UTF-8" (fun shell ->
-        shell.Write [ "in/a.yaml", "" ]
-        File.WriteAllBytes(shell.Path "in/a.yaml", Array.append "a: "B [| 0xFCuy |])
-        shell.ExpectFailure(ExitCode.Usage, "apply ~/in -y", "invalid UTF-8"))
+    oneSite "apply refuses YAML and JSON that is not UTF-8" (fun shell ->
+        for extension in [ "yaml"; "json"; "jsonc" ] do
+            shell.Write [ $"{extension}/a.{extension}", "" ]
+            File.WriteAllBytes(shell.Path $"{extension}/a.{extension}", invalidUtf8)
+            shell.ExpectFailure(ExitCode.Usage, $"apply ~/{extension} -y", "invalid UTF-8")
+            shell.ExpectFailure(ExitCode.Usage, $"apply ~/{extension} -y --lenient-json", "invalid UTF-8"))
 
 let private guard =
     oneSite "the schema of a staged table gives the same verdicts" (fun shell ->
@@ -105,7 +108,12 @@ let private guard =
             shell.Do "kv put a @~/value -t default@draft"
             let result = shell.Run "release start default --dry-run"
             Expect.equal (result.Errors.Contains "not valid JSON") (expected = "invalid") (text + result.Errors)
-            Expect.equal (result.Errors.Contains "end the key in .jsonc") (List.contains (text, "lenient") values) (text + result.Errors))
+            Expect.equal (result.Errors.Contains "end the key in .jsonc") (List.contains (text, "lenient") values) (text + result.Errors)
+
+        File.WriteAllBytes(shell.Path "value", invalidUtf8)
+        shell.Do "kv del a -t default@draft"
+        shell.Do "kv put a.jsonc @~/value -t default@draft"
+        Expect.stringContains (shell.Run "release start default --dry-run").Errors "not UTF-8 text" "a lenient key")
 
 let private console =
     testCase "the console gives the same verdicts, and keeps comments when it formats" (fun () ->
