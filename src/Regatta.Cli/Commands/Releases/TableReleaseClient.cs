@@ -60,9 +60,13 @@ internal sealed class TableReleaseClient(CommandInvocation run, string name)
     {
         if (status.Release == 0)
             return null;
+        bool needsResume = status.Phase is ReleasePhase.Paused or ReleasePhase.Interrupted;
+        string remedy = needsResume
+            ? $"it has stopped: continue it with `{FormatCommand("resume")}`"
+            : $"wait for it with `{FormatCommand("status", "--watch")}`";
         return new ReleaseRaceException(
             ExitCode.Failed, $"release {status.NameOf(status.Release)} of table {name} is still in progress; nothing was changed",
-            $"wait for it with `{FormatCommand("status", "--watch")}`, or run `{FormatCommand("abort")}`");
+            $"{remedy}, or run `{FormatCommand("abort")}`");
     }
 
     /// <param name="request">The release or rollback whose changes to list. An empty request lists the draft's unreleased changes.</param>

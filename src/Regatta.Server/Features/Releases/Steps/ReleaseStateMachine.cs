@@ -130,8 +130,11 @@ internal sealed partial class ReleaseStateMachine
 
     public void RequireIdle()
     {
-        if (Decision.Release != 0)
-            throw InvalidStateError($"is still in progress; wait for it, or run `regatta release abort {Decision.Table}`");
+        if (Decision.Release == 0)
+            return;
+        bool needsResume = Decision.Phase is ReleasePhase.Paused or ReleasePhase.Interrupted;
+        string remedy = needsResume ? $"continue it with `regatta release resume {Decision.Table}`" : "wait for it";
+        throw InvalidStateError($"is still in progress; {remedy}, or run `regatta release abort {Decision.Table}`");
     }
 
     public ReleaseCommand ToCommand()

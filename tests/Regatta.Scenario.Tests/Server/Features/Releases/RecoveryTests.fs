@@ -4,6 +4,7 @@ module Regatta.Scenario.Tests.Releases.RecoveryTests
 open System.Threading.Tasks
 open Expecto
 open Regatta.Protocol.V1Ext
+open Regatta.Scenario.Tests.Inviting
 open Regatta.Scenario.Tests.Releases.StepTests
 open Regatta.Testing.Sites
 
@@ -38,6 +39,12 @@ let private expectAwaitsOperator (node: Node) =
         do! node.ExpectContent("default@draft", inCanary + " later=1")
         do! expectPhase node ReleasePhase.Interrupted
         do! expectRefused "was interrupted" (node.Promote())
+        do! expectRefused "release resume default" (node.StartRelease())
+
+        do!
+            node.Run "release start default --yes"
+            |> expectFailure "it has stopped: continue it with `regatta release resume default"
+
         do! node.Resume()
         do! expectRings node inCanary elsewhere
         do! node.Complete()
