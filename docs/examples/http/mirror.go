@@ -74,12 +74,15 @@ type event struct {
 
 var errRefused = errors.New("the node refused the request")
 
+// errHistoryGone is no fault of the node: its history has changed since the listing began.
+var errHistoryGone = errors.New("the keys must be listed again")
+
 func (m *mirror) run(nodes []string) {
 	if err := m.load(); err != nil && !errors.Is(err, os.ErrNotExist) {
 		log.Printf("ignoring %s: %v", m.file, err)
 	}
 	for i := 0; ; {
-		if err := m.follow(nodes[i]); err != nil {
+		if err := m.follow(nodes[i]); !errors.Is(err, errHistoryGone) {
 			log.Printf("leaving %s: %v", nodes[i], err)
 			i = (i + 1) % len(nodes)
 		}
@@ -90,7 +93,7 @@ func (m *mirror) run(nodes []string) {
 	}
 }
 
-// follow lists the keys, and watches them until the node fails. It returns nil if they must be listed again, as after a promotion.
+// follow lists the keys, and watches them until the node fails, or until they must be listed again, as after a promotion.
 func (m *mirror) follow(node string) error {
 	latest, eventID, err := m.listKeys(node)
 	if err != nil {
@@ -104,13 +107,14 @@ func (m *mirror) follow(node string) error {
 	stream := bufio.NewReader(response.Body)
 	var offered, mustAnswer bool
 	var rejection error
+	freshAt := time.Now()
 	for {
 		e, err := readEvent(stream)
 		switch {
 		case err != nil:
 			return err
 		case e.Kind == "error" && e.Code == "history_gone":
-			return nil
+			return errHistoryGone
 		case e.Kind == "error":
 			return errors.New(e.Detail)
 		case e.Kind == "put":
@@ -128,7 +132,10 @@ func (m *mirror) follow(node string) error {
 			offered, mustAnswer = true, e.Revision > 0
 		}
 		if e.Kind == "progress" {
-			if e.StalenessMs == nil || *e.StalenessMs > m.timeout.Milliseconds() {
+			if e.StalenessMs != nil { // It is unknown for a moment after a start, and during a promotion.
+				freshAt = time.Now().Add(-time.Duration(*e.StalenessMs) * time.Millisecond)
+			}
+			if time.Since(freshAt) > m.timeout {
 				return errors.New("the node is stale")
 			}
 			m.backoff = time.Second
@@ -250,6 +257,9 @@ func (m *mirror) call(method, node, route string, query url.Values, session stri
 	problem, _ := io.ReadAll(response.Body)
 	if response.StatusCode == http.StatusBadRequest || response.StatusCode == http.StatusConflict {
 		return nil, fmt.Errorf("%w: %s", errRefused, bytes.TrimSpace(problem))
+	}
+	if response.StatusCode == http.StatusGone {
+		return nil, errHistoryGone
 	}
 	return nil, fmt.Errorf("HTTP %d: %s", response.StatusCode, bytes.TrimSpace(problem))
 }

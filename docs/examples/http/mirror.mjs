@@ -59,8 +59,11 @@ export class Mirror {
       try {
         await this.follow(this.nodes[i])
       } catch (error) {
-        this.warn(`leaving ${this.nodes[i]}: ${error.message || error.code}`)
-        i = (i + 1) % this.nodes.length
+        // Status 410 is no fault of the node: its history has changed since the listing began.
+        if (error.status !== 410) {
+          this.warn(`leaving ${this.nodes[i]}: ${error.message || error.code}`)
+          i = (i + 1) % this.nodes.length
+        }
       }
       await sleep(Math.random() * this.backoffMs, null, { signal }).catch(() => {}) // Only stop makes it fail.
       this.backoffMs = Math.min(2 * this.backoffMs, this.timeoutMs)
@@ -72,6 +75,7 @@ export class Mirror {
     const { values, page, session } = await this.listKeys(node)
     const stream = await this.call('GET', node, 'watch', { prefix: this.prefix, after: page.event_id })
     let revision, rejection, mustAnswer
+    let freshAt = performance.now()
     for await (const [kind, event] of readEvents(stream)) {
       if (kind === 'error' && event.code === 'history_gone') return
       if (kind === 'error') throw new Error(event.detail)
@@ -85,7 +89,9 @@ export class Mirror {
         mustAnswer = revision > 0
       }
       if (kind === 'progress') {
-        if ((event.staleness_ms ?? Infinity) > this.timeoutMs) throw new Error('the node is stale')
+        // The staleness is unknown for a moment after a start, and during a promotion.
+        if ('staleness_ms' in event) freshAt = performance.now() - event.staleness_ms
+        if (performance.now() - freshAt > this.timeoutMs) throw new Error('the node is stale')
         this.backoffMs = 1000
       }
       if (mustAnswer) mustAnswer = await this.answer(node, revision, rejection)

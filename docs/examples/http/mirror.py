@@ -11,6 +11,7 @@ import socket
 import ssl
 import sys
 import threading
+import time
 from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
@@ -75,8 +76,10 @@ class Mirror:
             try:
                 self.follow(node)
             except Exception as error:
-                self.warn(f"leaving {node}: {error}")
-                node = next(nodes)
+                # Status 410 is no fault of the node: its history has changed since the listing began.
+                if not (isinstance(error, StatusError) and error.status == 410):
+                    self.warn(f"leaving {node}: {error}")
+                    node = next(nodes)
             self.stopped.wait(random.uniform(0, self.backoff))
             self.backoff = min(2 * self.backoff, self.timeout)
 
@@ -84,6 +87,7 @@ class Mirror:
         """Lists the keys, and watches them until the node fails. Returns if they must be listed again, as after a promotion."""
         values, page, session = self.list_keys(node)
         revision = None
+        fresh_at = time.monotonic()
         with self.call("GET", node, "watch", {"prefix": self.prefix, "after": page["event_id"]}) as stream:
             for kind, event in read_events(stream):
                 if kind == "error" and event["code"] == "history_gone":
@@ -102,7 +106,9 @@ class Mirror:
                     rejection = self.offer({**self.good, "session": session, "revision": revision, "values": dict(values)})
                     must_answer = revision > 0
                 if kind == "progress":
-                    if event.get("staleness_ms", float("inf")) > self.timeout * 1000:
+                    if "staleness_ms" in event:  # It is unknown for a moment after a start, and during a promotion.
+                        fresh_at = time.monotonic() - event["staleness_ms"] / 1000
+                    if time.monotonic() - fresh_at > self.timeout:
                         raise ConnectionError("the node is stale")
                     self.backoff = 1
                 if must_answer:

@@ -28,6 +28,7 @@ type private Mirror(directory: string, environment: string list, command: string
     let waitFor (what: string) condition = running.WaitUntil($"{command.Head} to {what}", condition).GetAwaiter().GetResult()
 
     member _.Name = command.Head
+    member _.Log = running.Lines |> List.filter (_.StartsWith('{') >> not)
     member _.File = Path.Combine(directory, "last-good.json")
 
     member _.NextSettings() =
@@ -58,7 +59,8 @@ type private Mirrors(fleet: Fleet, urls: string list, ?environment: string list,
     /// The very next settings, so that any step back fails.
     member _.ExpectNext(settings: (string * string) list) =
         for mirror in all do
-            Expect.equal (mirror.NextSettings()) (Map settings) $"the next settings of {mirror.Name}"
+            let next = mirror.NextSettings()
+            Expect.equal next (Map settings) $"the next settings of {mirror.Name}, which has logged %A{mirror.Log}"
 
     interface IDisposable with
         member _.Dispose() = all |> List.iter _.Stop()
@@ -260,6 +262,43 @@ let private promotedSite =
         List.iter (run follower) [ "site promote --force --yes"; "kv put a 3" ]
         mirrors.ExpectNext [ "a", "3" ])
 
+let private promotedWhileListing =
+    case "stay at a site that is promoted between the listing and the watch" InProcess (fun fleet ->
+        let leader, follower = twoSites fleet
+        let link = linkTo fleet follower
+        use mirrors = new Mirrors(fleet, [ link.Address; link.Address; leader.Rest ], [ "MIRROR_TIMEOUT=600" ])
+        mirrors.ExpectNext [ "a", "1" ]
+        [ leader; follower ] |> List.iter _.Link.Close()
+        run leader "kv put a 2"
+        // The programs list again at their second address. The delay leaves time for a promotion before their watches arrive.
+        link.Delay(TimeSpan.FromSeconds 1.5)
+        link.ResetConnections()
+        mirrors.ExpectLog "leaving"
+        let bytesBefore = link.Relay.DownstreamBytes
+        await (Polling.until "a listing" (fun () -> link.Relay.DownstreamBytes > bytesBefore))
+        List.iter (run follower) [ "site promote --force --yes"; "kv put a 3" ]
+        link.Delay TimeSpan.Zero
+        mirrors.ExpectNext [ "a", "3" ])
+
+let private unknownStaleness =
+    case "stay at a node whose staleness is unknown for a while, and leave it after the timeout" InProcess (fun fleet ->
+        let leader, follower = twoSites fleet
+        let urls = [ follower.Rest; leader.Rest ]
+        [ leader; follower ] |> List.iter _.Link.Close()
+        await (follower.Stop())
+        await (follower.Start())
+        run leader "kv put a 2"
+        use patient = new Mirrors(fleet, urls, [ "MIRROR_TIMEOUT=600"; "MIRROR_FILE=patient.json" ])
+        patient.ExpectNext [ "a", "1" ]
+
+        using (new Mirrors(fleet, urls, impatient)) (fun mirrors ->
+            mirrors.ExpectNext [ "a", "1" ]
+            mirrors.ExpectLog $"leaving {follower.Rest}: the node is stale"
+            mirrors.ExpectNext [ "a", "2" ])
+
+        List.iter (run follower) [ "site promote --force --yes"; "kv put a 3" ]
+        patient.ExpectNext [ "a", "3" ])
+
 let private rings =
     case "repeat their answer to a restarted node, and move to another ring only if it is up to date" InProcess (fun fleet ->
         let leader, follower = twoSites fleet
@@ -328,4 +367,17 @@ let tests =
     testList
         "mirrors in Python, Node.js and Go"
         [ changes
-          testList "faults" [ pages; frozen; stale; lastGoodCopy; damagedSession; restore; promotion; promotedSite; rings; releases ] ]
+          testList
+              "faults"
+              [ pages
+                frozen
+                stale
+                unknownStaleness
+                lastGoodCopy
+                damagedSession
+                restore
+                promotion
+                promotedSite
+                promotedWhileListing
+                rings
+                releases ] ]
