@@ -137,6 +137,8 @@ let tests =
           Tier.medium (testCase "a batch that was killed continues with the next seed" resumes)
           Tier.medium (testCase "with permanent faults, a healthy core makes progress and status names the broken nodes" staysLive)
           Tier.medium (testCase "with permanent faults, plans that once stopped a site make progress" (passAll "liveness"))
+          Tier.medium (testCase "with permanent faults, plans that once stopped a distant site make progress" (passAll "distant-sites"))
+          Tier.medium (testCase "with permanent faults, plans that once combined several of them make progress" (passAll "mixed-faults"))
           Tier.medium (testCase "damaged tables are repaired from a peer and from the upstream" repairsTables)
           Tier.medium (testCase "plans that once broke a repair have no findings" (passAll "repairs"))
           Tier.medium (testCase "a run is shrunk to a few steps, and shown in a report" shrinks)
