@@ -132,7 +132,8 @@ let private mistakes =
             Expect.equal configuration["port"] "80" "the last good value is back"
             let! _ = client.Put("shop/port", "81")
             do! waitForSetting configuration "port" "81"
-            Expect.equal (status configuration).Problem null "it was corrected"
+            // The application sees the value before the cache knows that it is accepted.
+            do! until "the problem is gone" (fun () -> Task.FromResult(isNull (status configuration).Problem))
 
             let! _ = client.Put("shop/PORT", "82")
             let! _ = client.Delete "shop/PORT"
