@@ -148,4 +148,5 @@ let private survives =
     Sites.test "floods end no lease that is renewed, fail no health check, and cause no election" (fun () ->
         withProcesses (3, 1) [] overload)
 
-let tests = testList "overload" [ Tier.medium survives ]
+/// The floods saturate this process, which also carries the links between other tests' sites.
+let tests = testList "overload" [ Tier.medium (testSequenced survives) ]
