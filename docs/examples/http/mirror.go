@@ -74,17 +74,24 @@ type event struct {
 
 var errRefused = errors.New("the node refused the request")
 
-// errHistoryGone is no fault of the node: its history has changed since the listing began.
-var errHistoryGone = errors.New("the keys must be listed again")
+// errGone is no fault of the node, unless it persists: its history has changed since the listing began.
+var errGone = errors.New("HTTP 410")
+
+const maxRetries = 3
 
 func (m *mirror) run(nodes []string) {
 	if err := m.load(); err != nil && !errors.Is(err, os.ErrNotExist) {
 		log.Printf("ignoring %s: %v", m.file, err)
 	}
-	for i := 0; ; {
-		if err := m.follow(nodes[i]); !errors.Is(err, errHistoryGone) {
+	for i, retries := 0, 0; ; {
+		switch err := m.follow(nodes[i]); {
+		case err == nil:
+			retries = 0
+		case errors.Is(err, errGone) && retries < maxRetries:
+			retries++
+		default:
 			log.Printf("leaving %s: %v", nodes[i], err)
-			i = (i + 1) % len(nodes)
+			i, retries = (i+1)%len(nodes), 0
 		}
 		time.Sleep(time.Duration(rand.Int63n(int64(m.backoff))))
 		if m.backoff *= 2; m.backoff > m.timeout {
@@ -93,7 +100,7 @@ func (m *mirror) run(nodes []string) {
 	}
 }
 
-// follow lists the keys, and watches them until the node fails, or until they must be listed again, as after a promotion.
+// follow lists the keys, and watches them until the node fails. It returns nil if they must be listed again, as after a promotion.
 func (m *mirror) follow(node string) error {
 	latest, eventID, err := m.listKeys(node)
 	if err != nil {
@@ -114,7 +121,7 @@ func (m *mirror) follow(node string) error {
 		case err != nil:
 			return err
 		case e.Kind == "error" && e.Code == "history_gone":
-			return errHistoryGone
+			return nil
 		case e.Kind == "error":
 			return errors.New(e.Detail)
 		case e.Kind == "put":
@@ -259,7 +266,7 @@ func (m *mirror) call(method, node, route string, query url.Values, session stri
 		return nil, fmt.Errorf("%w: %s", errRefused, bytes.TrimSpace(problem))
 	}
 	if response.StatusCode == http.StatusGone {
-		return nil, errHistoryGone
+		return nil, fmt.Errorf("%w: %s", errGone, bytes.TrimSpace(problem))
 	}
 	return nil, fmt.Errorf("HTTP %d: %s", response.StatusCode, bytes.TrimSpace(problem))
 }

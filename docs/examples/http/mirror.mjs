@@ -13,6 +13,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
 
+const maxRetries = 3
+
 /** Turns the values into settings. An exception rejects them. */
 export function parseJson(values) {
   if (Object.keys(values).length === 0) throw new Error('there are no keys')
@@ -55,14 +57,18 @@ export class Mirror {
   async run() {
     const { signal } = this.stopping
     await this.load()
-    for (let i = 0; !signal.aborted; ) {
+    for (let i = 0, retries = 0; !signal.aborted; ) {
       try {
         await this.follow(this.nodes[i])
+        retries = 0
       } catch (error) {
-        // Status 410 is no fault of the node: its history has changed since the listing began.
-        if (error.status !== 410) {
+        // Status 410 is no fault of the node, unless it persists: its history has changed since the listing began.
+        if (error.status === 410 && retries < maxRetries) {
+          retries++
+        } else {
           this.warn(`leaving ${this.nodes[i]}: ${error.message || error.code}`)
           i = (i + 1) % this.nodes.length
+          retries = 0
         }
       }
       await sleep(Math.random() * this.backoffMs, null, { signal }).catch(() => {}) // Only stop makes it fail.

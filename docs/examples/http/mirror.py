@@ -17,6 +17,8 @@ from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
 from urllib.parse import quote, urlencode, urlsplit
 
+MAX_RETRIES = 3
+
 
 def parse_json(values):
     """Turns the values into settings. An exception rejects them."""
@@ -71,15 +73,18 @@ class Mirror:
     def run(self):
         self.load()
         nodes = itertools.cycle(self.nodes)
-        node = next(nodes)
+        node, retries = next(nodes), 0
         while not self.stopped.is_set():
             try:
                 self.follow(node)
+                retries = 0
             except Exception as error:
-                # Status 410 is no fault of the node: its history has changed since the listing began.
-                if not (isinstance(error, StatusError) and error.status == 410):
+                # Status 410 is no fault of the node, unless it persists: its history has changed since the listing began.
+                if isinstance(error, StatusError) and error.status == 410 and retries < MAX_RETRIES:
+                    retries += 1
+                else:
                     self.warn(f"leaving {node}: {error}")
-                    node = next(nodes)
+                    node, retries = next(nodes), 0
             self.stopped.wait(random.uniform(0, self.backoff))
             self.backoff = min(2 * self.backoff, self.timeout)
 

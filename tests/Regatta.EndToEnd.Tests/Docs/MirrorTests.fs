@@ -3,6 +3,7 @@ module Regatta.EndToEnd.Tests.MirrorTests
 
 open System
 open System.IO
+open System.Net
 open System.Text.Json
 open System.Text.RegularExpressions
 open Expecto
@@ -280,6 +281,28 @@ let private promotedWhileListing =
         link.Delay TimeSpan.Zero
         mirrors.ExpectNext [ "a", "3" ])
 
+let private alwaysGone =
+    case "leave an address that answers every request with status 410" InProcess (fun fleet ->
+        let node = await (fleet.Leader(site "eu"))
+        run node "kv put a 1"
+        use ports = Ports.Take()
+        use listener = new HttpListener()
+        let url = $"http://127.0.0.1:{ports.Rest}"
+        listener.Prefixes.Add $"{url}/"
+        listener.Start()
+
+        task {
+            while listener.IsListening do
+                let! call = listener.GetContextAsync()
+                call.Response.StatusCode <- 410
+                call.Response.Close()
+        }
+        |> ignore
+
+        use mirrors = new Mirrors(fleet, [ url; node.Rest ], impatient)
+        mirrors.ExpectLog $"leaving {url}: HTTP 410"
+        mirrors.ExpectNext [ "a", "1" ])
+
 let private unknownStaleness =
     case "stay at a node whose staleness is unknown for a while, and leave it after the timeout" InProcess (fun fleet ->
         let leader, follower = twoSites fleet
@@ -379,5 +402,6 @@ let tests =
                 promotion
                 promotedSite
                 promotedWhileListing
+                alwaysGone
                 rings
                 releases ] ]
