@@ -3,6 +3,8 @@ module Regatta.Transport.Tests.PeerTlsTests
 
 open System
 open System.IO
+open System.Security.Cryptography
+open System.Security.Cryptography.X509Certificates
 open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Logging.Abstractions
@@ -28,6 +30,29 @@ let private ofOrganization (site: string) (host: string) (issued: IssuedCertific
     let struct (certificate, key) = issuer.Issue(host, [| host |], DateTimeOffset.UtcNow, TimeSpan.FromDays 1., site)
     File.WriteAllText(files.Certificate, certificate)
     File.WriteAllText(files.Key, key)
+    Some(issued.Store(Some host, "ours"))
+
+/// A node's certificate whose RSA key lacks the usual NULL parameters.
+let private unusuallyEncoded (host: string) (issued: IssuedCertificates) =
+    issued.Issue("ours", host, [ host ])
+    let authority, files = issued.Files(Some "ours", "ours"), issued.Files(Some host, "ours")
+    use issuer = X509Certificate2.CreateFromPemFile(authority.Certificate, authority.Key)
+    use issuerKey = nonNull (issuer.GetECDsaPrivateKey())
+    use usual = X509CertificateLoader.LoadCertificateFromFile(files.Certificate)
+    use key = RSA.Create 2048
+    let encoded = PublicKey key
+
+    let request =
+        CertificateRequest(usual.SubjectName, PublicKey(encoded.Oid, null, encoded.EncodedKeyValue), HashAlgorithmName.SHA256)
+
+    Seq.iter request.CertificateExtensions.Add usual.Extensions
+    let signer = X509SignatureGenerator.CreateForECDsa issuerKey
+
+    use unusual =
+        request.Create(issuer.SubjectName, signer, DateTimeOffset usual.NotBefore, DateTimeOffset usual.NotAfter, [| 1uy |])
+
+    File.WriteAllText(files.Certificate, unusual.ExportCertificatePem())
+    File.WriteAllText(files.Key, key.ExportPkcs8PrivateKeyPem())
     Some(issued.Store(Some host, "ours"))
 
 let withCertificates body =
@@ -93,6 +118,8 @@ let private refused: (string * (IssuedCertificates -> int64 -> CertificateStore 
       "dials with a certificate of another organization", first (ofOrganization "south" "node-1"), "does not name the site"
       "dials with a revoked key", second (revoking "node-2"), "has a revoked key"
       "listens with a revoked key", first (revoking "node-1"), "has a revoked key"
+      "dials with a key in an unusual encoding", first (unusuallyEncoded "node-1"), "has a key in an unusual encoding"
+      "listens with a key in an unusual encoding", second (unusuallyEncoded "node-2"), "has a key in an unusual encoding"
       "listens without TLS", second (fun _ -> None), "It uses TLS, and this node does not"
       "listens with another node's certificate",
       second (fun issued -> certificate issued "ours" [ "node-3" ] 0.0),

@@ -74,17 +74,20 @@ let private encodings =
             let openssl (arguments: string) = Machine.runOrFail "openssl" (List.ofArray (arguments.Split ' ')) |> ignore
             let ca, caKey, rootKey = tls.File "ca.crt", tls.File "ca.key", tls.File "root.key"
 
-            let readWith (form: string) =
-                let certificate, key = tls.File $"{form}.crt", tls.File $"{form}.key"
-                openssl $"ec -in {rootKey} -conv_form {form} -out {key}"
+            let readWith (name: string) (makeKey: string) =
+                let certificate, key = tls.File $"{name}.crt", tls.File $"{name}.key"
+                openssl $"{makeKey} -out {key}"
                 let subject = "-subj /CN=root -addext basicConstraints=CA:false"
                 openssl $"req -x509 -key {key} -out {certificate} -CA {ca} -CAkey {caKey} {subject}"
                 let url = $"https://127.0.0.1:{home.Ports.Rest}/v1/kv/default/a"
                 (Machine.run (TimeSpan.FromMinutes 1.) "curl" [ "-s"; "--cacert"; ca; "--cert"; certificate; "--key"; key; url ]).Out
 
-            Expect.equal (readWith "uncompressed") "secret" "the usual encoding"
-            Expect.notEqual (readWith "compressed") "secret" "a compressed point"
-            do! tls.Run(home, $"""access revoke --certificate {tls.File "compressed.crt"} *""") |> expectFailure "unusual encoding"
+            Expect.equal (readWith "usual" $"ec -in {rootKey}") "secret" "an EC key in the usual encoding"
+            Expect.equal (readWith "rsa" "genrsa") "secret" "an RSA key in the usual encoding"
+
+            for name, encoding in [ "compressed", "-conv_form"; "hybrid", "-conv_form"; "explicit", "-param_enc" ] do
+                Expect.notEqual (readWith name $"ec -in {rootKey} {encoding} {name}") "secret" $"the {name} encoding"
+                do! tls.Run(home, $"""access revoke --certificate {tls.File $"{name}.crt"} *""") |> expectFailure "unusual encoding"
         })
 
 let private peers =
