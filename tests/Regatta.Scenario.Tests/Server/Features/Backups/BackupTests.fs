@@ -562,6 +562,20 @@ let private atTableLimit =
                     do! node.Run $"{command} --replace {mode}" |> expectRefused "would exceed its limit of 2 tables"
         })
 
+let private longKeys =
+    simulated "a long key of an etcd table can be read in a copy with a higher limit, or with an etcd port" (fun fleet ->
+        task {
+            let location, key = fleet.Path "backups", String.replicate 2000 "k"
+            let! node = fleet.Leader []
+            do! runAll node.Run [ $"kv put {key} long"; $"backup create {location}"; $"backup restore {location} --as copy" ]
+            do! node.Run $"kv get -t copy {key}" |> expectRefused "1024"
+
+            for remedy in [ [ "--limits.max-key-bytes"; "2000" ]; [ "--etcd.listen"; $"{node.Ports.Etcd}=copy" ] ] do
+                do! node.Stop()
+                do! node.Start remedy
+                do! node.Run $"kv get -t copy {key}" |> expectOutput "long"
+        })
+
 let tests =
-    let withNodes = [ choice; deposed; stale; partial; halfWay; slowReader; rules; encrypted; atTableLimit ]
+    let withNodes = [ choice; deposed; stale; partial; halfWay; slowReader; rules; encrypted; atTableLimit; longKeys ]
     testList "backups" ([ tampered; pruning; wrongClock; damagedManifest ] @ List.map Tier.medium withNodes)

@@ -58,7 +58,7 @@ let private scenario name (body: Operator -> Node -> unit) =
         })
 
 let private reviewed =
-    scenario "start releases only what was reviewed, and a repeated promote skips no ring" (fun user _ ->
+    scenario "start releases only what was reviewed, and a repeated promote skips no ring" (fun user node ->
         user.ExpectExit(ExitCode.Failed, "release start default", "nothing to release")
         user.Do "kv put -t default@draft a 2"
         user.ExpectExit(ExitCode.Usage, "release start default", "~ a\n    - 1\n    + 2\n")
@@ -73,6 +73,8 @@ let private reviewed =
         user.ExpectExit(ExitCode.Failed, "release promote default --from canary", "not the one that you named")
         user.ExpectExit(ExitCode.Failed, "release abort default --release 1", "not the one that you named")
         user.ExpectOutput("release pause default", "regatta release resume default")
+        user.ExpectExit(ExitCode.Failed, "release start default -y", "continue it with `regatta release resume default")
+        wait (expectRefused "release resume default" (node.StartRelease()))
         use status = JsonDocument.Parse(user.Output "release status default -o json")
         let rings = [ for ring in status.RootElement.GetProperty("rings").EnumerateArray() -> string (ring.GetProperty "state") ]
         Expect.equal rings [ "released"; "paused" ] "the rings"
