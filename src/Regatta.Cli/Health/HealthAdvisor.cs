@@ -57,7 +57,10 @@ internal sealed class HealthAdvisor(SuggestedConnectionFlags hints)
             Kind.NotAdmitted => ("Forget those that you revoked after the backup, then", "site invite '*' --admit --dry-run"),
             Kind.Access => ("Review the rules", "access list"),
             Kind.Certificate => ("Replace it, or remove it if it is an unused CA; no restart is needed", "certs create --help"),
-            Kind.CaMissing => ("Add it to the site's CA file before you use it. A joined site fetches it by itself", RecheckCommand),
+            Kind.CaMissing => (
+                "Add it to the site's CA file before you use it. A joined site fetches it by itself, but needs a new token "
+                    + "(`site invite NAME --add`) if the leader site uses it already",
+                RecheckCommand),
             Kind.Cloned => ("Stop one machine, and give it an empty disk and an identity of its own", "site invite --help"),
             Kind.Backup => ("Check backup.storage and the node's log", "node config"),
             Kind.SurplusWrites => ("Review the writes before you delete their directory", "site surplus"),
