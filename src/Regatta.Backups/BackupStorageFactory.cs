@@ -22,6 +22,10 @@ public static class BackupStorageFactory
             location.Contains("://", StringComparison.Ordinal) && !location.StartsWith(S3Scheme, StringComparison.Ordinal);
         if (location.Length == 0 || lacksBucket || hasOtherScheme)
             return $"must be a directory or s3://BUCKET/PREFIX, not \"{location}\"";
+        // The HTTP client resolves such parts, so s3://a/../b would write to the bucket b.
+        bool hasDotSegment = location.Split('/').Any(static part => part is "." or "..");
+        if (location.StartsWith(S3Scheme, StringComparison.Ordinal) && hasDotSegment)
+            return $"must name its bucket and prefix without \".\" or \"..\", not \"{location}\"";
         return null;
     }
 
