@@ -312,7 +312,8 @@ internal sealed partial class TableGroup : ITableGroup
         // leader.
         if (await _consensus.StartAsync(_stopToken).ConfigureAwait(false))
             await WaitForAppliedAsync(lastIndex).ConfigureAwait(false);
-        LogStarted(_spec.Name, GroupId, Term, _progress.Index, lastIndex);
+        long applied = Math.Min(_progress.Index, lastIndex);
+        LogStarted(_spec.Name, GroupId, Term, applied, lastIndex);
     }
 
     private async Task WaitForAppliedAsync(long index)
