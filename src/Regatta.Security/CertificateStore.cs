@@ -48,8 +48,8 @@ public sealed partial class CertificateStore
     internal Func<string, bool> IsKeyRevoked { get => _connections.IsKeyRevoked; init => _connections.IsKeyRevoked = value; }
 
     /// <summary>
-    /// Closes the connections to peers whose CA was removed from the trusted CA file. Call it regularly, from one thread at a time. A
-    /// connection is closed only on the second call after the removal, which gives requests in flight time to finish.
+    /// Closes the connections that were authenticated with a CA that has been removed from the trusted CA file. Call it regularly, from one
+    /// thread at a time. A connection is closed only on the second call after the removal, which gives requests in flight time to finish.
     /// </summary>
     public void CloseUntrusted()
     {

@@ -21,6 +21,7 @@ public sealed class Certificates
 
     private readonly X509Certificate2Collection _joinAuthorities;
     private readonly byte[][]? _authorityKeys;
+    private readonly Lazy<byte[]?> _localCaKey;
     private readonly TrustedConnections _connections;
     private readonly CertificateFiles _files;
 
@@ -31,6 +32,7 @@ public sealed class Certificates
         (_localCertificateContext, _authorities, _joinAuthorities, _connections, _files) =
             (context, authorities, joinAuthorities, connections, files);
         _authorityKeys = authorities?.Concat(joinAuthorities).Select(static authority => authority.GetPublicKey()).ToArray();
+        _localCaKey = new Lazy<byte[]?>(FindLocalCaKey, LazyThreadSafetyMode.PublicationOnly);
         if (authorities?.FirstOrDefault(IsJoinAuthority) is { } duplicate)
             throw new CertificateException(
                 $"the CA {CertificateNames.Subject(duplicate)} cannot be in both tls.join-ca and another CA setting, such as tls.ca; "
@@ -89,8 +91,8 @@ public sealed class Certificates
     /// </param>
     /// <param name="refused">Called with the reason when a client's certificate is refused. Must not throw.</param>
     /// <param name="close">
-    /// Called by <see cref="CertificateStore.CloseUntrusted"/> to close the connection once the client's CA is no longer trusted. Must not
-    /// throw.
+    /// Called by <see cref="CertificateStore.CloseUntrusted"/> to close the connection once the CA of either side's certificate is no
+    /// longer trusted. Must not throw.
     /// </param>
     public SslServerAuthenticationOptions ForServer(bool needsClientCertificate, Action<string> refused, Action close) =>
         ForServer(needsClientCertificate, refused, close, expiryClock: null);
@@ -110,14 +112,17 @@ public sealed class Certificates
         };
         options.RemoteCertificateValidationCallback = (stream, certificate, chain, errors) =>
         {
-            if (certificate is null && !needsClientCertificate)
-                return true;
-            string? problem = ValidatePeer(certificate, chain, errors, expectedHost: null);
-            if (problem is not null)
+            bool needsValidation = certificate is not null || needsClientCertificate;
+            if (needsValidation && ValidatePeer(certificate, chain, errors, expectedHost: null) is { } problem)
+            {
                 refused(problem);
-            else
-                _connections.Add(stream, chain!, close, expiryClock);
-            return problem is null;
+                return false;
+            }
+
+            // The server's own CA counts, too. Otherwise a site that has missed its replacement would keep getting new data over this
+            // connection, and would serve that data to the certificates of the old CA.
+            _connections.Add(stream, certificate is null ? null : chain, _localCaKey.Value, close, expiryClock);
+            return true;
         };
         return options;
     }
@@ -145,7 +150,7 @@ public sealed class Certificates
         {
             if (ValidatePeer(certificate, chain, errors, server) is { } problem)
                 throw new AuthenticationException(problem);
-            _connections.Add(stream, chain!, () => close((SslStream)stream), expiryClock: null);
+            _connections.Add(stream, chain, localCaKey: null, () => close((SslStream)stream), expiryClock: null);
             return true;
         },
     };
@@ -233,6 +238,18 @@ public sealed class Certificates
         chain.ChainPolicy.ExtraStore.AddRange(certificates);
         _ = chain.Build(_localCertificateContext.TargetCertificate);
         return [.. certificates, .. chain.ChainElements.Select(static element => element.Certificate)];
+    }
+
+    /// <summary>The public key of the root of this process's certificate, or null if that root is not in its CA files.</summary>
+    private byte[]? FindLocalCaKey()
+    {
+        if (_localCertificateContext is null || _authorities is null)
+            return null;
+        using X509Chain chain = new() { ChainPolicy = CreateChainPolicy() };
+        chain.ChainPolicy.ExtraStore.AddRange(_localCertificateContext.IntermediateCertificates.ToArray());
+        _ = chain.Build(_localCertificateContext.TargetCertificate);
+        byte[] rootKey = chain.ChainElements[^1].Certificate.GetPublicKey();
+        return Trusts(rootKey) ? rootKey : null;
     }
 
     private bool IsJoinAuthority(X509Certificate2 authority) =>

@@ -4,8 +4,8 @@ using System.Security.Cryptography.X509Certificates;
 namespace Regatta.Security;
 
 /// <summary>
-/// Remembers the peer's key and CA for each TLS connection, to close the connection when either is no longer trusted. Connections are
-/// held weakly, so closed ones need not be removed. Thread-safe, except for <see cref="CloseUntrusted"/>.
+/// Remembers the peer's key and the CAs of each TLS connection, to close the connection when one of them is no longer trusted. Connections
+/// are held weakly, so closed ones need not be removed. Thread-safe, except for <see cref="CloseUntrusted"/>.
 /// </summary>
 internal sealed class TrustedConnections
 {
@@ -14,13 +14,23 @@ internal sealed class TrustedConnections
     /// <summary>Tells whether a key is revoked, given its <see cref="CertificateNames.HashOf">hash</see>.</summary>
     public Func<string, bool> IsKeyRevoked { get; set; } = static _ => false;
 
-    /// <param name="chain">The peer's certificate chain, as validated by the handshake.</param>
-    /// <param name="expiryClock">If set, the connection is also closed when a certificate of the chain expires.</param>
-    public void Add(object stream, X509Chain chain, Action close, TimeProvider? expiryClock) => _connections.AddOrUpdate(
-        stream,
-        new TrackedTlsConnection(
-            chain.ChainElements[^1].Certificate.GetPublicKey(), CertificateNames.HashOf(chain.ChainElements[0].Certificate.PublicKey),
-            expiryClock is null ? static () => false : CreateExpiryCheck(chain, expiryClock), close));
+    /// <param name="peerChain">The peer's certificate chain, as validated by the handshake. Null if the peer has no certificate.</param>
+    /// <param name="localCaKey">If set, the connection is also closed when the CA with this public key is no longer trusted.</param>
+    /// <param name="expiryClock">If set, the connection is also closed when a certificate of the peer's chain expires.</param>
+    public void Add(object stream, X509Chain? peerChain, byte[]? localCaKey, Action close, TimeProvider? expiryClock)
+    {
+        List<byte[]> caKeys = localCaKey is null ? [] : [localCaKey];
+        if (peerChain is null)
+        {
+            _connections.AddOrUpdate(stream, new TrackedTlsConnection(caKeys, KeyHash: null, static () => false, close));
+            return;
+        }
+
+        caKeys.Add(peerChain.ChainElements[^1].Certificate.GetPublicKey());
+        string keyHash = CertificateNames.HashOf(peerChain.ChainElements[0].Certificate.PublicKey);
+        Func<bool> hasExpired = expiryClock is null ? static () => false : CreateExpiryCheck(peerChain, expiryClock);
+        _connections.AddOrUpdate(stream, new TrackedTlsConnection(caKeys, keyHash, hasExpired, close));
+    }
 
     /// <summary>
     /// Closes the connections that both this call and the previous one found untrusted. The delay lets requests in flight finish.
@@ -32,8 +42,9 @@ internal sealed class TrustedConnections
         foreach ((object stream, TrackedTlsConnection connection) in _connections)
         {
             bool wasUntrusted = connection.IsUntrusted;
-            connection.IsUntrusted = !current.Trusts(connection.RootCaPublicKey) || IsKeyRevoked(connection.KeyHash)
-                || connection.HasExpired();
+            bool hasLostCa = !connection.RootCaPublicKeys.TrueForAll(current.Trusts);
+            bool isRevoked = connection.KeyHash is not null && IsKeyRevoked(connection.KeyHash);
+            connection.IsUntrusted = hasLostCa || isRevoked || connection.HasExpired();
             if (!wasUntrusted || !connection.IsUntrusted)
                 continue;
             _connections.Remove(stream);
@@ -53,10 +64,11 @@ internal sealed class TrustedConnections
         return () => time.GetElapsedTime(openedAt) > lifetime;
     }
 
-    /// <param name="RootCaPublicKey">
-    /// The root CA's public key. Comparing keys keeps connections open when a CA certificate is renewed with the same key.
+    /// <param name="RootCaPublicKeys">
+    /// The root CAs' public keys. Comparing keys keeps connections open when a CA certificate is renewed with the same key.
     /// </param>
-    private sealed record TrackedTlsConnection(byte[] RootCaPublicKey, string KeyHash, Func<bool> HasExpired, Action Close)
+    /// <param name="KeyHash">The hash of the peer's key, or null if the peer has no certificate.</param>
+    private sealed record TrackedTlsConnection(List<byte[]> RootCaPublicKeys, string? KeyHash, Func<bool> HasExpired, Action Close)
     {
         public bool IsUntrusted { get; set; }
     }

@@ -35,8 +35,8 @@ internal sealed partial class TlsPort(string option, PortTlsSettings security, T
                     connection.HandshakeEnded.Task, () => connection.Abort("its TLS handshake was slow while others waited"),
                     cancellation.Token);
                 return TlsSettings.Certificates.Current.ForServer(
-                    TlsSettings.NeedsClientCertificate, OnClientRefused, () => connection.Close("its certificate is no longer valid", time),
-                    time);
+                    TlsSettings.NeedsClientCertificate, OnClientRefused,
+                    () => connection.Close("one of its certificates is no longer valid", time), time);
             },
         });
         listen.Use(static next => connection =>

@@ -5,6 +5,7 @@ open System
 open System.IO
 open System.Security.Cryptography
 open System.Security.Cryptography.X509Certificates
+open System.Text.RegularExpressions
 open System.Threading.Tasks
 open Expecto
 open Regatta.Scenario.Tests.Inviting
@@ -92,4 +93,44 @@ let private rotation =
             do! eventually "the finding ends" isCurrent (fun () -> tls.Run(home, "status"))
         })
 
-let tests = testList "certificate authorities" (comparison :: List.map Tier.medium [ expiry; rotation ])
+let private missedReplacement =
+    onRealNodes "a joined node that misses the replacement of the CA gets no new data until it has a new token" (fun fleet ->
+        task {
+            let tls = SecuredFleet fleet
+            let! home = tls.Leader [ "--tables.names"; "default" ]
+            let! shop = tls.Join(home, "shop")
+            do! tls.Run(home, "kv put color red") |> succeeds
+            do! waitForOutput "red" (fun () -> tls.Run(shop, "kv get color"))
+
+            let next name = Path.Combine(fleet.Path "next", name)
+            do! regatta $"""certs create --dir {next ""} --nodes 127.0.0.1 --site home --clients root""" |> succeeds
+            File.AppendAllText(tls.File "both.crt", File.ReadAllText(next "ca.crt"))
+
+            let withNewCertificate (node: Node) (line: string) =
+                node.Run $"""{line} --cacert {tls.File "both.crt"} --cert {next "root.crt"} --key {next "root.key"}"""
+
+            // Without the join CA's key, the leader site cannot hand out the new CA. The join CA stays, so shop's certificate stays valid.
+            File.Move(tls.File "join-ca.key", tls.File "away")
+            File.AppendAllText(tls.File "ca.crt", File.ReadAllText(next "ca.crt"))
+            do! waitForOutput "shop: a node lacks a CA of the leader site" (fun () -> tls.Run(home, "status"))
+
+            for file in [ "127.0.0.1.crt"; "127.0.0.1.key"; "ca.crt" ] do
+                File.Copy(next file, tls.File file, overwrite = true)
+
+            let isCutOff outcome = Regex.IsMatch(outcome.Output, "table 'default' is interrupted: .* not signed by a trusted CA")
+            do! eventually "shop is cut off" isCutOff (fun () -> tls.Run(shop, "status --all"))
+            File.Move(tls.File "away", tls.File "join-ca.key")
+            do! withNewCertificate home "kv put color green" |> succeeds
+            do! waitForOutput "site invite NAME --add" (fun () -> withNewCertificate home "status")
+            let! stale = tls.Run(shop, "kv get color") |> output
+            Expect.equal stale "red" "what a certificate of the old CA reads"
+
+            let! token = withNewCertificate home "site invite shop --add" |> output
+            do! shop.Stop()
+            do! shop.Start [ "--join"; token ]
+            do! waitForOutput "green" (fun () -> withNewCertificate shop "kv get color")
+            let! refused = tls.Run(shop, "kv get color --timeout 2s")
+            Expect.notEqual refused.Code 0 "the exit code with a certificate of the old CA"
+        })
+
+let tests = testList "certificate authorities" (comparison :: List.map Tier.medium [ expiry; rotation; missedReplacement ])
