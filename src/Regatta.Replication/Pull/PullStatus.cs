@@ -28,7 +28,14 @@ public enum PullState
 /// <param name="Reason">Tells the operator why replication is interrupted and what it waits for. Empty while replication works.</param>
 /// <param name="LeaderSiteRevision">The table's last known revision at the leader site, or 0 if unknown.</param>
 /// <param name="BehindBytes">The approximate replication lag in bytes, as of the leader site's last message.</param>
-public sealed record PullStatus(PullState State, string Reason, long LeaderSiteRevision, long BehindBytes = 0);
+public sealed record PullStatus(PullState State, string Reason, long LeaderSiteRevision, long BehindBytes = 0)
+{
+    /// <summary>
+    /// While the leader site is unreachable: the time from the first failed attempt to the last, whose error is <see cref="Reason"/>. The
+    /// attempt in progress does not count. Zero in every other state.
+    /// </summary>
+    public TimeSpan UnreachableDuration { get; init; }
+}
 
 /// <summary>A condition that temporarily stops a table from applying replicated changes or snapshots.</summary>
 /// <param name="Reason">The explanation for the operator. Empty if the wait is routine.</param>

@@ -27,7 +27,6 @@ public sealed partial class TablePuller(
     private volatile PullStatus _state = new(PullState.CatchingUp, "", 0, 0);
     private TaskCompletionSource _retryRequested = new();
     private long _firstFailureAt;
-    private long _failureSeriesTicks;
 
     /// <summary>
     /// The epoch of the leader site that this site follows. A table that is still in an earlier epoch might contain writes that the leader
@@ -54,12 +53,6 @@ public sealed partial class TablePuller(
 
     public int SnapshotAttempts { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
-    /// <summary>
-    /// While the leader site is unreachable: the time from the first failed attempt to the last. The attempt in progress does not count.
-    /// </summary>
-    public TimeSpan UnreachableDuration =>
-        _state.State == PullState.LeaderUnreachable ? new TimeSpan(Volatile.Read(ref _failureSeriesTicks)) : TimeSpan.Zero;
-
     /// <summary>Whether the leader site has accepted the table's history, and sends its changes. The table might still lag.</summary>
     public bool IsStreaming => _state.State == PullState.Following;
 
@@ -69,11 +62,11 @@ public sealed partial class TablePuller(
         {
             PullStatus current = _state;
             bool isBehind = group.Reader.Revision < current.LeaderSiteRevision;
-            return new PullStatus(
-                current.State == PullState.Following && isBehind ? PullState.CatchingUp : current.State,
-                current.Reason,
-                current.LeaderSiteRevision,
-                isBehind ? current.BehindBytes : 0);
+            return current with
+            {
+                State = current.State == PullState.Following && isBehind ? PullState.CatchingUp : current.State,
+                BehindBytes = isBehind ? current.BehindBytes : 0,
+            };
         }
     }
 
@@ -106,7 +99,6 @@ public sealed partial class TablePuller(
             }
             catch (LeaderSiteException e)
             {
-                RecordFailure();
                 // Leaving a node that works says nothing about the leader site, so it must not suggest a promotion.
                 bool wasHealthy = e.IsNodeSwitch && _state.State is PullState.Following or PullState.CatchingUp;
                 SetState(wasHealthy ? PullState.CatchingUp : StateOf(e.Failure), e.Message);
@@ -132,11 +124,14 @@ public sealed partial class TablePuller(
         }
     }
 
-    private void RecordFailure()
+    /// <summary>Records a failed attempt to reach the leader site.</summary>
+    /// <returns>The time since the first of the consecutive failures, which is zero for the first itself.</returns>
+    private TimeSpan RecordUnreachable()
     {
+        long now = time.GetTimestamp();
         if (_state.State != PullState.LeaderUnreachable)
-            _firstFailureAt = time.GetTimestamp();
-        Volatile.Write(ref _failureSeriesTicks, time.GetElapsedTime(_firstFailureAt).Ticks);
+            _firstFailureAt = now;
+        return time.GetElapsedTime(_firstFailureAt, now);
     }
 
     private static PullState StateOf(LeaderSiteFailure failure) => failure switch
@@ -358,10 +353,12 @@ public sealed partial class TablePuller(
     {
         (PullState state, string reason, _) = interruption;
         PullStatus previous = _state;
+        TimeSpan unreachableDuration = state == PullState.LeaderUnreachable ? RecordUnreachable() : TimeSpan.Zero;
+        PullStatus next = previous with { State = state, Reason = reason, UnreachableDuration = unreachableDuration };
         // Record the leader site's revision even if it is lower than before. That happens when the site is restored from an older backup.
         _state = lastItem is { LeaderSiteRevision: > 0 } item
-            ? new PullStatus(state, reason, item.LeaderSiteRevision, item.Item.BytesBehind)
-            : previous with { State = state, Reason = reason };
+            ? next with { LeaderSiteRevision = item.LeaderSiteRevision, BehindBytes = item.Item.BytesBehind }
+            : next;
         if (previous.Reason != reason && reason.Length > 0)
             LogWaits(name, group.GroupId, state, reason);
     }

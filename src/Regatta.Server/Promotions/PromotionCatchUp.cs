@@ -330,7 +330,7 @@ internal sealed partial class PromotionCatchUp(
                 PullStatus status = puller.Status;
                 ThrowIfConflict(status.State, keepsLocalCatalogue, best, remotes);
                 bool hasStopped = status.State is PullState.LeaderBehind or PullState.Refused || pullTask.IsCompleted;
-                bool isStuck = puller.SnapshotAttempts > MaxSnapshotAttempts || puller.UnreachableDuration > UnreachableTimeout;
+                bool isStuck = puller.SnapshotAttempts > MaxSnapshotAttempts || status.UnreachableDuration > UnreachableTimeout;
                 if (hasStopped || isStuck || deadline.Token.IsCancellationRequested)
                 {
                     throw ServerError.FailedPrecondition(

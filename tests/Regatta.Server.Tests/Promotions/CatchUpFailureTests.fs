@@ -59,8 +59,8 @@ let private pull (site: SiteParts) (deadline: CallDeadline) =
 
     unbox<Task>(step.Invoke(site.Create<PromotionCatchUp>(), arguments))
 
-/// A catch-up whose snapshots all fail. Its deadline has a clock of its own.
-type private CatchUp(openStream: unit -> ChannelReader<PulledItem>) =
+/// A catch-up whose snapshots all fail. Its deadline has a clock of its own. The site's clock jumps by `pause` whenever it is read.
+type private CatchUp(openStream: unit -> ChannelReader<PulledItem>, ?pause: TimeSpan) =
     let site = new SiteParts(NodeRole.Follower, [ siteNode otherId "us" null ])
     let deadlineClock = FakeTimeProvider now
     let deadline = CallDeadlinePool(TimeSpan.FromSeconds 10., deadlineClock).Start(anonymous ())
@@ -74,6 +74,7 @@ type private CatchUp(openStream: unit -> ChannelReader<PulledItem>) =
         None
 
     let running =
+        site.Time.AutoAdvanceAmount <- defaultArg pause TimeSpan.Zero
         site.Add(otherSite openStream)
         site.Add(stub<IGroupHost> fetchSnapshot)
         (pull site deadline).WaitAsync hangLimit
@@ -93,6 +94,19 @@ type private CatchUp(openStream: unit -> ChannelReader<PulledItem>) =
 
     interface IDisposable with
         member _.Dispose() = (site :> IDisposable).Dispose()
+
+/// The first attempt fails at once, and the second after a minute. The catch-up must end with the reason of the second.
+let private expectToOutlastFirstFailure (pause: TimeSpan) =
+    let slow, attempts = Channel.CreateUnbounded<PulledItem>(), ref 0
+    let broken = failing (LeaderSiteException(LeaderSiteFailure.Unreachable, "reset"))
+    let openStream () = if Interlocked.Increment &attempts.contents = 1 then broken () else slow.Reader
+    use catchUp = new CatchUp(openStream, pause)
+    catchUp.RunClockUntil(fun () -> attempts.Value > 1)
+    let secondAttemptAt = catchUp.Elapsed
+    catchUp.RunClockUntil(fun () -> catchUp.Elapsed - secondAttemptAt > TimeSpan.FromMinutes 1.)
+    slow.Writer.Complete(LeaderSiteException(LeaderSiteFailure.Unreachable, "no ping"))
+    catchUp.RunClock()
+    expectAnswer $"{gaveUp} (no ping)" catchUp.Finish
 
 let tests =
     testList
@@ -117,13 +131,9 @@ let tests =
               expectAnswer $"{gaveUp} (no route)" catchUp.Finish
               Expect.isGreaterThan catchUp.Elapsed (TimeSpan.FromSeconds 10.) "the time on the fake clock")
           testCase "only once its attempt has failed, however long the first message takes" (fun () ->
-              let slow, attempts = Channel.CreateUnbounded<PulledItem>(), ref 0
-              let broken = failing (LeaderSiteException(LeaderSiteFailure.Unreachable, "reset"))
-              use catchUp = new CatchUp(fun () -> if Interlocked.Increment &attempts.contents = 1 then broken () else slow.Reader)
-              catchUp.RunClockUntil(fun () -> attempts.Value > 1 && catchUp.Elapsed > TimeSpan.FromMinutes 1.)
-              slow.Writer.Complete(LeaderSiteException(LeaderSiteFailure.Unreachable, "no ping"))
-              catchUp.RunClock()
-              expectAnswer $"{gaveUp} (no ping)" catchUp.Finish)
+              expectToOutlastFirstFailure TimeSpan.Zero)
+          testCase "only after a second failure, even if the node is paused for 11 seconds during the first" (fun () ->
+              expectToOutlastFirstFailure (TimeSpan.FromSeconds 11.))
           testCase "at the deadline" (fun () ->
               use catchUp = new CatchUp(sending [])
               catchUp.ExpireDeadline()
