@@ -206,11 +206,10 @@ public sealed class Certificates
     /// <exception cref="CertificateException">This process has no valid certificate that chains to a trusted CA.</exception>
     public byte[] Root()
     {
-        using X509Chain chain = new() { ChainPolicy = CreateChainPolicy() };
-        chain.ChainPolicy.ExtraStore.AddRange(_localCertificateContext?.IntermediateCertificates.ToArray() ?? []);
         if (_localCertificateContext is null)
             throw new CertificateException("this node has no certificate for replication; set tls.cert or replication.cert-filename");
-        if (chain.Build(_localCertificateContext.TargetCertificate))
+        using X509Chain chain = BuildChain(_localCertificateContext, out bool isValid);
+        if (isValid)
             return chain.ChainElements[^1].Certificate.RawData;
         throw new CertificateException(
             "this node's replication certificate failed verification "
@@ -234,9 +233,7 @@ public sealed class Certificates
             : [_localCertificateContext.TargetCertificate, .. _localCertificateContext.IntermediateCertificates];
         if (_localCertificateContext is null || _authorities is not null)
             return certificates;
-        using X509Chain chain = new() { ChainPolicy = CreateChainPolicy() };
-        chain.ChainPolicy.ExtraStore.AddRange(certificates);
-        _ = chain.Build(_localCertificateContext.TargetCertificate);
+        using X509Chain chain = BuildChain(_localCertificateContext, out _);
         return [.. certificates, .. chain.ChainElements.Select(static element => element.Certificate)];
     }
 
@@ -245,11 +242,18 @@ public sealed class Certificates
     {
         if (_localCertificateContext is null || _authorities is null)
             return null;
-        using X509Chain chain = new() { ChainPolicy = CreateChainPolicy() };
-        chain.ChainPolicy.ExtraStore.AddRange(_localCertificateContext.IntermediateCertificates.ToArray());
-        _ = chain.Build(_localCertificateContext.TargetCertificate);
+        using X509Chain chain = BuildChain(_localCertificateContext, out _);
         byte[] rootKey = chain.ChainElements[^1].Certificate.GetPublicKey();
         return Trusts(rootKey) ? rootKey : null;
+    }
+
+    /// <summary>Builds as much of a certificate's chain as can be found, even if it is not valid. The caller must dispose it.</summary>
+    private X509Chain BuildChain(SslStreamCertificateContext context, out bool isValid)
+    {
+        X509Chain chain = new() { ChainPolicy = CreateChainPolicy() };
+        chain.ChainPolicy.ExtraStore.AddRange(context.IntermediateCertificates.ToArray());
+        isValid = chain.Build(context.TargetCertificate);
+        return chain;
     }
 
     private bool IsJoinAuthority(X509Certificate2 authority) =>
