@@ -11,6 +11,7 @@ let private tests =
       PeerListeningTests.tests
       PeerHandshakeTests.tests
       PeerTlsTests.tests
+      CaRemovalTests.tests
       PeerThreadTests.tests
       PeerDamageTests.tests
       PeerClockTests.tests ]

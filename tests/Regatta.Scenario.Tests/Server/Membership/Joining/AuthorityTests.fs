@@ -133,4 +133,58 @@ let private missedReplacement =
             Expect.notEqual refused.Code 0 "the exit code with a certificate of the old CA"
         })
 
-let tests = testList "certificate authorities" (comparison :: List.map Tier.medium [ expiry; rotation; missedReplacement ])
+let private downDuringReplacement =
+    onRealNodes "a joined node that was down while both CAs were replaced is shut out of its site until it has a new token" (fun fleet ->
+        task {
+            let tls = SecuredFleet fleet
+            let! home = tls.Leader [ "--tables.names"; "default" ]
+            let! tokens = tls.Invite(home, "eu --nodes 127.0.0.1,127.0.0.1,127.0.0.1")
+            let site = tls.Site 3
+            let! _ = Task.WhenAll [ for node, token in Seq.zip site (tokens.Split '\n') -> node.Start [ "--join"; token ] ]
+            let stranded, others = site.Head, site.Tail
+            do! tls.Run(home, "kv put color red") |> succeeds
+            do! waitForOutput "red" (fun () -> tls.Run(stranded, "kv get color"))
+            do! stranded.Stop()
+
+            let next name = Path.Combine(fleet.Path "next", name)
+            let install files = files |> List.iter (fun file -> File.Copy(next file, tls.File file, overwrite = true))
+            do! regatta $"""certs create --dir {next ""} --nodes 127.0.0.1 --site home --clients root --join-ca""" |> succeeds
+            let newCas = File.ReadAllText(next "ca.crt") + File.ReadAllText(next "join-ca.crt")
+            File.WriteAllText(next "both.crt", newCas)
+            File.AppendAllText(tls.File "both.crt", newCas)
+
+            let withNewCas (node: Node) (line: string) =
+                node.Run $"""{line} --cacert {next "both.crt"} --cert {next "root.crt"} --key {next "root.key"}"""
+
+            // The three steps of docs/how-to/emergencies/leaked-key.md.
+            File.AppendAllText(tls.File "ca.crt", File.ReadAllText(next "ca.crt"))
+            install [ "join-ca.key" ]
+            File.WriteAllText(tls.File "join-ca.crt", File.ReadAllText(next "join-ca.crt") + File.ReadAllText(tls.File "join-ca.crt"))
+
+            for node in others do
+                do! waitForOutput "red" (fun () -> withNewCas node "kv get color --timeout 1s")
+
+            install [ "127.0.0.1.crt"; "127.0.0.1.key" ]
+            do! waitForOutput "red" (fun () -> withNewCas home "kv get color --timeout 1s")
+            install [ "ca.crt"; "join-ca.crt" ]
+
+            for node in others do
+                let trusted () = File.ReadAllText((joinedFiles node).Authorities) + File.ReadAllText((joinedFiles node).JoinAuthorities)
+                let hasOnlyNewCas () = Regex.Count(trusted (), "BEGIN CERTIFICATE") = 2
+                do! until "the node trusts only the new CAs" (hasOnlyNewCas >> Task.FromResult)
+
+            do! withNewCas home "kv put color green" |> succeeds
+            do! waitForOutput "green" (fun () -> withNewCas others.Head "kv get color")
+            stranded.Launch()
+            do! waitForOutput "not signed by a trusted CA" (fun () -> tls.Run(stranded, "status --all"))
+            let! stale = tls.Run(stranded, "kv get color") |> output
+            Expect.equal stale "red" "what a certificate of the old CA reads"
+
+            let! token = withNewCas home "site invite eu --add --nodes 127.0.0.1" |> output
+            do! stranded.Stop()
+            do! stranded.Start [ "--join"; token ]
+            do! waitForOutput "green" (fun () -> withNewCas stranded "kv get color")
+        })
+
+let tests =
+    testList "certificate authorities" (comparison :: List.map Tier.medium [ expiry; rotation; missedReplacement; downDuringReplacement ])
