@@ -1,5 +1,8 @@
+using System.Net.Security;
+using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
+using Microsoft.AspNetCore.Server.Kestrel.Core.Features;
 using Microsoft.AspNetCore.Server.Kestrel.Https;
 using Microsoft.Extensions.Logging;
 using Regatta.Security;
@@ -39,12 +42,18 @@ internal sealed partial class TlsPort(string option, PortTlsSettings security, T
                     () => connection.Close("one of its certificates is no longer valid", time), time);
             },
         });
-        listen.Use(static next => connection =>
+        listen.Use(next => connection =>
         {
             connection.Features.Get<ClientConnection>()!.HandshakeEnded.SetResult();
+            // Kestrel would close such a connection too, but would log an error each time, even for a balancer's health check.
+            if (listen.Protocols == HttpProtocols.Http2 && !HasNegotiatedHttp2(connection))
+                return Task.CompletedTask;
             return TlsWriteBatchingPipe.ServeAsync(connection, next);
         });
     }
+
+    private static bool HasNegotiatedHttp2(ConnectionContext connection) =>
+        connection.Features.Get<ISslStreamFeature>()!.SslStream.NegotiatedApplicationProtocol == SslApplicationProtocol.Http2;
 
     private void OnClientRefused(string reason)
     {

@@ -4,9 +4,12 @@ module Regatta.Node.Tests.TlsTests
 open System
 open System.IO
 open System.Net.Http
+open System.Net.Security
+open System.Net.Sockets
 open System.Threading.Tasks
 open Expecto
 open Grpc.Core
+open Microsoft.Extensions.Logging
 open Microsoft.Extensions.Time.Testing
 open Regatta.Server.Options
 open Regatta.Protocol.Channels
@@ -135,6 +138,21 @@ let private rest =
                     })
         })
 
+let private withoutHttp2 =
+    Nodes.test "a client that does not offer HTTP/2, such as a balancer's health check, is closed without an error in the log" (fun () ->
+        withNode [] ignore (fun issued node ->
+            task {
+                for address in [ node.Node.ApiAddress; nonNull node.Node.ReplicationAddress ] do
+                    use socket = new TcpClient()
+                    do! socket.ConnectAsync address.EndPoint
+                    use tls = new SslStream(socket.GetStream())
+                    do! tls.AuthenticateAsClientAsync(issued.Store(Some "client", "ca").Current.ForClient "127.0.0.1")
+                    let! received = tls.ReadAsync(Memory(Array.zeroCreate 1))
+                    Expect.equal received 0 "the bytes received before the end"
+
+                Expect.isEmpty (node.Loggers.AtLeast LogLevel.Error) "the errors in the log"
+            }))
+
 let private renewal =
     test "changed files that cannot be used are reported once, and tried again" {
         use scratch = new Scratch()
@@ -228,4 +246,4 @@ let private onlyNodes =
                         Expect.equal status.StatusCode StatusCode.PermissionDenied $"{method.FullName}: {status.Detail}"
                 }))
 
-let tests = testList "TLS" (ports @ clients @ [ rest; json; renewal; onlyNodes ])
+let tests = testList "TLS" (ports @ clients @ [ rest; json; withoutHttp2; renewal; onlyNodes ])
