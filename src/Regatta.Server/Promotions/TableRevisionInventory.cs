@@ -107,11 +107,13 @@ internal sealed class TableRevisionInventory(
             .Concat(options.ReplicationLeaderAddress.Select(static address => (Address: address, Site: address.Authority)))
             .ExceptBy(alreadyQueried.Select(static node => node.Address).Concat(localAddresses), static node => node.Address);
         ILookup<Uri, SiteNodeRecord> byAddress = byIsLocal[false].ToLookup(static node => new Uri(node.Address));
+        long askedAt = time.GetTimestamp();
         InventoryResult[] results = await Task.WhenAll(
             from node in nodes
             let records = byAddress[node.Address]
             from target in records.Select(record => SharedAddressForwarder.TargetNodeIdOf(record, records)).Distinct().DefaultIfEmpty()
             select QueryNodeAsync(node.Address, target, node.Site, trust, skipped, cancellationToken));
+        AddToStaleness(results, time.GetElapsedTime(askedAt));
         Guid leader = leadership.LatestEpoch.Site;
         return [.. results.Select(node => node with { IsInLeaderSite = IsInLeaderSite(node) })];
 
@@ -166,6 +168,19 @@ internal sealed class TableRevisionInventory(
             // A snapshot can replace the table at any time, also with a lower revision.
             return ByteString.Empty;
         }
+    }
+
+    /// <summary>Ages the answers by the wait for the slowest node. Otherwise a plan would understate which writes may be lost.</summary>
+    private static void AddToStaleness(IEnumerable<InventoryResult> results, TimeSpan waited)
+    {
+        IEnumerable<InventoryTable> rows =
+            from node in results
+            from table in node.Response?.Tables ?? []
+            from row in table.Replaced.Prepend(table)
+            where row.HasStalenessMs
+            select row;
+        foreach (InventoryTable row in rows)
+            row.StalenessMs += (ulong)ReadFreshnessGate.CeilingMs(waited);
     }
 
     /// <returns>The incarnation numbers of those that most of this site's nodes still run. The others can accept no writes.</returns>

@@ -433,9 +433,32 @@ let private waitingRevert =
             do! reverting |> expectStatus Grpc.Core.StatusCode.Unavailable "the revert"
         })
 
+let private lossWindow =
+    onlySimulated "the loss window in a plan includes the time that the plan has waited for a silent site" (fun fleet ->
+        task {
+            let! leader = fleet.Leader(named "lost")
+            let! third = fleet.Follower(leader, named "third")
+            let! next = fleet.Follower leader
+            let! revision = leader.Put("key", "value")
+
+            for follower in [ third; next ] do
+                do! follower.WaitForRevision revision
+
+            do! waitForReachable next "third"
+            leader.Freeze()
+            let frozenAt = now ()
+            let! plan = V1Ext.Site.SiteClient(next.V1).PlanPromotionAsync(V1Ext.PlanPromotionRequest(), withTestTimeout ())
+            let silence = (now () - frozenAt).TotalMilliseconds
+            leader.Unfreeze()
+            let table = plan.Tables |> Seq.find (fun table -> table.Name = "default")
+            Expect.isGreaterThan silence 2_000. "the milliseconds that the plan has waited"
+            // The reply takes a moment to arrive.
+            Expect.isGreaterThan (float table.StalenessMs) (silence - 500.) "the loss window in milliseconds"
+        })
+
 let tests =
     testList
         "forced promotion"
         ([ missed; living; unconfirmed; unfinished; lateTable; limited; sameName; slowed; waitingWrite; waitingRevert ]
-         @ [ thirdSite; silentThirdSite ]
+         @ [ thirdSite; silentThirdSite; lossWindow ]
          @ List.map Tier.medium [ ahead; acrossResets; missing; replaced; deposed; moved ])
