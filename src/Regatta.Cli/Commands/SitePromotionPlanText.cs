@@ -76,7 +76,8 @@ internal static class SitePromotionPlanText
         string catchUpText = table.BestSite.Length > 0 ? $", and first fetches up to {table.BestRevision} from site {table.BestSite}" : "";
         string localText = table.GivesUpOwn ? $", which has followed a later leader site; {localChanges}" : "";
         string lossText = table.FormerLeaderRevision > table.BestRevision
-            ? $"; revisions {table.BestRevision + 1} to {table.FormerLeaderRevision} are lost"
+            ? $"; revisions {table.BestRevision + 1} to {table.FormerLeaderRevision} will be lost, unless a trusted site that has them "
+                + "answers before the promotion"
             : "";
         string stalenessText = isCatalogue ? "" : DescribeStaleness(table);
         return $"{subject}: this site has revision {table.Revision}{catchUpText}{localText}{lossText}{stalenessText}";
