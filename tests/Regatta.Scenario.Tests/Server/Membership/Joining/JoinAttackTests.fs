@@ -127,6 +127,35 @@ let private forgetting =
                 Expect.stringContains after.Detail "was revoked" oldFiles.Certificate
         })
 
+let private stolenKey =
+    onRealNodes "without access rules, site forget shuts out a stolen key and token, and the site returns with a new key" (fun fleet ->
+        task {
+            let tls = SecuredFleet fleet
+            let! nodes = tls.Bootstrap(1, [ "--tables.names"; "default" ])
+            let home, shop = nodes.Head, tls.Site(1).Head
+            let! stolenToken = tls.Invite(home, "shop")
+            do! shop.Start [ "--join"; stolenToken ]
+            let stolen = joinedFiles shop
+
+            let attack (moment: string) (isAdmitted: bool) =
+                task {
+                    let! renewal = tls.Redeem(home, stolenToken, stolen.Key)
+                    Expect.equal (renewal.StatusCode = StatusCode.OK) isAdmitted $"a renewal {moment}: {renewal}"
+                    let! call = listTables home stolen
+                    Expect.equal (call.StatusCode = StatusCode.OK) isAdmitted $"a call {moment}: {call}"
+                }
+
+            do! attack "before" true
+            do! shop.Stop()
+            do! tls.Run(home, "site forget shop --force --yes") |> succeeds
+            let! token = tls.Invite(home, "shop")
+            do! shop.Start [ "--join"; token ]
+            do! tls.Run(home, "kv put greeting hello") |> succeeds
+            do! waitForOutput "hello" (fun () -> tls.Run(shop, "kv get greeting"))
+            Expect.notEqual (File.ReadAllText (joinedFiles shop).Key) (File.ReadAllText stolen.Key) "the node's key"
+            do! attack "after the site has returned" false
+        })
+
 let private restore =
     onRealNodes "a leader site that is restored from a copy refuses a token that was used after the copy" (fun fleet ->
         task {
@@ -180,4 +209,4 @@ let private promotion =
         })
 
 let all =
-    testList "attacks on join tokens" (List.map Tier.medium [ strangers; reuse; impostor; forgetting; restore; promotion ])
+    testList "attacks on join tokens" (List.map Tier.medium [ strangers; reuse; impostor; forgetting; stolenKey; restore; promotion ])
