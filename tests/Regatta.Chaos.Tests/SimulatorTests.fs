@@ -38,12 +38,20 @@ let private staysLive () =
     Expect.stringContains output "broken node" "the states reached"
     Expect.equal (traces (seeds 3 1 (plan "liveness/hung-disk"))) [ List.last (traces output) ] "the trace in another process"
 
-let private passAll (folder: string) () =
+/// Runs each plan of a folder three times. One run of a folder takes up to two minutes of CPU, so each is a test of its own.
+let private passAll (name: string) (folder: string) =
     let path = Path.Combine(scenarios, folder)
-    let files = Directory.GetFiles path
-    Expect.hasLength (traces (seeds 1 2 [ "--plans"; path ])) (2 * files.Length) "runs"
-    // Some plans fail only with the seed that found them.
-    Expect.hasLength (traces (simulate [ "--plans"; path; "--seeds"; "1" ])) files.Length "runs with the plans' own seeds"
+
+    let passWith (seed: string list) () =
+        let output = simulate ([ "--plans"; path; "--seeds"; "1" ] @ seed)
+        Expect.hasLength (traces output) (Directory.GetFiles path).Length "runs"
+
+    testList
+        name
+        [ testCase "with seed 1" (passWith [ "--seed"; "1" ])
+          testCase "with seed 2" (passWith [ "--seed"; "2" ])
+          // Some plans fail only with the seed that found them.
+          testCase "with their own seeds" (passWith []) ]
 
 let private repairsTables () =
     let output = simulate ("--logs" :: plan "repairs/both-sources")
@@ -129,17 +137,17 @@ let tests =
     testList
         "simulator"
         [ testCase "random seeds have no findings, and the same traces in another process" repeats
-          Tier.medium (testCase "plans that once broke a recovery have no findings" (passAll "recoveries"))
-          Tier.medium (testCase "plans that lose a promotion or replace a table have no findings" (passAll "histories"))
+          Tier.medium (passAll "plans that once broke a recovery have no findings" "recoveries")
+          Tier.medium (passAll "plans that lose a promotion or replace a table have no findings" "histories")
           Tier.medium (testCase "caches converge after each kind of break, and know how stale they are in another ring" cachesCrossBreaks)
           testCase "each kind of exemption cites an entry of the known limits" citesKnownLimits
           Tier.medium (testCase "the answers of a replaced leader site are exempt only without witnesses" exemptsOnlyWithoutWitnesses)
           Tier.medium (testCase "a batch that was killed continues with the next seed" resumes)
           Tier.medium (testCase "with permanent faults, a healthy core makes progress and status names the broken nodes" staysLive)
-          Tier.medium (testCase "with permanent faults, plans that once stopped a site make progress" (passAll "liveness"))
-          Tier.medium (testCase "with permanent faults, plans that once stopped a distant site make progress" (passAll "distant-sites"))
-          Tier.medium (testCase "with permanent faults, plans that once combined several of them make progress" (passAll "mixed-faults"))
+          Tier.medium (passAll "with permanent faults, plans that once stopped a site make progress" "liveness")
+          Tier.medium (passAll "with permanent faults, plans that once stopped a distant site make progress" "distant-sites")
+          Tier.medium (passAll "with permanent faults, plans that once combined several of them make progress" "mixed-faults")
           Tier.medium (testCase "damaged tables are repaired from a peer and from the upstream" repairsTables)
-          Tier.medium (testCase "plans that once broke a repair have no findings" (passAll "repairs"))
+          Tier.medium (passAll "plans that once broke a repair have no findings" "repairs")
           Tier.medium (testCase "a run is shrunk to a few steps, and shown in a report" shrinks)
           Tier.medium (testCase "TLC accepts the traces of runs, and rejects forged ones" followsSpecifications) ]
