@@ -93,6 +93,16 @@ let private rotation =
             do! eventually "the finding ends" isCurrent (fun () -> tls.Run(home, "status"))
         })
 
+/// The node has missed a new CA, and the change of `color` from red to green. It catches up only when it restarts with the token.
+let private expectStaleUntilItJoins (tls: SecuredFleet) (node: Node) (token: string) (runWithNewCa: Node -> string -> Task<Outcome>) =
+    task {
+        let! stale = tls.Run(node, "kv get color") |> output
+        Expect.equal stale "red" "what a certificate of the old CA reads"
+        do! node.Stop()
+        do! node.Start [ "--join"; token ]
+        do! waitForOutput "green" (fun () -> runWithNewCa node "kv get color")
+    }
+
 let private missedReplacement =
     onRealNodes "a joined node that misses the replacement of the CA gets no new data until it has a new token" (fun fleet ->
         task {
@@ -122,13 +132,8 @@ let private missedReplacement =
             File.Move(tls.File "away", tls.File "join-ca.key")
             do! withNewCertificate home "kv put color green" |> succeeds
             do! waitForOutput "site invite NAME --add" (fun () -> withNewCertificate home "status")
-            let! stale = tls.Run(shop, "kv get color") |> output
-            Expect.equal stale "red" "what a certificate of the old CA reads"
-
             let! token = withNewCertificate home "site invite shop --add" |> output
-            do! shop.Stop()
-            do! shop.Start [ "--join"; token ]
-            do! waitForOutput "green" (fun () -> withNewCertificate shop "kv get color")
+            do! expectStaleUntilItJoins tls shop token withNewCertificate
             let! refused = tls.Run(shop, "kv get color --timeout 2s")
             Expect.notEqual refused.Code 0 "the exit code with a certificate of the old CA"
         })
@@ -177,13 +182,8 @@ let private downDuringReplacement =
             do! waitForOutput "green" (fun () -> withNewCas others.Head "kv get color")
             stranded.Launch()
             do! waitForOutput "not signed by a trusted CA" (fun () -> tls.Run(stranded, "status --all"))
-            let! stale = tls.Run(stranded, "kv get color") |> output
-            Expect.equal stale "red" "what a certificate of the old CA reads"
-
             let! token = withNewCas home "site invite eu --add --nodes 127.0.0.1" |> output
-            do! stranded.Stop()
-            do! stranded.Start [ "--join"; token ]
-            do! waitForOutput "green" (fun () -> withNewCas stranded "kv get color")
+            do! expectStaleUntilItJoins tls stranded token withNewCas
         })
 
 let tests =
