@@ -17,6 +17,9 @@ module private Libc =
     [<DllImport("libc")>]
     extern int fallocate(SafeFileHandle file, int mode, int64 offset, int64 length)
 
+    /// O_RDONLY | O_CLOEXEC. Otherwise a process that another test starts inherits the descriptor, and the disk cannot be unmounted.
+    let readOnlyCloseOnExec = 0x80000
+
     /// The kernel's EXT4_IOC_SHUTDOWN / FS_IOC_SHUTDOWN.
     let shutdown = 0x8004587dun
 
@@ -51,7 +54,7 @@ type Ext4Disk(megabytes: int) =
 
     /// From here on nothing reaches the disk, and every write and sync of it fails.
     member _.CutPower() =
-        use directory = new SafeFileHandle(Libc.``open`` (mount, 0), true)
+        use directory = new SafeFileHandle(Libc.``open`` (mount, Libc.readOnlyCloseOnExec), true)
 
         if directory.IsInvalid then raise (Win32Exception(Marshal.GetLastPInvokeError()))
 
