@@ -73,11 +73,10 @@ internal sealed partial class SnapshotCatchUp(
                     _ =>
                     {
                         SnapshotInstall.Run(slot.Storage!, context.Log, snapshot, replaced: null);
-                        // The data is known to match the leader's only if it came from the leader. With LeaderNodeId 0, any node may have
-                        // sent it.
-                        return request.LeaderNodeId != 0;
+                        // The data is known to match the leader's only if it came from the leader.
+                        return snapshot.IsFromLeader;
                     }).ConfigureAwait(false);
-                LogCaughtUp(request.GroupId, snapshot.Applied.Index, request.LeaderNodeId);
+                LogCaughtUp(request.GroupId, snapshot.Applied.Index);
             }
 
             slot.SnapshotFetchRetryGate.RecordSuccess();
@@ -181,7 +180,8 @@ internal sealed partial class SnapshotCatchUp(
             return await FetchFromAnyAsync(fetch, request, cancellationToken).ConfigureAwait(false);
         IPeer leader = context.Members.GetPeer(request.LeaderNodeId)
             ?? throw new InvalidOperationException($"Group {request.GroupId} cannot fetch from itself.");
-        return await FetchFromPeerAsync(fetch, leader, request, cancellationToken).ConfigureAwait(false);
+        FetchedSnapshot snapshot = await FetchFromPeerAsync(fetch, leader, request, cancellationToken).ConfigureAwait(false);
+        return snapshot with { IsFromLeader = true };
     }
 
     private async Task<FetchedSnapshot> FetchFromPeerAsync(
@@ -198,15 +198,21 @@ internal sealed partial class SnapshotCatchUp(
 
     private bool IsDiskFullFor(SnapshotCatchUpRequest request) => groups.Find(request.GroupId) is { IsOutOfSpace: true };
 
+    /// <remarks>
+    /// Asks the Raft leader first. Its snapshot can be served at once, whereas another node's must first be compared with the leader's
+    /// history, and reads fail until then.
+    /// </remarks>
     private async Task<FetchedSnapshot> FetchFromAnyAsync(
         SnapshotFetch fetch, SnapshotCatchUpRequest request, CancellationToken cancellationToken)
     {
         Exception? cause = null;
-        foreach (IPeer peer in context.Members.Peers)
+        long? leaderId = groups.Find(request.GroupId)?.LeaderNodeId;
+        foreach (IPeer peer in context.Members.Peers.OrderByDescending(peer => peer.NodeId == leaderId))
         {
             try
             {
-                return await FetchFromPeerAsync(fetch, peer, request, cancellationToken).ConfigureAwait(false);
+                FetchedSnapshot snapshot = await FetchFromPeerAsync(fetch, peer, request, cancellationToken).ConfigureAwait(false);
+                return snapshot with { IsFromLeader = peer.NodeId == leaderId };
             }
             catch (Exception e) when (e is not SyncFailedException && !cancellationToken.IsCancellationRequested)
             {
@@ -218,9 +224,8 @@ internal sealed partial class SnapshotCatchUp(
             $"Group {request.GroupId}: no other node has a snapshot up to index {request.MinIndex}.", cause);
     }
 
-    [LoggerMessage(
-        Level = LogLevel.Information, Message = "Group {Group} installed a snapshot at index {Index} from its leader, node {Node}")]
-    private partial void LogCaughtUp(long group, long index, long node);
+    [LoggerMessage(Level = LogLevel.Information, Message = "Group {Group} installed a snapshot at index {Index}")]
+    private partial void LogCaughtUp(long group, long index);
 
     [LoggerMessage(Level = LogLevel.Error,
         Message = "Table {Table} (group {Group}) lost revisions {First} to {Last}, because older copies of data directories were restored "

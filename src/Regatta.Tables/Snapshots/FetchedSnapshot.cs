@@ -14,4 +14,7 @@ internal sealed record FetchedSnapshot(long Group, SnapshotDownloadPaths Paths, 
 {
     /// <summary>The group's members as reported by the serving node. See <see cref="SnapshotMetadata.Members"/>.</summary>
     public GroupMembers? Members { get; init; }
+
+    /// <summary>Whether a node that is catching up got it from the group's Raft leader, so that it needs no divergence check.</summary>
+    public bool IsFromLeader { get; init; }
 }

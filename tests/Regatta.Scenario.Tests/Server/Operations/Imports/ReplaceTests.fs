@@ -202,6 +202,38 @@ let private readers =
                     })
         })
 
+/// Such a node lacks the snapshot that its Raft log installs, and gets it from another node of its site.
+let private returningNode =
+    onRealNodes "a node that was down while its site fetched the new table switches to it without a gap" (fun fleet ->
+        task {
+            let count = 20000
+            let! home = fleet.Leader()
+            do! home.Run(replaceCommand fleet count 1) |> succeeds
+            let edge = fleet.FollowerSite([ home ], 3, [])
+            do! Fleet.Start edge
+
+            for version, node in List.zip [ 2..4 ] edge do
+                let! _ = node.Stop()
+                do! home.Run(replaceCommand fleet count version) |> succeeds
+                do! waitForVersion count version (List.except [ node ] edge)
+                let lastKey = V1.RangeRequest(Table = bytes "default", Key = bytes (key (version + count - 1)))
+                let elapsed = stopwatch ()
+                let mutable isReady = false
+                let mutable hasSwitched = false
+                node.Launch()
+
+                // The calls follow each other without a pause, because the switch comes within milliseconds of the start.
+                while not hasSwitched do
+                    Expect.isLessThan (elapsed ()) testTimeout "the wait for the new table"
+
+                    if isReady then
+                        let! reply = V1.KV.KVClient(node.V1).RangeAsync(lastKey, withTestTimeout ())
+                        hasSwitched <- reply.Kvs.Count > 0
+                    else
+                        let! answer = node.IsReady()
+                        isReady <- answer
+        })
+
 let private slowLink =
     onRealNodes
         "a relay of three nodes and its edge serve the old table while the new one cannot arrive, also after a restart"
@@ -239,7 +271,7 @@ let private slowLink =
             })
 
 let tests =
-    [ massDelete; refusals; historyBreak; writeRate; badStreams; promotion; readers; slowLink ]
+    [ massDelete; refusals; historyBreak; writeRate; badStreams; promotion; readers; returningNode; slowLink ]
     @ List.map overtakenUploadTest changes
     |> List.map Tier.medium
     |> testList "import --replace"
