@@ -16,9 +16,9 @@ jobs:
   ci:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    # .ci/run needs root, Debian 12's packages and Node.js 20.
+    # .ci/run needs root, Debian 12's packages and Node.js 26.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       # Tests mount disks and trace processes. --init reaps the processes whose parents they have killed.
       options: --privileged --init
       # A new loop device appears only in the host's /dev.
@@ -35,7 +35,7 @@ jobs:
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-dotnet@v5
         with:
-          dotnet-version: 10.0.x
+          dotnet-version: 11.0.x
       - uses: actions/setup-java@v5
         with:
           distribution: temurin

@@ -33,7 +33,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-dotnet@v5
         with:
-          dotnet-version: 10.0.x
+          dotnet-version: 11.0.x
       - uses: actions/setup-java@v5
         if: matrix.mode == 'traces'
         with:
@@ -105,7 +105,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The proofs were checked on Debian 12. This image has the compiler that the installer needs.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --init
     env:
       TLAPM: /opt/tlaps/bin/tlapm
@@ -139,7 +139,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The faults need root, loop devices and strace. ci.yml explains this container.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --privileged --init
       volumes:
         - /dev:/dev
@@ -153,7 +153,7 @@ jobs:
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-dotnet@v5
         with:
-          dotnet-version: 10.0.x
+          dotnet-version: 11.0.x
       - run: tests/run install
       - name: Download Toxiproxy
         env:

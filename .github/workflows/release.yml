@@ -31,7 +31,7 @@ jobs:
     timeout-minutes: 60
     # The program needs the glibc of its build or a newer one, and the image is made of Debian 12's packages.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --init
     steps:
       - uses: actions/checkout@v5
@@ -41,7 +41,7 @@ jobs:
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-dotnet@v5
         with:
-          dotnet-version: 10.0.x
+          dotnet-version: 11.0.x
       - name: Check that the tag names this version
         run: |
           version=$(dotnet msbuild src/Regatta.Cli -getProperty:Version)
@@ -92,7 +92,7 @@ jobs:
           helm registry login "$REGISTRY" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_PASSWORD"
       - uses: actions/setup-dotnet@v5
         with:
-          dotnet-version: 10.0.x
+          dotnet-version: 11.0.x
       - uses: actions/download-artifact@v4
         with:
           path: packages

@@ -30,12 +30,12 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-dotnet@v5
         with:
-          dotnet-version: 10.0.x
+          dotnet-version: 11.0.x
       - run: dotnet build src/Regatta.Cli -c Release
       - name: Run three sites, kill one and heal it
         timeout-minutes: 5
         run: |
-          export PATH="$PWD/src/Regatta.Cli/bin/Release/net10.0:$PATH" REGATTA_TIMEOUT=60s
+          export PATH="$PWD/src/Regatta.Cli/bin/Release/net11.0:$PATH" REGATTA_TIMEOUT=60s
           regatta dev --sites eu,us,asia > "$RUNNER_TEMP/dev.log" 2>&1 &
           dev=$!
           trap 'cat "$RUNNER_TEMP/dev.log"; kill "$dev"' EXIT

@@ -16,7 +16,7 @@ type PlantedNodes() =
         let build = Machine.run (TimeSpan.FromMinutes 20.0) (file "tests/scripts/plant") ([ worktree; "src/Regatta.Cli" ] @ patch)
 
         if build.ExitCode = 0 then
-            Ok(Path.Combine(worktree, "src/Regatta.Cli/bin/Release/net10.0/regatta"))
+            Ok(Path.Combine(worktree, "src/Regatta.Cli/bin/Release/net11.0/regatta"))
         else
             Error $"tests/scripts/plant failed with exit code {build.ExitCode}: {build.Error.Trim()} {build.Out.Trim()}"
 

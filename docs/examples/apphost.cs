@@ -1,9 +1,11 @@
-#:sdk Aspire.AppHost.Sdk@13.6.5
+#:package Aspire.Hosting.AppHost
 #:project ../../src/Regatta.Aspire.Hosting
-#:property TreatProjectReferencesAsResources=false
+#:property AspireCliInvocationMode=DnxPinned
+#:property ASPIRE_SUPPRESS_CLI_RUN_HOOK=true
 #:property RestorePackagesWithLockFile=false
 
-// Uses Aspire to run a leader site, a follower site, and shop.cs next to the follower. Requires the `regatta` command:
+// Uses Aspire to run a leader site, a follower site, and shop.cs next to the follower. Requires the `regatta` command, and the .NET
+// SDK's `dnx` command, with which the first build downloads Aspire's orchestrator and dashboard:
 //
 //     dotnet run docs/examples/apphost.cs
 //     curl -X PUT http://127.0.0.1:5000/tea/3

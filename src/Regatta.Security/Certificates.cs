@@ -129,7 +129,7 @@ public sealed class Certificates
 
     /// <summary>
     /// Builds the TLS options for a client. If the server's certificate is refused, the handshake throws an
-    /// <see cref="AuthenticationException"/> with the reason.
+    /// <see cref="AuthenticationException"/> whose innermost exception has the reason.
     /// </summary>
     /// <param name="server">The host name or IP address that the server's certificate must be valid for.</param>
     public SslClientAuthenticationOptions ForClient(string server) => ForClient(server, static stream => stream.Dispose());

@@ -24,7 +24,7 @@ internal static class UntrustedText
         foreach (Rune rune in text.EnumerateRunes().Take(maxLength))
         {
             if (!Rune.IsControl(rune) && !Rune.IsWhiteSpace(rune) && Rune.GetUnicodeCategory(rune) != UnicodeCategory.Format)
-                line.Append(rune.ToString());
+                line.Append(rune);
             else if (line is not [.., ' '])
                 line.Append(' ');
         }

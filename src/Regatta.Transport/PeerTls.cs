@@ -52,7 +52,7 @@ internal sealed class PeerTls : IAsyncDisposable
                 throw new AuthenticationException($"the certificate of {CertificateNames.Subject(remote)} does not name the site '{site}': "
                     + $"give all nodes certificates with that organization (`regatta certs create --site {site}`)");
         }
-        catch (Exception e) when ((refusalReason ?? TlsFailure.Describe(e)) is { } reason)
+        catch (Exception e) when ((refusalReason ?? DescribeFailure(e)) is { } reason)
         {
             await stream.DisposeAsync().ConfigureAwait(false);
             throw new AuthenticationException(
@@ -69,6 +69,15 @@ internal sealed class PeerTls : IAsyncDisposable
     }
 
     public ValueTask DisposeAsync() => _stream.DisposeAsync();
+
+    /// <summary>Explains a failed handshake, or returns null if the exception's own message will do.</summary>
+    private static string? DescribeFailure(Exception failure)
+    {
+        // When this node refuses the server's certificate, .NET wraps the reason in "Authentication failed, see inner exception."
+        if (failure.InnerException is AuthenticationException refusal)
+            return refusal.Message;
+        return TlsFailure.Describe(failure);
+    }
 
     /// <summary>
     /// Whether a peer's certificate belongs to this site. Checking the CA and host name is not enough, because an unrelated server can

@@ -74,7 +74,7 @@ let private pathExists (path: string) =
 /// Anywhere in the text, also in commands: what begins with one of the repository's top folders.
 let private rootedPath = @"(?<![\w./-])(?:src|tests|spec|tla|chaos|docs|\.ci)/[\w.*/$-]+"
 
-let private fileTypes = set [ for file in files -> nonNull (Path.GetExtension file) ]
+let private fileTypes = set [ for file in files -> Path.GetExtension file ]
 
 /// A tutorial's src/shop.rego is in the reader's repository: ours has no file of that type.
 let private isReadersFile (path: string) = matches @"\.[a-z]+$" path |> List.exists (fileTypes.Contains >> not)

@@ -45,7 +45,7 @@ type Project =
 
 let private project (file: string) =
     let directory = folderOf file
-    let name = nonNull (Path.GetFileNameWithoutExtension file)
+    let name = Path.GetFileNameWithoutExtension file
     let property key = captures $"<{key}>(.*)</{key}>" (File.ReadAllText file) |> List.tryHead |> Option.defaultValue name
     let root = property "RootNamespace"
 

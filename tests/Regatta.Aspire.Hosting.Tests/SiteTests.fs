@@ -160,6 +160,8 @@ let private sample =
                     )
 
                 let path = Environment.GetEnvironmentVariable "PATH"
+                // The sample's build needs `dnx`, which not every installation of the SDK puts on the PATH.
+                let sdk = Path.GetFullPath("../../..", Runtime.InteropServices.RuntimeEnvironment.GetRuntimeDirectory())
 
                 // As in apphost.run.json, with other ports.
                 for name, value in
@@ -168,7 +170,7 @@ let private sample =
                       "ASPNETCORE_URLS", $"http://localhost:{ports.Base + 1}"
                       "ASPIRE_DASHBOARD_OTLP_ENDPOINT_URL", $"http://localhost:{ports.Base + 2}"
                       "ASPIRE_RESOURCE_SERVICE_ENDPOINT_URL", $"http://localhost:{ports.Base + 3}"
-                      "PATH", $"{Path.GetDirectoryName command}:{path}" ] do
+                      "PATH", $"{Path.GetDirectoryName command}:{path}:{sdk}" ] do
                     start.Environment[name] <- value
 
                 use application = nonNull (Process.Start start)

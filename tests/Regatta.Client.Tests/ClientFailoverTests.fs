@@ -64,7 +64,7 @@ let private failover =
               task {
                   use! site = start ()
 
-                  let pass call =
+                  let pass (call: RegattaClient -> Task<unit>) =
                       task {
                           use silent = new SilentServer()
                           // A third of it is spent with the silent one.

@@ -32,7 +32,7 @@ module Machine =
 
     /// Outside Linux, skips a test that starts a program which a .NET developer need not have, or which has other options there.
     let needsLinuxFor (program: string) =
-        if not (List.contains (nonNull (System.IO.Path.GetFileName program)) [ "dotnet"; "git"; "regatta" ]) then
+        if not (List.contains (System.IO.Path.GetFileName program) [ "dotnet"; "git"; "regatta" ]) then
             Needs.linux $"the command {program}"
 
     /// Runs a command to its end and returns what it printed. A command that is still running at the deadline is killed, and that is an error.

@@ -6,7 +6,7 @@ each got a change, and the node still answered a probe and `regatta status`.
 import argparse, asyncio, json, os, re, resource, socket, ssl, struct, subprocess, sys, tempfile, time, urllib.request
 
 parser = argparse.ArgumentParser(description=__doc__)
-parser.add_argument("--regatta", default=os.environ.get("REGATTA_TEST_COMMAND", "src/Regatta.Cli/bin/Release/net10.0/regatta"))
+parser.add_argument("--regatta", default=os.environ.get("REGATTA_TEST_COMMAND", "src/Regatta.Cli/bin/Release/net11.0/regatta"))
 parser.add_argument("--container", type=int, default=1024, help="MiB")
 parser.add_argument("--protocol", choices=["grpc", "http"], default="grpc", help="etcd's API, or server-sent events")
 parser.add_argument("--tls", action="store_true")

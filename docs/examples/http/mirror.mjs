@@ -1,7 +1,7 @@
 // Keeps an application's settings current. Import Mirror, or run this file. See docs/how-to/any-language.md.
 //
 // Usage: node mirror.mjs URL[,URL...] TABLE PREFIX
-import { existsSync, readFileSync, realpathSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { readFile, rename, writeFile } from 'node:fs/promises'
 import http from 'node:http'
 import https from 'node:https'
@@ -10,7 +10,6 @@ import { resolve } from 'node:path'
 import { argv, env, exit } from 'node:process'
 import { json, text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
 
 const maxRetries = 3
@@ -225,5 +224,4 @@ function main() {
   }).start()
 }
 
-// import.meta.main needs Node.js 22.18.
-if (existsSync(argv[1] ?? '') && realpathSync(argv[1]) === fileURLToPath(import.meta.url)) main()
+if (import.meta.main) main()

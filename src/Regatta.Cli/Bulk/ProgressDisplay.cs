@@ -59,7 +59,7 @@ internal static class ProgressDisplay
         while (await WaitForNextTickAsync(PlainTextInterval, command.Clock, finished))
         {
             string percent = total > 0 ? string.Create(CultureInfo.InvariantCulture, $"{getCompleted() * 100 / total}%, ") : "";
-            await command.StandardError.WriteLineAsync(string.Create(
+            command.StandardError.WriteLine(string.Create(
                 CultureInfo.InvariantCulture,
                 $"progress: {describe()} ({percent}{command.Clock.GetElapsedTime(startedAt).TotalSeconds:F0}s)"));
         }

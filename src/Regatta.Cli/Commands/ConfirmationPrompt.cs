@@ -50,7 +50,7 @@ internal sealed class ConfirmationPrompt
             throw CommandException.UsageError(
                 "this command needs confirmation, but standard input is not a terminal; nothing was changed",
                 "read the plan above, then add --yes");
-        await run.Context.StandardError.WriteAsync($"Type {expectedInput} to confirm: ");
+        run.Context.StandardError.Write($"Type {expectedInput} to confirm: ");
         using StreamReader reader = new(run.Context.Input, leaveOpen: true);
         if ((await reader.ReadLineAsync(token))?.Trim() != expectedInput)
             throw new CommandException(ExitCode.Failed, $"not confirmed, because you did not type {expectedInput}; nothing was changed");

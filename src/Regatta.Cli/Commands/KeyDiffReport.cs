@@ -32,7 +32,7 @@ internal sealed class KeyDiffReport(CommandInvocation run, KeyFolder folder, IRe
         }
         else
         {
-            await run.Context.StandardError.WriteAsync(FormatDiff(run.Context.IsStderrTerminal));
+            run.Context.StandardError.Write(FormatDiff(run.Context.IsStderrTerminal));
             if (prompt)
                 return await confirmation.ConfirmAsync(run, plan, "yes", token);
         }

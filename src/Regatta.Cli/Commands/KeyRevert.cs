@@ -26,7 +26,7 @@ internal static class KeyRevert
 
         if (reply.Difference is { } difference && run.Context.IsStderrTerminal && !run.HasOutputFormat)
         {
-            await run.Context.StandardError.WriteAsync(DiffText.Format(
+            run.Context.StandardError.Write(DiffText.Format(
                 new KeyFolder(past.Table, ByteString.Empty), [new KeyDiff(past.Key, difference.Now?.Value, difference.Then?.Value)],
                 withValues: true, withColors: !run.Context.IsColorDisabled));
         }

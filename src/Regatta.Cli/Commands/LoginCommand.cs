@@ -66,9 +66,9 @@ internal static class LoginCommand
     {
         string servers = string.Join(
             ", ", connection.Endpoints.Select(static endpoint => endpoint.UsesTls == false ? $"{endpoint} (no TLS)" : $"{endpoint}"));
-        await context.StandardError.WriteLineAsync(
+        context.StandardError.WriteLine(
             IssuerException.Sanitize($"{servers} will get your token for the client '{signInInfo.ClientId}' of {signInInfo.Issuer}."));
-        await context.StandardError.WriteLineAsync(
+        context.StandardError.WriteLine(
             "With it, that site can act as you wherever this client is accepted. Stop unless you trust it.");
         using OidcIssuerClient issuer = OidcIssuerClient.Create();
         SavedSignIn newSignIn = await new OAuthDeviceFlow(issuer, context).RunAsync(signInInfo, cancellationToken);

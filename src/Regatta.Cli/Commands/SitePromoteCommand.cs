@@ -86,11 +86,11 @@ internal static class SitePromoteCommand
                 OutputColumns, reply.Tables.Select(static object?[] (table) => [table.Name, table.Revision, table.FormerLeaderRevision]));
             if (request.Force)
             {
-                await run.Context.StandardError.WriteLineAsync(
+                run.Context.StandardError.WriteLine(
                     "the former leader site's revisions are the last known ones; any writes that it accepted after them are lost");
             }
 
-            await run.Context.StandardError.WriteLineAsync($"{site} is now the leader site");
+            run.Context.StandardError.WriteLine($"{site} is now the leader site");
             WarnUnconfirmedNodes(run, reply.UnconfirmedAddresses);
             PromotedTable[] incompleteTables = [.. reply.Tables.Where(static table => table.Revision < table.FormerLeaderRevision)];
             foreach (PromotedTable table in incompleteTables)

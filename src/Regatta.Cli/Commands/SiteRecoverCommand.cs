@@ -32,9 +32,9 @@ internal static class SiteRecoverCommand
             await run.PrintRowsAsync(
                 OutputColumns,
                 disk.Tables.Select(static object[] (table) => [table.Name, table.Revision, table.Problem is null ? "yes" : "no"]));
-            await run.Context.StandardError.WriteLineAsync(
+            run.Context.StandardError.WriteLine(
                 "Start the node with these changes to its settings, then add more nodes with `regatta node add`:");
-            await run.Context.StandardError.WriteLineAsync(
+            run.Context.StandardError.WriteLine(
                 $"  --raft.join false --raft.node-id {disk.NodeId} --raft.initial-members {disk.NodeId}=HOST:PORT");
         });
     }

@@ -49,7 +49,7 @@ internal static class SiteWitnessesCommand
                 ["site", "state"],
                 reply.Witnesses.Select(static witness => (object[])[witness.Name, witness.Problem.Length > 0 ? witness.Problem : "ok"]));
             if (reply.Witnesses.Count == 0)
-                await run.Context.StandardError.WriteLineAsync("there are no witnesses");
+                run.Context.StandardError.WriteLine("there are no witnesses");
         });
     }
 }

@@ -89,7 +89,7 @@ internal static class TableRevertCommand
             ("as_of_revision", reply.Revision > 0 || state.StateCase != PastState.StateOneofCase.OtherTable ? reply.Revision : null));
         if (reply.Header.Revision > state.PlannedAt + (reply.Changed > 0 ? 1UL : 0))
         {
-            await run.Context.StandardError.WriteLineAsync("warning: others wrote to the table after the plan was made, and their changes "
+            run.Context.StandardError.WriteLine("warning: others wrote to the table after the plan was made, and their changes "
                 + "were kept; run the command with --dry-run to see what still differs");
         }
     }

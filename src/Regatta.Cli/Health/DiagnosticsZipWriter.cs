@@ -32,7 +32,7 @@ internal static partial class DiagnosticsZipWriter
         file.Commit();
         foreach (string part in missing)
             run.Warn("the bundle lacks " + part);
-        await run.Context.StandardError.WriteLineAsync($"wrote {path}; it has names and addresses, but no keys, values or secrets");
+        run.Context.StandardError.WriteLine($"wrote {path}; it has names and addresses, but no keys, values or secrets");
 
         Task<NodeDiagnosticsBundle[]> CollectAsync(IEnumerable<Endpoint> endpoints) =>
             Task.WhenAll(

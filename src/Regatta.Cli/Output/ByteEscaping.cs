@@ -71,7 +71,7 @@ internal static class ByteEscaping
             else if (rune.Value == '\\' && !keepLines)
                 text.Append(@"\\");
             else
-                text.Append(rune.ToString());
+                text.Append(rune);
             bytes = bytes[length..];
         }
         return text.ToString();

@@ -146,12 +146,12 @@ internal static partial class ConfigParser
     private static partial Regex QuotedScalarRegex();
 
     /// <summary>
-    /// A parser that rejects very deeply nested YAML. YamlDotNet builds its tree recursively, so such input could overflow the stack and
-    /// crash the process.
+    /// A parser that rejects very deeply nested YAML, and says where. YamlDotNet's own limit is a little higher, but its exception has the
+    /// same type as that for an unclosed bracket, and no position.
     /// </summary>
     private sealed class DepthLimitedParser(Parser inner) : IParser
     {
-        private const int MaxDepth = 500;
+        private const int MaxDepth = 100;
 
         private int _depth;
 

@@ -42,7 +42,7 @@ internal sealed class OAuthDeviceFlow(OidcIssuerClient client, CommandContext co
             throw new IssuerException(
                 $"cannot sign in: the identity provider at {endpoint} did not return a code for you to confirm "
                 + "(device_code, user_code or verification_uri is missing); report this to the provider's administrator");
-        await context.StandardError.WriteLineAsync(
+        context.StandardError.WriteLine(
             IssuerException.Sanitize($"Open {verificationUrl} in a browser, and confirm the code {userCode}"));
         return signIn.WithTokens(await PollAsync(signIn, code, pkce, cancellationToken), context.Clock.GetUtcNow());
     }

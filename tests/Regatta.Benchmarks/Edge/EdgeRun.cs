@@ -136,7 +136,9 @@ internal sealed class EdgeRun(RegattaClient writer, RegattaSite follower, EdgeRa
     {
         while (!work.IsCompletedSuccessfully)
         {
-            await await Task.WhenAny(work, Task.Delay(interval, TimeProvider.System));
+            await work.WaitAsync(interval, TimeProvider.System).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (work.IsCompleted)
+                await work;
             IEnumerable<string> figures = MemoryFields.Select(field => $"{field} {ProcessStatus.MiB(follower.Pids[0], field):F0} MiB");
             Console.WriteLine($"{Stopwatch.GetElapsedTime(_startedAt).TotalSeconds,5:F0} s, {phase}: {string.Join(", ", figures)}");
             if (follower.Log.FirstOrDefault(static line => line.Contains(" crit: ", StringComparison.Ordinal)) is { } failure)

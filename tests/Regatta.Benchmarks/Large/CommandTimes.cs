@@ -127,7 +127,8 @@ internal sealed class CommandTimes(RegattaSite leader, RegattaSite follower, int
         {
             do
             {
-                await Task.WhenAny(running, Task.Delay(TimeSpan.FromSeconds(2), TimeProvider.System));
+                Task pause = running.WaitAsync(TimeSpan.FromSeconds(2), TimeProvider.System);
+                await pause.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 memory = Math.Max(memory, leader.Pids.Concat(follower.Pids).Max(static pid => ProcessStatus.MiB(pid, "VmRSS")));
                 disk = Math.Max(disk, Math.Max(await leader.DiskMiBAsync(), await follower.DiskMiBAsync()));
             }

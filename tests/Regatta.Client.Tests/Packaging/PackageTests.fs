@@ -53,8 +53,7 @@ let private ofDotnet =
             Expect.equal result.ExitCode 0 $"{command}: {result.Error} {result.Out}"
 
         let packages =
-            [ for file in Directory.GetFiles(outputDir, "*.nupkg") ->
-                  (Path.GetFileName file |> nonNull).Replace($".{Baseline.version}.nupkg", "") ]
+            [ for file in Directory.GetFiles(outputDir, "*.nupkg") -> Path.GetFileName(file).Replace($".{Baseline.version}.nupkg", "") ]
 
         Expect.equal
             (List.sort packages)

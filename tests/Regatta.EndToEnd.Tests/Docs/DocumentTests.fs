@@ -41,7 +41,7 @@ let private toScript (number: int) (line: string) =
     elif regexMatch.Groups[2].Value = "fails" then exitsWith "4"
     elif exit.Success then exitsWith exit.Groups[1].Value
     elif regexMatch.Success then $"shows {number} {quote regexMatch.Groups[2].Value} {quote regexMatch.Groups[1].Value}"
-    else line.Replace("src/Regatta.Cli/bin/Release/net10.0", built)
+    else line.Replace("src/Regatta.Cli/bin/Release/net11.0", built)
 
 /// Fits on the first line of a page, which is its title.
 let private preamble (endpoint: string) =

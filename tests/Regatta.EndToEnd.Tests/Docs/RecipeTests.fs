@@ -66,7 +66,7 @@ type private Guide(recipe: Recipe, scratch: TempDirectory, sites: Map<string, in
             [ ""
               "trap 'jobs -p >> /tmp/jobs' EXIT"
               "trap 'echo \"failed: $BASH_COMMAND\" >&2' ERR"
-              "export PATH=\"$PWD/src/Regatta.Cli/bin/Release/net10.0:$PATH:/usr/sbin\""
+              "export PATH=\"$PWD/src/Regatta.Cli/bin/Release/net11.0:$PATH:/usr/sbin\""
               "export GIT_CONFIG_GLOBAL=/dev/null GIT_{AUTHOR,COMMITTER}_{NAME,EMAIL}=test"
               $". /tmp/{identity}.env" ]
 

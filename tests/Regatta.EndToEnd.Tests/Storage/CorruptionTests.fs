@@ -23,11 +23,6 @@ type private FileKind =
     /// A table's changelog and its applied state: no call reads all of the former, and of the latter only what is newest.
     | OtherTable
 
-let private nameOf (path: string) =
-    match Path.GetFileName path with
-    | null -> ""
-    | name -> name
-
 /// Where a text begins in a file; -1 if it does not occur.
 let private find (path: string) (text: string) = File.ReadAllBytes(path).AsSpan().IndexOf(ReadOnlySpan(Encoding.ASCII.GetBytes text))
 
@@ -134,7 +129,7 @@ type private Verdict =
 
 let private verdictOf kind (victim: string) expected finding =
     let requireFileName (message: string) verdict =
-        if message.Contains(nameOf victim, StringComparison.Ordinal) then
+        if message.Contains(Path.GetFileName victim, StringComparison.Ordinal) then
             Ok verdict
         else
             Error $"the file is not named: {message}"

@@ -154,12 +154,13 @@ let private snappyForgeries =
       "a plain chunk above 65,536 bytes", "length is out of range", snappyChunk 1uy (Array.zeroCreate (4 + 65_537))
       "a compressed chunk that claims 65,537 bytes",
       "more than 65,536",
-      snappyChunk 0uy [| 0uy; 0uy; 0uy; 0uy; 0x81uy; 0x80uy; 0x04uy; 0uy |]
+      snappyChunk 0uy [| 0uy; 0uy; 0uy; 0uy; 0x81uy; 0x80uy; 0x04uy; yield! Array.zeroCreate 4096 |]
+      // Snappier itself refuses a length that so few bytes cannot produce.
       "a compressed chunk that claims 256 MiB",
-      "more than 65,536",
+      "Invalid stream length",
       snappyChunk 0uy [| 0uy; 0uy; 0uy; 0uy; 0xffuy; 0xffuy; 0xffuy; 0x7fuy; 0uy |]
       "a compressed chunk that claims 4 GiB",
-      "more than 65,536",
+      "Invalid stream length",
       snappyChunk 0uy [| 0uy; 0uy; 0uy; 0uy; 0xffuy; 0xffuy; 0xffuy; 0xffuy; 0x0fuy; 0uy |]
       "a compressed chunk without content", "Invalid", snappyChunk 0uy [| 0uy; 0uy; 0uy; 0uy |]
       "a copy from before the beginning", "Invalid copy offset", snappyChunk 0uy [| 0uy; 0uy; 0uy; 0uy; 8uy; 0uy; 65uy; 0x15uy; 9uy |] ]

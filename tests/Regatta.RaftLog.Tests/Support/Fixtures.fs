@@ -4,6 +4,7 @@ open System
 open System.IO
 open System.Threading
 open System.Threading.Tasks
+open DotNext.IO
 open DotNext.IO.Log
 open DotNext.Net.Cluster
 open DotNext.Net.Cluster.Consensus.Raft
@@ -96,7 +97,12 @@ type Entry(term: int64, payload: byte array, snapshot: bool) =
 
     interface IRaftLogEntry with
         member _.Term = term
+
+    // F# 11.0.100 silently ignores a member that overrides a base interface's default, unless it is listed under that interface.
+    interface ILogEntry with
         member _.IsSnapshot = snapshot
+
+    interface IDataTransferObject with
         member _.IsReusable = true
         member _.Length = Nullable(int64 payload.Length)
 

@@ -98,7 +98,7 @@ let private expectRecordedOutput (node: Node) (file: string) =
 
 let private read (archive: string) (fleet: Fleet) =
     task {
-        let stored = fleet.Path(nonNull (Path.GetFileNameWithoutExtension archive))
+        let stored = fleet.Path(Path.GetFileNameWithoutExtension archive)
         ZipFile.ExtractToDirectory(archive, stored)
         let leader = fleet.LeaderSite(1, site stored "eu").Head
         // The stored release has a deadline, so the leader site must run on the day on which its data was written.

@@ -131,7 +131,7 @@ let tests =
                                   Directory.CreateDirectory copy |> ignore
 
                                   for file in Directory.GetFiles log do
-                                      File.Copy(file, Path.Combine(copy, nonNull (Path.GetFileName file)))
+                                      File.Copy(file, Path.Combine(copy, Path.GetFileName file))
 
                               let! quarantined = quarantine node
                               Directory.Move(Path.Combine(quarantined, "states"), state)

@@ -84,10 +84,10 @@ let rec copyDirectory (source: string) (target: string) =
     Directory.CreateDirectory target |> ignore
 
     for path in Directory.GetFiles source |> Array.filter (fun path -> Path.GetFileName path <> "lock") do
-        OpenFiles.copy path (Path.Combine(target, nonNull (Path.GetFileName path)))
+        OpenFiles.copy path (Path.Combine(target, Path.GetFileName path))
 
     for path in Directory.GetDirectories source do
-        copyDirectory path (Path.Combine(target, nonNull (Path.GetFileName path)))
+        copyDirectory path (Path.Combine(target, Path.GetFileName path))
 
 let flipByte (path: string) =
     let bytes = File.ReadAllBytes path

@@ -106,7 +106,7 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
         ulong revision = await writeDraft();
         string exception = hotfixKeys.Length > 0 ? ", apart from its hotfixes" : "";
         if (changes.Length == 0)
-            await run.Context.StandardError.WriteLineAsync($"nothing to release: the table already matches the files{exception}");
+            run.Context.StandardError.WriteLine($"nothing to release: the table already matches the files{exception}");
         else
             status = await StartAsync(client, revision, token);
         await (queue is not null && changes.Length > 0

@@ -184,11 +184,11 @@ internal static class ApplyFilesCommand
             // Ignore the error. The write has already succeeded, and the leader site's address is needed only for the hint below.
         }
 
-        await run.Context.StandardError.WriteLineAsync("to undo this and all later changes to the table: "
+        run.Context.StandardError.WriteLine("to undo this and all later changes to the table: "
             + $"regatta table revert {UntrustedText.ShellQuote(run.Table)} --to "
             + $"{revision - 1}{leaderSite ?? run.SuggestedFlags.CurrentFlagsText}");
         if (TableReleaseClient.FindIfTableIsDraft(run) is { } stagedTable)
-            await run.Context.StandardError.WriteLineAsync(
+            run.Context.StandardError.WriteLine(
                 $"readers of {stagedTable.TableName} see no change until you run: {stagedTable.FormatCommand("start")}");
     }
 

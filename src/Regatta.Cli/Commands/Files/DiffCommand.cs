@@ -73,7 +73,7 @@ internal sealed class DiffCommand
 
         if (!printer.HasChanges)
             return ExitCode.Ok;
-        await run.Context.StandardError.WriteLineAsync($"{description}: {printer.ChangeCountsText}");
+        run.Context.StandardError.WriteLine($"{description}: {printer.ChangeCountsText}");
         return ExitCode.Failed;
     }
 

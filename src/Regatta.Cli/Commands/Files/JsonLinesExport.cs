@@ -25,7 +25,7 @@ internal static class JsonLinesExport
             await WriteWithProgressAsync(exporter, run.Context.Output, run.Context, token);
         if (exporter.SkippedLeasedKeyCount > 0)
             run.Warn($"ignoring {AffectedKeyCount.Format(exporter.SkippedLeasedKeyCount)} with a lease");
-        await run.Context.StandardError.WriteLineAsync(string.Create(CultureInfo.InvariantCulture,
+        run.Context.StandardError.WriteLine(string.Create(CultureInfo.InvariantCulture,
             $"exported {exporter.RecordCount} records of table {run.Table} at revision {exporter.Revision}"));
     }
 

@@ -46,7 +46,7 @@ internal static class KvTxnCommand
         // Reject invalid UTF-8. The default decoder would replace the invalid bytes, silently changing a key or value.
         UTF8Encoding strictUtf8 = new(encoderShouldEmitUTF8Identifier: false, throwOnInvalidBytes: true);
         if (file == "-" && context.InputIsTerminal)
-            await context.StandardError.WriteLineAsync("reading the transaction from the terminal; end it with Ctrl-D");
+            context.StandardError.WriteLine("reading the transaction from the terminal; end it with Ctrl-D");
         try
         {
             using StreamReader reader = file == "-"

@@ -70,7 +70,7 @@ internal sealed class ReleaseProgressPoller(CommandInvocation run, TableReleaseC
         while (status is { Release: not 0, IsStuck: false })
         {
             long id = status.Release;
-            await run.Context.StandardError.WriteLineAsync($"waiting for release {status.NameOf(id)}, which is still in progress");
+            run.Context.StandardError.WriteLine($"waiting for release {status.NameOf(id)}, which is still in progress");
             while (status.Release == id && !status.IsStuck)
                 status = await PollAsync(status, token);
         }

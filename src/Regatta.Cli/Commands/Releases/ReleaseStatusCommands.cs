@@ -53,7 +53,7 @@ internal static class ReleaseStatusCommands
             KeyDiffReport report = new(run, table.RootFolder, diff.Changes);
             await report.PrintAsync();
             foreach (string line in diff.UserNotices.Prepend(report.ChangeCountsText))
-                await run.Context.StandardError.WriteLineAsync(line);
+                run.Context.StandardError.WriteLine(line);
         });
     }
 

@@ -13,9 +13,9 @@ function expect<T>(actual: T, expected: T) {
 async function main() {
   const path = { table, key: 'app/ä ?%+' }
   const created = await api.putKey({ path, body: new Blob(['blue']), headers: { 'If-None-Match': '*' } })
-  const etag = created.response.headers.get('ETag')!
+  const etag = created.response!.headers.get('ETag')!
   const same = await api.getKey({ path, query: { wait: '1ms', consistency: 'global' }, headers: { 'If-None-Match': etag } })
-  expect(same.response.status, 304)
+  expect(same.response!.status, 304)
   expect((await api.putKey({ path, body: new Blob(['green']), headers: { 'If-Match': etag } })).data?.revision, 2)
   expect((await api.deleteKey({ path, headers: { 'If-Match': etag } })).error?.code, 'condition_failed')
   expect(await (await api.getKey({ path, parseAs: 'blob' })).data?.text(), 'green')

@@ -22,11 +22,11 @@ let private quoted (count: int) = "\"" + String.replicate count "a" + "\""
 
 let private costly =
     let blamesValue = "checking 'kill/1' against the schema for 'kill/' takes too long or needs too much memory"
-    let nestedClasses = "{\"pattern\": \"" + String.replicate 200_000 "[a-z-" + "\"}"
+    let nestedGroups = "{\"pattern\": \"" + String.replicate 200_000 "(" + String.replicate 200_000 ")" + "\"}"
 
     [ "a result for each of a million elements", """{"items": true}""", zeros 1_000_000, blamesValue
       "a pattern that remembers each character", """{"pattern": "^(((((a)|b))))*$"}""", quoted 1_000_000, blamesValue
-      "a pattern that overflows the stack", nestedClasses, "1", "checking the schema for 'kill/' takes too long" ]
+      "a pattern too large to compile", nestedGroups, "1", "checking the schema for 'kill/' takes too long" ]
     |> List.map (fun (name, schema, value, expected) ->
         testTask $"{name} ends only the child process, and is a violation" {
             let! actual = mismatches schema [ "1"; value; "1" ]
