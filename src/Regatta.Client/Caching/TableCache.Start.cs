@@ -17,10 +17,12 @@ public sealed partial class TableCache<T>
     /// <exception cref="RegattaException">There is none in time. The cache keeps trying until it is disposed.</exception>
     internal async Task StartAsync(CancellationToken token)
     {
-        Task restoring = Task.Run(() => RestoreFromFileAsync(_stopping.Token), CancellationToken.None);
+        Task<bool> restoring = Task.Run(() => TryRestoreFromFileAsync(_stopping.Token), CancellationToken.None);
         _running = Task.Run(() => RunAsync(restoring, _stopping.Token), CancellationToken.None);
         await WaitAtMostAsync(restoring, LoadTimeout, token).ConfigureAwait(false);
-        if (_publisher.State.Snapshot is not null)
+        // The publisher cannot tell us this, because a site might have given it a snapshot by now.
+        bool isRestored = restoring.IsCompletedSuccessfully && await restoring.ConfigureAwait(false);
+        if (isRestored)
         {
             await WaitAtMostAsync(_sync.FirstAttempt, FileFallbackDelay, token).ConfigureAwait(false);
             return;
@@ -41,16 +43,17 @@ public sealed partial class TableCache<T>
         _fileLoop?.Flush();
     }
 
-    private async Task RestoreFromFileAsync(CancellationToken token)
+    private async Task<bool> TryRestoreFromFileAsync(CancellationToken token)
     {
         if (_file?.Read() is not { } saved || saved.Entries.Sum(CacheSize.Of) > _options.MaxBytes)
-            return;
+            return false;
         if (!await _publisher.RestoreAsync(saved.Revision, saved.Entries, token).ConfigureAwait(false))
-            return;
+            return false;
         _connection.RestoreSession(saved.SessionToken);
         // If the clock was set back, the age is unknown.
         TimeSpan? age = _time.GetUtcNow() - saved.FreshAsOf;
         _monitor.RecordFile(saved.Revision, age >= TimeSpan.Zero ? age : null);
+        return true;
     }
 
     private async Task WaitAtMostAsync(Task task, TimeSpan timeout, CancellationToken token)
