@@ -1,6 +1,7 @@
 // Keeps an application's settings current. Import Mirror, or run this file. See docs/how-to/any-language.md.
 //
 // Usage: node mirror.mjs URL[,URL...] TABLE PREFIX
+// Needs Node.js 26.
 import { readFileSync } from 'node:fs'
 import { readFile, rename, writeFile } from 'node:fs/promises'
 import http from 'node:http'
