@@ -10,4 +10,5 @@ if (args is [SchemaWorker.CommandLineArgument])
 bool isNode = args is [RunNodeCommand.LeaderCommandName or RunNodeCommand.FollowerCommandName, ..];
 using SighupListener? sighup = isNode ? new() : null;
 using InterruptListener interruption = InterruptListener.Listen(hasDeadline: isNode || args is ["dev", ..]);
-return await CommandLine.RunAsync(args, CommandContext.ForCurrentProcess() with { Sighup = sighup }, interruption.Token);
+CommandContext context = CommandContext.ForCurrentProcess() with { Sighup = sighup, Sigterm = interruption.SigtermToken };
+return await CommandLine.RunAsync(args, context, interruption.Token);

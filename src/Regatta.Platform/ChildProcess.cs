@@ -4,7 +4,7 @@ using System.Runtime.InteropServices;
 
 namespace Regatta.Platform;
 
-/// <summary>Starts a user's program with the signal handling that it would get from a shell. Thread-safe.</summary>
+/// <summary>Runs a user's program with the signal handling that it would get from a shell. Thread-safe.</summary>
 public static class ChildProcess
 {
     /// <exception cref="Win32Exception">The program cannot be started.</exception>
@@ -15,5 +15,12 @@ public static class ChildProcess
         if (!OperatingSystem.IsWindows())
             _ = LibC.SetSignalAction(LibC.SignalBrokenPipe, NativeLibrary.GetExport(NativeLibrary.GetMainProgramHandle(), "getpid"));
         return Process.Start(startInfo)!;
+    }
+
+    /// <summary>Asks a child to end. Does nothing if it has ended, or on Windows, which cannot send that signal.</summary>
+    public static void SendSigterm(Process child)
+    {
+        if (!OperatingSystem.IsWindows() && !child.HasExited)
+            _ = LibC.SendSignal(child.Id, LibC.SignalTerminate);
     }
 }

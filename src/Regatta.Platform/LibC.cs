@@ -12,10 +12,12 @@ internal static partial class LibC
 {
     internal const int ErrnoInterrupted = 4;
     internal const int ErrnoBrokenPipe = 32;
+    internal const int GetDescriptorFlags = 1;
     internal const int LockExclusiveNonBlocking = 2 | 4;
     internal const short PollWritable = 4;
     internal const int SignalHangup = 1;
     internal const int SignalBrokenPipe = 13;
+    internal const int SignalTerminate = 15;
     internal const nint DefaultSignalAction = 0;
 
     internal const int LinuxFadviseDontNeed = 4;
@@ -65,6 +67,9 @@ internal static partial class LibC
     [LibraryImport("libc", EntryPoint = "fcntl", SetLastError = true)]
     internal static partial int Fcntl(SafeFileHandle file, int command);
 
+    [LibraryImport("libc", EntryPoint = "fcntl")]
+    internal static partial int Fcntl(int descriptor, int command);
+
     [LibraryImport("libc", EntryPoint = "flock", SetLastError = true)]
     internal static partial int Lock(SafeFileHandle file, int operation);
 
@@ -88,6 +93,9 @@ internal static partial class LibC
 
     [LibraryImport("libc", EntryPoint = "signal")]
     internal static partial nint SetSignalAction(int signal, nint action);
+
+    [LibraryImport("libc", EntryPoint = "kill")]
+    internal static partial int SendSignal(int processId, int signal);
 
     [LibraryImport("libc", EntryPoint = "_exit")]
     internal static partial void Exit(int code);

@@ -8,7 +8,7 @@ namespace Regatta.Platform;
 /// .NET's console stream ignores a closed pipe. A FileStream would keep its own position and overwrite what other processes write to the
 /// same file.
 /// </remarks>
-public sealed class StandardOutputStream : Stream
+internal sealed class StandardOutputStream : Stream
 {
     private const int Descriptor = 1;
     private const string Name = "the output";
@@ -48,7 +48,7 @@ public sealed class StandardOutputStream : Stream
             return written;
         throw SystemError.Code is Kernel32.BrokenPipe or Kernel32.PipeClosing or Kernel32.PipeNotConnected
             ? new ClosedPipeException()
-            : SystemError.CreateException("write", Name);
+            : new OutputFailedException(SystemError.CreateException("write", Name));
     }
 
     private static int WriteOnUnix(ReadOnlySpan<byte> buffer)
@@ -59,7 +59,7 @@ public sealed class StandardOutputStream : Stream
         if (SystemError.Code == LibC.ErrnoBrokenPipe)
             throw new ClosedPipeException();
         if (SystemError.Code != LibC.WouldBlock && SystemError.Code != LibC.ErrnoInterrupted)
-            throw SystemError.CreateException("write", Name);
+            throw new OutputFailedException(SystemError.CreateException("write", Name));
         // Wait until standard output is writable. Another process that shares the terminal may have made it non-blocking.
         LibC.PollEntry entry = new() { Descriptor = Descriptor, Events = LibC.PollWritable };
         _ = LibC.Poll(ref entry, 1, -1);
@@ -69,3 +69,6 @@ public sealed class StandardOutputStream : Stream
 
 /// <summary>The reader of standard output has closed the pipe; the command exits without a message.</summary>
 public sealed class ClosedPipeException : IOException;
+
+/// <summary>Standard output cannot be written, for example because it is a file on a full disk.</summary>
+public sealed class OutputFailedException(IOException cause) : IOException(cause.Message, cause);

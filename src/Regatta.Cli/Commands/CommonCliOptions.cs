@@ -6,6 +6,7 @@ using Regatta.Cli.Running;
 using Regatta.Cli.Settings;
 using Regatta.Cli.SignIn;
 using Regatta.Client;
+using Regatta.Platform;
 using Regatta.Security;
 
 namespace Regatta.Cli.Commands;
@@ -130,6 +131,12 @@ internal sealed class CommonCliOptions(CommandContext context)
             {
                 throw new CommandException(
                     ExitCode.Unreachable, e.Message, $"start the site, or try another one with{string.Join(" or", otherContexts.Take(3))}");
+            }
+            // Most commands print after their change, so the exit code must not say that nothing was written.
+            catch (OutputFailedException e)
+            {
+                throw new CommandException(
+                    ExitCode.OutcomeUnknown, e.Message, "if the command changes something, check whether it did before you repeat it");
             }
         });
         return command;

@@ -13,7 +13,7 @@ namespace Regatta.Cli.Commands;
 
 internal static class LockCommand
 {
-    /// <summary>How long to wait after Ctrl-C before killing the child process. It receives Ctrl-C too, so it may exit by itself.</summary>
+    /// <summary>How long to wait after Ctrl-C or SIGTERM before killing the child process, which receives that signal too.</summary>
     private static readonly TimeSpan KillGracePeriod = TimeSpan.FromSeconds(10);
 
     public static Command Create(CommonCliOptions common)
@@ -38,7 +38,7 @@ internal static class LockCommand
             using CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(token, heldLock.Lost);
             if (run.Get(program) is { Length: > 0 } arguments)
             {
-                int code = await RunAsync(arguments, heldLock, stop.Token);
+                int code = await RunAsync(arguments, heldLock, run.Context.Sigterm, stop.Token);
                 if (heldLock.Lost.IsCancellationRequested)
                     throw LockLostError(run.Get(name));
                 return code;
@@ -56,12 +56,14 @@ internal static class LockCommand
     private static CommandException LockLostError(string name) =>
         new(ExitCode.Failed, $"the lock {name} was lost: its lease was revoked or could not be renewed in time");
 
-    private static async Task<int> RunAsync(string[] arguments, HeldLock heldLock, CancellationToken stop)
+    private static async Task<int> RunAsync(string[] arguments, HeldLock heldLock, CancellationToken sigterm, CancellationToken stop)
     {
         ProcessStartInfo startInfo = new(arguments[0], arguments[1..]) { UseShellExecute = false };
         startInfo.Environment["REGATTA_LOCK_KEY"] = ByteEscaping.Escape(heldLock.Key.Span);
         startInfo.Environment["REGATTA_LOCK_REVISION"] = heldLock.CreateRevision.ToString(CultureInfo.InvariantCulture);
         using Process process = StartChildProcess(startInfo);
+        // Ctrl-C needs no forwarding, because the terminal sends it to both processes.
+        await using CancellationTokenRegistration forwarding = sigterm.Register(() => ChildProcess.SendSigterm(process));
         try
         {
             await process.WaitForExitAsync(stop);
@@ -74,7 +76,7 @@ internal static class LockCommand
         return process.ExitCode;
     }
 
-    /// <summary>Gives the child process time to exit after Ctrl-C, then kills it. Kills it at once if the lock is lost.</summary>
+    /// <summary>Gives the child process time to exit after a signal, then kills it. Kills it at once if the lock is lost.</summary>
     private static async Task TerminateAsync(Process process, CancellationToken lockLost)
     {
         using CancellationTokenSource timeout = CancellationTokenSource.CreateLinkedTokenSource(lockLost);

@@ -47,7 +47,7 @@ internal sealed class SyncHook(string option, string command, TimeSpan timeout, 
 
     private static async Task CopyToStandardErrorAsync(Process process, CancellationToken token)
     {
-        await using Stream output = process.StandardOutput.BaseStream, errors = Console.OpenStandardError();
+        await using Stream output = process.StandardOutput.BaseStream, errors = new BestEffortOutput(StandardStreams.OpenError());
         await output.CopyToAsync(errors, token);
     }
 

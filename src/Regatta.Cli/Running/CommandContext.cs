@@ -36,6 +36,9 @@ internal sealed record CommandContext
     /// <summary>Null if the process does not handle SIGHUP.</summary>
     public SighupListener? Sighup { get; init; }
 
+    /// <summary>Is cancelled by SIGTERM, but not by Ctrl-C. Both also cancel the token that the command is given.</summary>
+    public CancellationToken Sigterm { get; init; }
+
     /// <summary>See <see cref="SystemRootCertificates.Disable"/>. Null if the command shares its process with other work.</summary>
     public Action? SkipSystemRootCas { get; init; }
 
@@ -54,15 +57,18 @@ internal sealed record CommandContext
     public static CommandContext ForCurrentProcess()
     {
         ThisProcess.UseUtf8Console();
+        // A node's log goes to Console.Error.
+        if (!StandardStreams.HasError)
+            Console.SetError(TextWriter.Null);
         // Console.Error would use the locale's encoding; output is UTF-8 everywhere.
         StreamWriter error = new(
-            Console.OpenStandardError(), new UTF8Encoding(encoderShouldEmitUTF8Identifier: false))
+            new BestEffortOutput(StandardStreams.OpenError()), new UTF8Encoding(encoderShouldEmitUTF8Identifier: false))
         { AutoFlush = true };
         return new CommandContext
         {
-            Input = new InterruptibleInput(Console.OpenStandardInput()),
+            Input = new InterruptibleInput(StandardStreams.OpenInput()),
             InputIsTerminal = !Console.IsInputRedirected,
-            Output = new StandardOutputStream(),
+            Output = StandardStreams.OpenOutput(),
             OutputIsTerminal = !Console.IsOutputRedirected,
             StandardError = TextWriter.Synchronized(error),
             IsStderrTerminal = !Console.IsErrorRedirected,

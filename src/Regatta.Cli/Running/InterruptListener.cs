@@ -6,9 +6,13 @@ namespace Regatta.Cli.Running;
 internal sealed class InterruptListener(bool hasDeadline) : IDisposable
 {
     private readonly CancellationTokenSource _interruptSource = new();
+    private readonly CancellationTokenSource _sigtermSource = new();
     private readonly List<PosixSignalRegistration> _registrations = [];
 
     public CancellationToken Token => _interruptSource.Token;
+
+    /// <summary>Is cancelled by SIGTERM only.</summary>
+    public CancellationToken SigtermToken => _sigtermSource.Token;
 
     public static InterruptListener Listen(bool hasDeadline)
     {
@@ -23,12 +27,15 @@ internal sealed class InterruptListener(bool hasDeadline) : IDisposable
         foreach (PosixSignalRegistration registration in _registrations)
             registration.Dispose();
         _interruptSource.Dispose();
+        _sigtermSource.Dispose();
     }
 
     private void OnSignal(PosixSignalContext context)
     {
         bool isRepeated = _interruptSource.IsCancellationRequested;
         context.Cancel = !(isRepeated && context.Signal == PosixSignal.SIGINT);
+        if (context.Signal == PosixSignal.SIGTERM)
+            _sigtermSource.Cancel();
         if (isRepeated)
             return;
         // Start the deadline first, because cancellation runs callbacks that can block.

@@ -147,6 +147,36 @@ let private idleReader =
             do! terminate node 0
         })
 
+/// Runs a script of sh, in which `regatta` calls the node. Returns its output.
+let private script (node: Node) (text: string) =
+    let prelude = $"export REGATTA_ENDPOINTS={node.Endpoint}; PATH={Path.GetDirectoryName Build.regatta}:$PATH"
+    Task.Run(fun () -> (Machine.runOrFail "sh" [ "-c"; $"{prelude}; {text}" ]).Trim()).WaitAsync testTimeout
+
+/// Standard input stays open, because only the native program can start without it.
+let private brokenStreams =
+    onProcesses "a command whose standard streams are full or closed gets no signal, and its exit code is true" (fun fleet ->
+        task {
+            Needs.linux "/dev/full"
+            let! node = fleet.Leader()
+
+            for command, expected in
+                [ "kv put a 1 >/dev/full", "5"
+                  "kv get missing 2>/dev/full", "3"
+                  "kv get missing 2>&-", "3"
+                  "kv put b 2 >&- 2>&-", "0"
+                  "kv get b >&- 2>&-", "0" ] do
+                let! code = script node $"regatta {command}; echo $?"
+                Expect.equal code expected command
+        })
+
+let private lockedProgram =
+    onProcesses "lock passes SIGTERM on to its program, and exits with that program's code" (fun fleet ->
+        task {
+            let! node = fleet.Leader()
+            let! code = script node "regatta lock a -- sh -c 'trap \"exit 42\" TERM; kill $PPID; while :; do sleep 0.1; done'; echo $?"
+            Expect.equal code "42" "the exit code"
+        })
+
 let tests =
     let deadline = testList "the deadline after SIGTERM" [ hungRead; blockedOutput; hungDisk; idleReader ]
-    Tier.medium (testList "signals" [ reloads; starting; deadline ])
+    Tier.medium (testList "signals" [ reloads; starting; deadline; brokenStreams; lockedProgram ])
