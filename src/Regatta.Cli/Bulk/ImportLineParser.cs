@@ -79,6 +79,9 @@ internal sealed class ImportLineParser(ByteString keyPrefix)
 
     private string? ReadField(ref Utf8JsonReader reader, ReadOnlySpan<byte> line)
     {
+        // Comparing such a name would throw.
+        if (reader.ValueIsEscaped && !TryUnescape(ref reader, out _))
+            return $"a field's name is not text (it is not UTF-8, or has half a surrogate pair); {SyntaxHint}";
         if (reader.ValueTextEquals("key"u8))
             return ReadKey(ref reader);
         if (reader.ValueTextEquals("value"u8))

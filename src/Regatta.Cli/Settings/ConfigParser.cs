@@ -18,7 +18,7 @@ internal static partial class ConfigParser
     public static ConfigElement Read(string path, string text)
     {
         if (IsJson(path))
-            return FromJson(path, ParseJson(path, text, allowDuplicateKeys: false));
+            return ReadJson(path, text);
         if (!IsYaml(path))
             throw new FormatException($"cannot tell the format of {path}: the file name must end in .yaml, .yml or .json");
         return ReadYaml(path, text);
@@ -46,6 +46,18 @@ internal static partial class ConfigParser
         {
             string location = e.LineNumber is { } line ? $"{path}, line {line + 1}" : path;
             throw new FormatException($"{location}: invalid JSON: {JsonErrorFormatter.GetReason(e)}", e);
+        }
+    }
+
+    private static ConfigElement ReadJson(string path, string text)
+    {
+        try
+        {
+            return FromJson(path, ParseJson(path, text, allowDuplicateKeys: false));
+        }
+        catch (InvalidOperationException e)
+        {
+            throw new FormatException($"{path}: invalid JSON: a string has half a surrogate pair; check its \\u escapes", e);
         }
     }
 

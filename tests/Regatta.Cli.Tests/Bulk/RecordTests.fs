@@ -81,6 +81,7 @@ let private lines =
               expectError "key_b64 is not" """{"key_b64":"?","value":""}"""
               expectError "key_b64 is not" """{"key_b64":7,"value":""}"""
               expectError "half a surrogate" """{"key":"\ud800","value":""}"""
+              expectError "half a surrogate" """{"\ud800":1}"""
               expectError "not JSON" """{"key":"a","value":"b"} x"""
               expectError "not JSON" """{"key":"a","value":"b"}{"key":"c","value":"d"}"""
               expectError "not JSON" """{"key":"a","value":"b" """

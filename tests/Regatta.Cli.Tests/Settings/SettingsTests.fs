@@ -132,6 +132,8 @@ let private files =
 
               expectError "node.yaml, line 2" (yaml [ "data-dir: a"; "data-dir: b" ])
               expectError "invalid JSON" (json """{"data-dir": "a", "data-dir": "b"}""")
+              expectError "half a surrogate" (json """{"data-dir": "\ud800"}""")
+              expectError "half a surrogate" (json """{"\ud800": "a"}""")
               expectError "data-dir must have one value" (yaml [ "data-dir:" ])
               expectError "data-dir must have one value" (yaml [ "data-dir: [a]" ])
               expectError "data-dir must have one value" (yaml [ "data-dir: {a: b}" ])
