@@ -302,7 +302,7 @@ public sealed class Certificates
         if (Certificate is { } local && PeerCertificateValidator.ValidateDates(local, now) is not null)
             now = local.NotBefore;
         X509Certificate2 earliest = chain.ChainElements.Select(static entry => entry.Certificate).MinBy(static entry => entry.NotAfter)!;
-        return earliest.NotAfter.ToUniversalTime() < now.UtcDateTime ? PeerCertificateValidator.ValidateDates(earliest, now) : null;
+        return earliest.NotAfter.ToUniversalTime() < now.UtcDateTime ? PeerCertificateValidator.ValidateDates(chain, earliest, now) : null;
     }
 
     private static SslStreamCertificateContext LoadContext(string file, string keyFile, DateTimeOffset? now)
@@ -323,7 +323,7 @@ public sealed class Certificates
         {
             throw new CertificateException(
                 $"'{keyFile}' is not the private key of the certificate '{file}', or is encrypted; "
-                    + "use the matching key as unencrypted PEM", e);
+                    + "use the matching RSA or ECDSA key as unencrypted PEM", e);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {

@@ -32,6 +32,17 @@ internal static class PeerCertificateValidator
         return null;
     }
 
+    /// <summary>Checks the dates of one certificate of a chain. If that is a CA's, the phrase names the CA.</summary>
+    /// <returns>A phrase about the chain's first certificate, or null if the dates are valid.</returns>
+    public static string? ValidateDates(X509Chain chain, X509Certificate2 member, DateTimeOffset now)
+    {
+        string? problem = ValidateDates(member, now);
+        bool isLeaf = member.Equals(chain.ChainElements[0].Certificate);
+        if (problem is null || isLeaf)
+            return problem;
+        return $"depends on the CA {CertificateNames.Subject(member)}, whose certificate {problem}";
+    }
+
     private static string DescribeChainError(X509Chain? chain)
     {
         X509ChainStatusFlags flags = chain?.ChainStatus.Aggregate(X509ChainStatusFlags.NoError, static (all, status) => all | status.Status)
@@ -40,7 +51,7 @@ internal static class PeerCertificateValidator
         {
             X509Certificate2 certificate = chain!.ChainElements.First(static element =>
                 element.ChainElementStatus.Any(static status => status.Status == X509ChainStatusFlags.NotTimeValid)).Certificate;
-            return ValidateDates(certificate, chain.ChainPolicy.VerificationTime) ?? "is not valid now";
+            return ValidateDates(chain, certificate, chain.ChainPolicy.VerificationTime) ?? "is not valid now";
         }
 
         if ((flags & (X509ChainStatusFlags.PartialChain | X509ChainStatusFlags.UntrustedRoot)) != 0)

@@ -76,7 +76,11 @@ internal sealed class PeerTls : IAsyncDisposable
         // When this node refuses the server's certificate, .NET wraps the reason in "Authentication failed, see inner exception."
         if (failure.InnerException is AuthenticationException refusal)
             return refusal.Message;
-        return TlsFailure.Describe(failure);
+        if (TlsFailure.Describe(failure) is { } explanation)
+            return explanation;
+        if (failure is AuthenticationException { InnerException: not null })
+            return $"the TLS handshake failed, and the other node's log might say why ({failure.GetBaseException().Message})";
+        return null;
     }
 
     /// <summary>

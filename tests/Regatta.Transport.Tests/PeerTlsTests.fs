@@ -120,6 +120,9 @@ let private refused: (string * (IssuedCertificates -> int64 -> CertificateStore 
       "listens with a revoked key", first (revoking "node-1"), "has a revoked key"
       "dials with a key in an unusual encoding", first (unusuallyEncoded "node-1"), "has a key in an unusual encoding"
       "listens with a key in an unusual encoding", second (unusuallyEncoded "node-2"), "has a key in an unusual encoding"
+      "listens with a certificate of another CA",
+      second (fun issued -> certificate issued "another" [ "node-2" ] 0.0),
+      "the other node's log might say why"
       "listens without TLS", second (fun _ -> None), "It uses TLS, and this node does not"
       "listens with another node's certificate",
       second (fun issued -> certificate issued "ours" [ "node-3" ] 0.0),

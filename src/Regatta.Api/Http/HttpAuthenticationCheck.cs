@@ -7,7 +7,7 @@ internal static class HttpAuthenticationCheck
 {
     private static readonly ServerError TokenRequired = new(
         ErrorKind.Unauthenticated,
-        "the request needs a token (client certificates do not work on the HTTP port); create one with "
+        "the request needs a token; create one with "
             + "`regatta access token create NAME`, and send the header `authorization: Bearer TOKEN`");
 
     /// <summary>

@@ -42,6 +42,11 @@ let private expiry =
                 let time = today.AddDays days
                 Expect.isMatch metrics $"regatta_certificate_not_after_seconds.*{file}.* {time.ToUnixTimeSeconds()}" file
                 do! waitForOutput $"a certificate expires at {time:u}" (fun () -> node.Run $"status --cacert {ca}")
+
+            let expiredCa = fleet.Path "expired.crt"
+            File.WriteAllText(expiredCa, issue "root" "root" -0.5)
+            let! refused = node.Run $"kv get k --cacert {expiredCa}"
+            Expect.stringContains refused.Errors "depends on the CA 'root', whose certificate expired on" "the error names the CA"
         })
 
 let private comparison =
