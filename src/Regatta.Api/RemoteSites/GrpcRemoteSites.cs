@@ -27,6 +27,7 @@ internal sealed partial class GrpcRemoteSites(
     OpenChannel? openChannel, Func<Uri, bool> isLocalSite) : IRemoteSiteClient, IDisposable
 {
     private const int MaxGossipMessageBytes = 1 << 20;
+    private const int MaxInventoryAttempts = 3;
     private static readonly TimeSpan ResponseTimeout = RoundTripTracker.MaxTimeout;
     private static readonly TimeSpan SenderCheckInterval = TimeSpan.FromMilliseconds(500);
 
@@ -131,11 +132,25 @@ internal sealed partial class GrpcRemoteSites(
     public Task<LeaseTimesResponse> GetLeaseTimesAsync(Uri node, LeaseTimesRequest request, CancellationToken cancellationToken) =>
         CallNodeAsync(() => GossipClient(node).LeaseTimesAsync(request, cancellationToken: cancellationToken), cancellationToken);
 
-    public Task<InventoryResponse> GetInventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken) =>
-        CallNodeAsync(
-            () => new Metadata.MetadataClient(GetOrCreateSourceClient(node).CurrentInvoker)
-                .InventoryAsync(request, cancellationToken: cancellationToken),
-            cancellationToken);
+    public async Task<InventoryResponse> GetInventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken)
+    {
+        for (int attempt = 1; ; attempt++)
+        {
+            try
+            {
+                return await CallNodeAsync(
+                    () => new Metadata.MetadataClient(GetOrCreateSourceClient(node).CurrentInvoker)
+                        .InventoryAsync(request, cancellationToken: cancellationToken),
+                    cancellationToken);
+            }
+            catch (LeaderSiteException e) when (attempt < MaxInventoryAttempts && WasReset(e))
+            {
+                // Ask again on a new connection. A forced promotion discards the writes of a site that does not answer.
+            }
+        }
+
+        static bool WasReset(LeaderSiteException e) => e.InnerException is RpcException failure && BrokenCall.WasReset(failure);
+    }
 
     public IRemoteSiteClient GetClientFor(Uri node) => GetOrCreateSourceClient(node);
 

@@ -1,3 +1,4 @@
+using System.Net.Sockets;
 using Grpc.Core;
 using Regatta.Security.Connections;
 
@@ -24,6 +25,18 @@ public static class BrokenCall
 
     /// <summary>Briefly describes the root cause of a connection failure. Null if the error came from the node itself.</summary>
     public static string? Cause(RpcException e) => GetTransportError(e) is { } cause ? ConnectException.Describe(cause) : null;
+
+    /// <summary>
+    /// Whether the connection was closed or reset, also while it was being established. Unlike a refusal or a timeout, that can happen to a
+    /// node that is running and reachable.
+    /// </summary>
+    internal static bool WasReset(RpcException e) => GetTransportError(e)?.GetBaseException() switch
+    {
+        SocketException socket =>
+            socket.SocketErrorCode is SocketError.ConnectionReset or SocketError.ConnectionAborted or SocketError.Shutdown,
+        IOException or ObjectDisposedException => true,
+        _ => false,
+    };
 
     /// <summary>Whether this client has dropped a successful reply. If a node refuses a large request, its error has trailers.</summary>
     internal static bool ReplyWasTooLarge(RpcException e) => e.Status.Detail == MessageTooLargeText && e.Trailers.Count == 0;

@@ -64,6 +64,7 @@ internal interface IRemoteSiteClient : ILeaderSiteClient
 
     Task<LeaseTimesResponse> GetLeaseTimesAsync(Uri node, LeaseTimesRequest request, CancellationToken cancellationToken);
 
+    /// <summary>Asks a node for its tables and their revisions. If the connection is reset, asks up to two more times.</summary>
     Task<InventoryResponse> GetInventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken);
 
     /// <summary>

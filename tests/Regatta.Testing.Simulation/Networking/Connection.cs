@@ -116,12 +116,14 @@ internal sealed class Connection
         else if (_silence is null)
         {
             object silence = _silence = new();
-            Client.After(Settings.PingDelay + Settings.PingTimeout, IfSilent(() => Close(new IOException("a ping was not answered"))));
+            Client.After(Settings.PingDelay + Settings.PingTimeout, IfSilent(TimeOut));
             Server?.Machine.After(ServerKeepalive, IfSilent(Server.Abort));
 
             Action IfSilent(Action close) => () => (_silence == silence ? close : null)?.Invoke();
         }
     }
+
+    private void TimeOut() => Close(new SocketException((int)SocketError.TimedOut));
 
     private void Handshake()
     {
@@ -129,7 +131,7 @@ internal sealed class Connection
         Client.After(Settings.ConnectTimeout, () =>
         {
             if (_roundTripsLeft == left)
-                Close(new SocketException((int)SocketError.TimedOut));
+                TimeOut();
         });
         ToServer(() => ToClient(Server is null && Accept() is { } refusal ? () => Close(refusal) : Continue));
     }

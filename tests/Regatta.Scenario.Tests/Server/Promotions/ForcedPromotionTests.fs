@@ -400,6 +400,30 @@ let private slowed =
             do! waitForValue next "default" "key" "newer"
         })
 
+let private resetWhileAsked (connection: string, isOpen: bool) =
+    onlySimulated $"a forced promotion asks a site again if {connection} is reset, and fetches its writes" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! third = fleet.Follower(leader, named "third")
+            let! next = fleet.Follower leader
+            do! waitForReachable next "third"
+            do! next.Stop()
+            do! leader.Run "kv put key newer --wait-for third" |> succeeds
+            do! leader.Stop()
+            do! next.Start()
+
+            if isOpen then do! waitForReachable next "third"
+
+            // The answer needs at least 800 ms, so the reset comes first.
+            third.Link.Delay(System.TimeSpan.FromMilliseconds 400.)
+            let promoting = forceWithoutPlan next
+            do! sleep 600.
+            third.Link.ResetConnections()
+            let! _ = promoting
+            let! read = next.Run "kv get key"
+            Expect.equal (read.Code, read.Output.Trim()) (0, "newer") "the write that only the third site had"
+        })
+
 /// Longer than a promotion takes, and shorter than a call waits for its Raft group.
 let private stall = System.TimeSpan.FromSeconds 4.
 
@@ -461,4 +485,5 @@ let tests =
         "forced promotion"
         ([ missed; living; unconfirmed; unfinished; lateTable; limited; sameName; slowed; waitingWrite; waitingRevert ]
          @ [ thirdSite; silentThirdSite; lossWindow ]
+         @ List.map resetWhileAsked [ "a new connection", false; "an open connection", true ]
          @ List.map Tier.medium [ ahead; acrossResets; missing; replaced; deposed; moved ])
