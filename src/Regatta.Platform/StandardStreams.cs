@@ -1,6 +1,6 @@
 namespace Regatta.Platform;
 
-/// <summary>Opens this process's standard streams. One that the parent left closed behaves like /dev/null. Thread-safe.</summary>
+/// <summary>Opens this process's standard streams. An output that the parent left closed behaves like /dev/null. Thread-safe.</summary>
 /// <remarks>
 /// The descriptor of a closed stream is soon used for something else, such as the pipe through which .NET receives signals. Output must
 /// not go there.
@@ -14,7 +14,8 @@ public static class StandardStreams
     /// <summary>Whether the process was started with standard error open.</summary>
     public static bool HasError => IsInherited(ErrorDescriptor);
 
-    public static Stream OpenInput() => IsInherited(InputDescriptor) ? Console.OpenStandardInput() : Stream.Null;
+    /// <summary>Returns null if the process was started with standard input closed.</summary>
+    public static Stream? OpenInput() => IsInherited(InputDescriptor) ? Console.OpenStandardInput() : null;
 
     /// <summary>Its writes throw <see cref="ClosedPipeException"/> or <see cref="OutputFailedException"/> if they fail.</summary>
     public static Stream OpenOutput() => IsInherited(OutputDescriptor) ? new StandardOutputStream() : Stream.Null;

@@ -66,7 +66,7 @@ internal sealed record CommandContext
         { AutoFlush = true };
         return new CommandContext
         {
-            Input = new InterruptibleInput(StandardStreams.OpenInput()),
+            Input = new InterruptibleInput(StandardStreams.OpenInput() ?? new ClosedInput()),
             InputIsTerminal = !Console.IsInputRedirected,
             Output = StandardStreams.OpenOutput(),
             OutputIsTerminal = !Console.IsOutputRedirected,

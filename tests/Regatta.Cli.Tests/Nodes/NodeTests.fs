@@ -300,4 +300,19 @@ let private interruption =
             Expect.equal (code, errors.ToString()) (ExitCode.Interrupted, "regatta: interrupted\n") "what it says"
         })
 
-let all = testList "node" [ damaged; leader; transactions; site; roundTrip; refusals; interruption ]
+let private closedInput =
+    testCaseTask "A command that needs standard input writes nothing if that is closed, and exits with 2" (fun () ->
+        task {
+            use! site = FakeSite.start ()
+            let setup = { Run.defaultSetup with Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ] }
+
+            for command in [ "kv put a -"; "kv txn -"; "import -" ] do
+                use output = new MemoryStream()
+                use errors = new StringWriter()
+                let context = Run.contextWith (new InterruptibleInput(new ClosedInput())) setup output errors
+                let! code = CommandLine.RunAsync(command.Split ' ', context, CancellationToken.None)
+                Expect.stringContains (errors.ToString()) "standard input is closed" command
+                Expect.equal (code, site.State.Keys.Count) (ExitCode.Usage, 0) command
+        })
+
+let all = testList "node" [ damaged; leader; transactions; site; roundTrip; refusals; interruption; closedInput ]
