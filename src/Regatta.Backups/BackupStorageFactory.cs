@@ -36,7 +36,7 @@ public static class BackupStorageFactory
         if (!location.StartsWith(S3Scheme, StringComparison.Ordinal))
             return new DirectoryBackupStorage(location, time);
         if (location[S3Scheme.Length..].Split('/', 2) is [var bucket, var prefix])
-            return new S3BackupStorage(bucket, prefix.Trim('/'));
-        return new S3BackupStorage(location[S3Scheme.Length..], "");
+            return new S3BackupStorage(bucket, prefix.Trim('/'), S3BackupStorage.CreateClient, time);
+        return new S3BackupStorage(location[S3Scheme.Length..], "", S3BackupStorage.CreateClient, time);
     }
 }

@@ -12,44 +12,46 @@ namespace Regatta.Backups;
 /// the machine's role.
 /// </summary>
 /// <param name="prefix">The prefix of all object keys in the bucket; may be empty.</param>
-internal sealed class S3BackupStorage(string bucket, string prefix) : IBackupStorage
+/// <param name="createClient">Is called on first use, because the client's constructor throws if no AWS region is configured.</param>
+internal sealed class S3BackupStorage(string bucket, string prefix, Func<AmazonS3Client> createClient, TimeProvider time) : IBackupStorage
 {
-    // Created on first use, because the client's constructor throws if no AWS region is configured.
-    private readonly Lazy<AmazonS3Client> _client = new(CreateClient);
+    private const int MaxDownloadAttempts = 3;
+
+    private readonly Lazy<AmazonS3Client> _client = new(createClient);
 
     public bool HasChecksums => true;
 
-    public Task<IReadOnlyList<StoredFile>> ListAsync(string folder, CancellationToken cancellationToken) =>
-        WrapS3ErrorsAsync<IReadOnlyList<StoredFile>>(async client =>
+    public async Task<IReadOnlyList<StoredFile>> ListAsync(string folder, CancellationToken cancellationToken)
+    {
+        string keyPrefix = GetObjectKey(folder + "/");
+        List<StoredFile> files = [];
+        return await CallAsync(keyPrefix, ListPagesAsync, () => files.Count, cancellationToken);
+
+        async Task<StoredFile[]> ListPagesAsync(CancellationToken token)
         {
-            string keyPrefix = GetObjectKey(folder + "/");
-            List<StoredFile> files = [];
-            IListObjectsV2Paginator pages = client.Paginators.ListObjectsV2(
+            IListObjectsV2Paginator pages = _client.Value.Paginators.ListObjectsV2(
                 new ListObjectsV2Request { BucketName = bucket, Prefix = keyPrefix });
-            await foreach (S3Object s3Object in pages.S3Objects.WithCancellation(cancellationToken))
+            await foreach (S3Object s3Object in pages.S3Objects.WithCancellation(token))
                 files.Add(new StoredFile(s3Object.Key[keyPrefix.Length..], s3Object.Size ?? 0, s3Object.LastModified ?? default));
             return [.. files.OrderBy(static file => file.Name, StringComparer.Ordinal)];
-        });
+        }
+    }
 
-    public Task<Stream> ReadAsync(string name, CancellationToken cancellationToken) => WrapS3ErrorsAsync<Stream>(async client =>
+    public async Task<Stream> ReadAsync(string name, CancellationToken cancellationToken)
     {
-        using GetObjectResponse reply = await client.GetObjectAsync(bucket, GetObjectKey(name), cancellationToken);
-        FileStream tempFile = CreateTempFile();
+        FileStream content = CreateTempFile();
         try
         {
-            await reply.ResponseStream.CopyToAsync(tempFile, cancellationToken);
-            tempFile.Position = 0;
-            return tempFile;
+            await CallAsync(GetObjectKey(name), token => DownloadAsync(name, content, token), () => content.Position, cancellationToken);
+            content.Position = 0;
+            return content;
         }
-        catch (Exception e)
+        catch
         {
-            await tempFile.DisposeAsync();
-            // The AWS SDK compares the content with its ETag, and has no exception type for a mismatch.
-            if (e is AmazonClientException && e.Message.Contains("hash not equal", StringComparison.Ordinal))
-                throw new BackupException($"{name} is damaged: its content does not match the object store's checksum", e);
+            await content.DisposeAsync();
             throw;
         }
-    });
+    }
 
     public async Task WriteAsync(string name, Func<Stream, Task> write, CancellationToken cancellationToken)
     {
@@ -57,33 +59,17 @@ internal sealed class S3BackupStorage(string bucket, string prefix) : IBackupSto
         await using FileStream content = CreateTempFile();
         await write(content);
         content.Position = 0;
-        await WrapS3ErrorsAsync(async client =>
-        {
-            // Turn chunked signing off, because some S3-compatible stores save the chunk signatures as part of the content.
-            PutObjectRequest request =
-                new()
-                {
-                    BucketName = bucket,
-                    Key = GetObjectKey(name),
-                    InputStream = content,
-                    AutoCloseStream = false,
-                    UseChunkEncoding = false,
-                };
-            await client.PutObjectAsync(request, cancellationToken);
-            GetObjectMetadataResponse metadata = await client.GetObjectMetadataAsync(bucket, GetObjectKey(name), cancellationToken);
-            if (metadata.ContentLength != content.Length)
-            {
-                throw new IOException(
-                    $"s3://{bucket} has stored {metadata.ContentLength} bytes for {GetObjectKey(name)}, "
-                        + $"and not the {content.Length} that were sent");
-            }
-
-            return metadata;
-        });
+        string key = GetObjectKey(name);
+        long storedBytes = await CallAsync(key, token => UploadAsync(key, content, token), () => content.Position, cancellationToken);
+        if (storedBytes != content.Length)
+            throw new IOException($"s3://{bucket} has stored {storedBytes} bytes for {key}, and not the {content.Length} that were sent");
     }
 
-    public Task DeleteAsync(string name, CancellationToken cancellationToken) =>
-        WrapS3ErrorsAsync(client => client.DeleteObjectAsync(bucket, GetObjectKey(name), cancellationToken));
+    public Task DeleteAsync(string name, CancellationToken cancellationToken)
+    {
+        string key = GetObjectKey(name);
+        return CallAsync(key, token => _client.Value.DeleteObjectAsync(bucket, key, token), getProgress: static () => 0, cancellationToken);
+    }
 
     public void Dispose()
     {
@@ -94,7 +80,7 @@ internal sealed class S3BackupStorage(string bucket, string prefix) : IBackupSto
     // Keep these types from being trimmed: the AWS SDK loads them by name when it assumes a role.
     [DynamicDependency(DynamicallyAccessedMemberTypes.PublicConstructors, typeof(AmazonSecurityTokenServiceClient))]
     [DynamicDependency(DynamicallyAccessedMemberTypes.PublicConstructors, typeof(AmazonSecurityTokenServiceConfig))]
-    private static AmazonS3Client CreateClient()
+    public static AmazonS3Client CreateClient()
     {
         // Pass a custom endpoint to the client explicitly, or the AWS SDK would replace it with the region's endpoint.
         string? address = new AmazonS3Config().ServiceURL;
@@ -119,11 +105,47 @@ internal sealed class S3BackupStorage(string bucket, string prefix) : IBackupSto
 
     private string GetObjectKey(string name) => prefix.Length == 0 ? name : $"{prefix}/{name}";
 
-    private async Task<T> WrapS3ErrorsAsync<T>(Func<AmazonS3Client, Task<T>> run)
+    private async Task<FileStream> DownloadAsync(string name, FileStream content, CancellationToken cancellationToken)
+    {
+        for (int attempt = 1; ; attempt++)
+        {
+            using GetObjectResponse reply = await _client.Value.GetObjectAsync(bucket, GetObjectKey(name), cancellationToken);
+            try
+            {
+                await reply.ResponseStream.CopyToAsync(content, cancellationToken);
+                return content;
+            }
+            catch (IOException) when (attempt < MaxDownloadAttempts)
+            {
+                // The AWS SDK repeats a failed request, but not once the body of the reply has begun.
+                content.SetLength(0);
+            }
+            // The AWS SDK compares the content with its ETag, and has no exception type for a mismatch.
+            catch (AmazonClientException e) when (e.Message.Contains("hash not equal", StringComparison.Ordinal))
+            {
+                throw new BackupException($"{name} is damaged: its content does not match the object store's checksum", e);
+            }
+        }
+    }
+
+    /// <returns>The size of the stored object, in bytes.</returns>
+    private async Task<long> UploadAsync(string key, FileStream content, CancellationToken cancellationToken)
+    {
+        // Turn chunked signing off, because some S3-compatible stores save the chunk signatures as part of the content.
+        PutObjectRequest request =
+            new() { BucketName = bucket, Key = key, InputStream = content, AutoCloseStream = false, UseChunkEncoding = false };
+        await _client.Value.PutObjectAsync(request, cancellationToken);
+        GetObjectMetadataResponse metadata = await _client.Value.GetObjectMetadataAsync(bucket, key, cancellationToken);
+        return metadata.ContentLength;
+    }
+
+    /// <summary>Makes a request for an object or a folder, and ends it if it stalls. The AWS SDK has no timeout for S3.</summary>
+    private async Task<T> CallAsync<T>(
+        string key, Func<CancellationToken, Task<T>> request, Func<long> getProgress, CancellationToken cancellationToken)
     {
         try
         {
-            return await run(_client.Value);
+            return await StallWatchdog.RunAsync(request, getProgress, time, cancellationToken);
         }
         catch (AmazonS3Exception e) when (e.ErrorCode == "NoSuchKey")
         {
@@ -132,6 +154,10 @@ internal sealed class S3BackupStorage(string bucket, string prefix) : IBackupSto
         catch (Exception e) when (e is AmazonClientException or AmazonServiceException or HttpRequestException)
         {
             throw new IOException($"s3://{bucket}: {e.Message}", e);
+        }
+        catch (Exception e) when (e is TimeoutException or IOException)
+        {
+            throw new IOException($"s3://{bucket}/{key}: {e.Message.TrimEnd('.')}; check the object store and the connection to it", e);
         }
     }
 }

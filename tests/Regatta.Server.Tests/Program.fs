@@ -23,6 +23,7 @@ let private tests =
       ServeGateTests.tests
       RequireLeaderTests.tests
       BackupLocationTests.tests
+      ObjectStoreTests.tests
       CatchUpFailureTests.tests
       UpstreamProbeTests.tests
       WorkLoopTests.tests

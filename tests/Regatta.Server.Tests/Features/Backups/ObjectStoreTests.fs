@@ -1,0 +1,141 @@
+/// An object store whose connections stall or break.
+module Regatta.Server.Tests.ObjectStoreTests
+
+open System
+open System.IO
+open System.Net
+open System.Net.Sockets
+open System.Text
+open System.Threading
+open System.Threading.Tasks
+open Amazon.Runtime
+open Amazon.S3
+open Expecto
+open Microsoft.Extensions.Time.Testing
+open Regatta.Backups
+open Regatta.Testing
+
+let private minute = TimeSpan.FromMinutes 1.
+let private never = CancellationToken.None
+let private firstHalf = "HTTP/1.1 200 OK\r\nContent-Length: 8\r\nConnection: close\r\n\r\n1234"
+
+/// The real S3 client, and a port on which the test writes the replies.
+type private Store() =
+    let listener = new TcpListener(IPAddress.Loopback, 0)
+    let clock = FakeTimeProvider()
+    do listener.Start()
+
+    let createClient () =
+        new AmazonS3Client(
+            BasicAWSCredentials("id", "secret"),
+            AmazonS3Config(ServiceURL = $"http://{listener.LocalEndpoint}", AuthenticationRegion = "us-east-1", ForcePathStyle = true)
+        )
+
+    let storage: IBackupStorage = new S3BackupStorage("bucket", "site", Func<_> createClient, clock)
+
+    member _.Storage = storage
+    member _.Clock = clock
+
+    /// Reads the headers of the next request, and sends this text. The connection stays open.
+    member _.Answer(text: string) =
+        task {
+            let! connection = listener.AcceptTcpClientAsync().WaitAsync minute
+            use request = new StreamReader(connection.GetStream(), leaveOpen = true)
+            let mutable isHeader = true
+
+            while isHeader do
+                let! line = request.ReadLineAsync()
+                isHeader <- not (String.IsNullOrEmpty line)
+
+            do! connection.GetStream().WriteAsync(ReadOnlyMemory(Encoding.ASCII.GetBytes text))
+            return connection
+        }
+
+    member store.AnswerAndClose(text: string) =
+        task {
+            let! connection = store.Answer text
+            connection.Dispose()
+        }
+
+    interface IDisposable with
+        member _.Dispose() =
+            storage.Dispose()
+            listener.Dispose()
+
+let private errorOf (request: Task) =
+    task {
+        try
+            do! request.WaitAsync minute
+            return "no error"
+        with :? IOException as e ->
+            return e.Message
+    }
+
+let private advanceUntilEnd (clock: FakeTimeProvider) (request: Task) =
+    task {
+        use timeout = new CancellationTokenSource(minute)
+
+        while not request.IsCompleted do
+            timeout.Token.ThrowIfCancellationRequested()
+            clock.Advance minute
+            do! Task.Yield()
+    }
+
+let private stalled (name: string, reply: string, start: IBackupStorage -> Task) =
+    testCaseTask $"{name} that stalls fails, and the error names the object" (fun () ->
+        task {
+            use store = new Store()
+            let request = start store.Storage
+            use! _connection = store.Answer reply
+            do! advanceUntilEnd store.Clock request
+            let! error = errorOf request
+            Expect.isMatch error "^s3://bucket/site/a/?: the request made no progress" "the error"
+        })
+
+let private requests: (string * string * (IBackupStorage -> Task)) list =
+    [ "a listing", "", (fun storage -> storage.ListAsync("a", never))
+      "a download", firstHalf, (fun storage -> storage.ReadAsync("a", never))
+      "an upload", "", (fun storage -> storage.WriteAsync("a", (fun file -> file.WriteAsync([| 1uy |], 0, 1)), never))
+      "a deletion", "", (fun storage -> storage.DeleteAsync("a", never)) ]
+
+let private slow =
+    testCaseTask "a request is ended only after its progress has stopped" (fun () ->
+        task {
+            let clock = FakeTimeProvider()
+            let readings = ref 0L
+            let getProgress () = min (Interlocked.Increment &readings.contents) 20L
+            let endless (token: CancellationToken) = TaskCompletionSource<int>().Task.WaitAsync token
+            let request = StallWatchdog.RunAsync(Func<_, _> endless, Func<_> getProgress, clock, never)
+            do! advanceUntilEnd clock request
+            Expect.throwsT<TimeoutException> (fun () -> request.GetAwaiter().GetResult() |> ignore) "the outcome"
+            Expect.isGreaterThan readings.Value 20L "how often the progress was read"
+        })
+
+let private brokenTwice =
+    testCaseTask "a download whose connection breaks twice starts over, and is intact" (fun () ->
+        task {
+            use store = new Store()
+            let download = store.Storage.ReadAsync("a", never)
+
+            for reply in [ firstHalf; firstHalf; firstHalf + "5678" ] do
+                do! store.AnswerAndClose reply
+
+            let! content = download.WaitAsync minute
+            use reader = new StreamReader(content)
+            Expect.equal (reader.ReadToEnd()) "12345678" "the content"
+        })
+
+let private brokenThrice =
+    testCaseTask "a download whose connection breaks three times fails, and the error names the object" (fun () ->
+        task {
+            use store = new Store()
+            let download = store.Storage.ReadAsync("a", never)
+
+            for _ in 1..3 do
+                do! store.AnswerAndClose firstHalf
+
+            let! error = errorOf download
+            Expect.stringStarts error "s3://bucket/site/a: " "the error"
+        })
+
+let tests = testList "object store" (List.map stalled requests @ [ slow; brokenTwice; brokenThrice ])
