@@ -54,7 +54,9 @@ let private addToxics (context: FaultContext) (links: Link list) (makeToxics: Ra
                     let! undo = context.Fleet.Links.AddToxic(link, stream, toxic, toxicity)
                     undos.Add undo
 
-        return Nemesis.healWith (Nemesis.inOrder (List.ofSeq undos))
+        // Remove the last toxic first. Otherwise Toxiproxy 2.12 keeps a slow_close on a connection that limit_data has ended, and crashes
+        // when the next toxic is added.
+        return Nemesis.healWith (Nemesis.inOrder (List.rev (List.ofSeq undos)))
     }
 
 /// Selects links of a kind. A node of a follower site uses only one link to the leader site at a time, so all of them are selected;
