@@ -22,10 +22,14 @@ let isLockKey key = KeyRange.contains lockKeys key
 
 let private pause (seconds: float) = Task.Delay(TimeSpan.FromSeconds seconds, TimeProvider.System)
 
+/// How long a revocation may still fail once the faults have ended and the clients have been told to stop.
+let private revokeTimeoutMicroseconds = 120_000_000L
+
 /// Ends a lease. Only the client knows it, so nobody else would, and its key must not change any more when the clients have ended.
 let private revoke (client: Client) table (lease: int64) =
     task {
         let mutable isRevoked = false
+        let mutable lastRunningAt = client.Caller.Now
 
         while not isRevoked do
             match!
@@ -36,7 +40,12 @@ let private revoke (client: Client) table (lease: int64) =
             with
             | Ok _ -> isRevoked <- true
             | Error status when status.StatusCode = StatusCode.NotFound -> isRevoked <- true
-            | Error _ ->
+            | Error status ->
+                if not client.Stop.IsCancellationRequested then lastRunningAt <- client.Caller.Now
+
+                if client.Caller.Now - lastRunningAt > revokeTimeoutMicroseconds then
+                    failwith $"lease {lease} could not be revoked within two minutes after the faults had ended: {status}"
+
                 client.NodeId <- Client.anyNode client (Client.anySite client)
                 do! pause 0.1
     }
