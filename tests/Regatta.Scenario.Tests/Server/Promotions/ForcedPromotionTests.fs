@@ -21,6 +21,16 @@ let private isFollower (node: Node) =
 let private forceWithoutPlan (node: Node) =
     V1Ext.Site.SiteClient(node.V1).PromoteAsync(V1Ext.PromoteRequest(Force = true), withTestTimeout ()).ResponseAsync
 
+/// Returns the leader site, a follower site named "third", and a follower site to promote, which can reach that one.
+let private startThreeSites (fleet: Fleet) =
+    task {
+        let! leader = fleet.Leader()
+        let! third = fleet.Follower(leader, named "third")
+        let! next = fleet.Follower leader
+        do! waitForReachable next "third"
+        return leader, third, next
+    }
+
 let private ahead =
     simulated "a forced promotion prints a plan, and loses no revision or table of a third site that is ahead" (fun fleet ->
         task {
@@ -115,10 +125,7 @@ let private lateTable =
 let private acrossResets =
     onRealNodes "a forced promotion fetches a large value although no connection lasts for all of it" (fun fleet ->
         task {
-            let! leader = fleet.Leader()
-            let! third = fleet.Follower(leader, named "third")
-            let! next = fleet.Follower leader
-            do! waitForReachable next "third"
+            let! leader, third, next = startThreeSites fleet
             do! next.Stop()
             let value = Noise.text 1 1_000_000
             let! revision = leader.Put("large", value)
@@ -212,10 +219,7 @@ let private replaced =
 let private deposed =
     simulated "a deposed leader site does not give up its catalogue for that of a third site" (fun fleet ->
         task {
-            let! leader = fleet.Leader()
-            let! third = fleet.Follower(leader, named "third")
-            let! next = fleet.Follower leader
-            do! waitForReachable next "third"
+            let! leader, third, next = startThreeSites fleet
             leader.Link.Close()
             do! leader.Run "table create own" |> succeeds
             do! leader.Stop()
@@ -284,10 +288,7 @@ let private living =
 let private thirdSite =
     simulated "a third site accepts a write as soon as a forced promotion returns" (fun fleet ->
         task {
-            let! leader = fleet.Leader()
-            let! third = fleet.Follower(leader, named "third")
-            let! next = fleet.Follower leader
-            do! waitForReachable next "third"
+            let! leader, third, next = startThreeSites fleet
             do! leader.Stop()
             do! waitForOutput third "kv put key early" "nothing was written"
             let! _ = forceWithoutPlan next
@@ -298,10 +299,7 @@ let private thirdSite =
 let private silentThirdSite =
     onlySimulated "a forced promotion succeeds without a warning if a third site falls silent after it has answered" (fun fleet ->
         task {
-            let! leader = fleet.Leader()
-            let! third = fleet.Follower(leader, named "third")
-            let! next = fleet.Follower leader
-            do! waitForReachable next "third"
+            let! leader, third, next = startThreeSites fleet
             do! leader.Stop()
             next.DelayCommits("catalogue", System.TimeSpan.FromSeconds 2.)
             let promoting = forceWithoutPlan next
@@ -384,10 +382,7 @@ let private sameName =
 let private slowed =
     onlySimulated "a forced promotion fetches the writes of a site whose link has just become slow" (fun fleet ->
         task {
-            let! leader = fleet.Leader()
-            let! third = fleet.Follower(leader, named "third")
-            let! next = fleet.Follower leader
-            do! waitForReachable next "third"
+            let! leader, third, next = startThreeSites fleet
             do! sleep 30_000.
             next.Freeze()
             do! leader.Run "kv put key newer --wait-for third" |> succeeds
@@ -403,10 +398,7 @@ let private slowed =
 let private resetWhileAsked (connection: string, isOpen: bool) =
     onlySimulated $"a forced promotion asks a site again if {connection} is reset, and fetches its writes" (fun fleet ->
         task {
-            let! leader = fleet.Leader()
-            let! third = fleet.Follower(leader, named "third")
-            let! next = fleet.Follower leader
-            do! waitForReachable next "third"
+            let! leader, third, next = startThreeSites fleet
             do! next.Stop()
             do! leader.Run "kv put key newer --wait-for third" |> succeeds
             do! leader.Stop()
