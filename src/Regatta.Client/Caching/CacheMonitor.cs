@@ -56,6 +56,16 @@ internal sealed class CacheMonitor(string table, string prefix, TimeSpan maxStal
         }
     }
 
+    /// <summary>A limit on the staleness that also holds for a snapshot that has not been recorded yet. Null if there is none.</summary>
+    public TimeSpan? NextSnapshotStaleness
+    {
+        get
+        {
+            lock (_gate)
+                return _awaitsList ? null : _reached?.GetStaleness(time);
+        }
+    }
+
     /// <param name="error">Null if the step has succeeded.</param>
     public void Record(CacheStep step, string? error)
     {

@@ -123,7 +123,7 @@ public sealed partial class TableCache<T> : IDisposable, IAsyncDisposable
         // The source has no timer, and the loops still use its token, so it is not disposed.
         _stopping.Cancel();
         _publisher.Complete();
-        _fileLoop?.Flush();
+        WriteLastSnapshot();
         _connection.Dispose();
     }
 
@@ -145,6 +145,18 @@ public sealed partial class TableCache<T> : IDisposable, IAsyncDisposable
     }
 
     private void OfferToFile(CacheSnapshot<T> snapshot) => _fileLoop?.Offer(snapshot, _connection.Session.Token, Status.Staleness);
+
+    /// <summary>Readers get a snapshot before the sync loop offers it to the file, so the latest offer can be out of date.</summary>
+    private void WriteLastSnapshot()
+    {
+        if (_fileLoop is null)
+            return;
+        // This is read first, so that it is never the staleness of a newer snapshot.
+        TimeSpan? staleness = _monitor.NextSnapshotStaleness;
+        if (_publisher.State is { Snapshot: { } snapshot, Position: { Rejection: null } })
+            _fileLoop.Offer(snapshot, _connection.Session.Token, staleness);
+        _fileLoop.Flush();
+    }
 
     /// <summary>
     /// Waits for news from the watch, even if the cache has the revision's number already. The table might have been created again from

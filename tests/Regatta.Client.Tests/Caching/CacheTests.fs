@@ -197,6 +197,33 @@ let private files =
             Expect.equal (content current) [ "p/tea", 4 ] "it catches up"
         })
 
+/// The status handler runs after readers get a snapshot, and before the cache has done anything else with it.
+let private lastSnapshot =
+    withShop "a disposed cache leaves the last snapshot that readers could see in its file" (fun shop ->
+        task {
+            let path = shop.Fleet.Path "prices.snapshot"
+            let onCurrent = ref ignore
+
+            let handleStatus (status: CacheStatus) = if status.State = CacheState.Current then onCurrent.Value()
+
+            use! cache = start shop (CacheOptions<Price>(SnapshotFile = path, StartTimeout = testTimeout, StatusChanged = handleStatus))
+            let! _ = shop.Table.PutAsync("p/tea", "{")
+            do! waitForState cache CacheState.Rejected
+            let lastSeen = TaskCompletionSource<int64>(TaskCreationOptions.RunContinuationsAsynchronously)
+
+            onCurrent.Value <-
+                fun () ->
+                    let revision = cache.Snapshot.Revision
+                    cache.Dispose()
+                    lastSeen.SetResult revision
+
+            let! corrected = put shop "p/tea" 3
+            let! seen = lastSeen.Task.WaitAsync testTimeout
+            Expect.equal seen corrected "the last snapshot"
+            let saved = nonNull (SnapshotFile(path, "default", "p/").Read())
+            Expect.equal (saved.Revision, [ for entry in saved.Entries -> entry.Key ]) (corrected, [ "p/tea" ]) "the file"
+        })
+
 let private sharedFile =
     withShop "a cache reports a file that it cannot write, or that another cache writes too" (fun shop ->
         task {
@@ -246,4 +273,4 @@ let private replacedSite =
         })
 
 let tests =
-    testList "caches" [ revisions; slowSubscriber; noAllocation; rejections; sizeLimit; files; sharedFile; replacedSite ]
+    testList "caches" [ revisions; slowSubscriber; noAllocation; rejections; sizeLimit; files; lastSnapshot; sharedFile; replacedSite ]
