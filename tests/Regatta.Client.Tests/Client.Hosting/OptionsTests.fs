@@ -121,6 +121,8 @@ let tests =
                     let! _ = client.Put("shop/Checkout", value)
                     do! expectState host log reason HealthStatus.Degraded 5
 
+                // The file is written in the background.
+                do! until "the file exists" (fun () -> Task.FromResult(IO.File.Exists(fleet.Path "copy")))
                 use laterLog = new Log()
                 let restarted = start node.Ports (fleet.Path "copy") laterLog
                 do! expectState restarted laterLog "unlucky" HealthStatus.Degraded 5
