@@ -12,6 +12,8 @@ let private fanOut = 10
 /// A node admits 50 streams a second. The delays of the links move a few into the next second.
 let private maxResumed = 75
 
+let inline private peak totals = totals |> List.pairwise |> List.map (fun (before, after) -> after - before) |> List.max
+
 /// Kills all relays at once while writes go on. The other sites must catch up from the leader site, a few at a time.
 let private failRelays (world: World) (sites: Site array) (put: string -> Task<int64>) : Task =
     task {
@@ -36,7 +38,6 @@ let private failRelays (world: World) (sites: Site array) (put: string -> Task<i
             do! Task.Delay(TimeSpan.FromSeconds 1.0, world.Clock)
             samples.Add(totals ())
 
-        let inline peak totals = totals |> List.pairwise |> List.map (fun (before, after) -> after - before) |> List.max
         let resumed, calls, bytes = List.unzip3 (List.ofSeq samples)
         printfn $"{relays.Length} relays fail, and {edges.Length} sites catch up with 64 KiB in {samples.Count - 1} s"
         printfn $"the leader site's peaks per second: {peak resumed} sites, {peak calls} calls, {peak bytes >>> 10} KiB"
