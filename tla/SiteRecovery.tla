@@ -6,8 +6,7 @@
    1. Clocks are right: the time of day is above all revisions and epoch numbers so far.
    2. If old disks are not recognized as a copy, a site that knows their epoch answers at the start, and then still has newer data.
       A refusal that is withdrawn is no such answer, because the site that has the data can then time out.
-   3. A site that consents has listed its revisions. Only 1.0.0-rc.2 can consent without that.
-   4. If such disks lack a handover to their own site, the site hears of that epoch before its startup check ends. *)
+   3. If such disks lack a handover to their own site, the site hears of that epoch before its startup check ends. *)
 EXTENDS SiteEpochs, Integers, TLC
 
 CONSTANTS
@@ -158,7 +157,6 @@ Responses(s, remote) ==
          THEN (IF Broken = "compares-before-the-handover" THEN {"Consent"} ELSE {})
     ELSE {IF IsAhead(remote.catalogue, catalogue[s]) \/ IsNewerTable(remote.table, s, table[s]) THEN "Ahead" ELSE "Consent"}
          \union (IF HasRefusals THEN {"Refusal"} ELSE {})
-         \union (IF Broken = "promises-to-need-no-inventory" THEN {"Consent"} ELSE {}) \* assumption 3
 
 HandoversTo(s) == {epoch \in UNION {EpochsIn(catalogue[other]) : other \in running} : epoch.site = s /\ ~IsForced(epoch)}
 LacksOwnHandover(s) == \E epoch \in HandoversTo(s) : Outranks(epoch, LatestEpoch(s))
@@ -433,7 +431,7 @@ LacksAwaitedData(s) ==
     /\ s \in ghost.needsResponse
     /\ ~\E other \in Peers(s) : IsNewer(table[other], table[s]) /\ ~Outranks(EpochOf(table[other]), LatestEpoch(other))
 
-(* Assumption 4. In the other cases, the startup check waits anyway. *)
+(* Assumption 3. In the other cases, the startup check waits anyway. *)
 MissesOwnHandover(s) ==
     /\ s \in ghost.needsResponse
     /\ ClaimsLeadership(s) \/ IsEnteringOwnEpoch(s) \/ HasLiveLeaderSite(s)

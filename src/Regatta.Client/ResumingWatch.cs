@@ -164,8 +164,7 @@ internal sealed class ResumingWatch(
         if (hasReachedStart)
         {
             (_resumeRequest.HistoryId, _resumeRequest.Incarnation) = (_lastCreatedResponse!.HistoryId, _lastCreatedResponse.Incarnation);
-            // A 1.0.0-rc.2 node sends no epoch.
-            _resumeRequest.Epoch = Math.Max(_resumeRequest.Epoch, message.Header.Epoch);
+            _resumeRequest.Epoch = message.Header.Epoch;
         }
 
         if (message.Created)

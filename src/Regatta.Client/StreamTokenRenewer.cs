@@ -69,13 +69,13 @@ internal sealed class StreamTokenRenewer : IDisposable
             await call.ConfigureAwait(false);
             _tokenAtNode = token;
         }
-        catch (RpcException e) when (e.StatusCode != StatusCode.Unimplemented)
+        catch (RpcException)
         {
             // The next poll tries again. If the old token expires first, the stream fails and reports that.
         }
-        catch (Exception e) when (e is RpcException or ObjectDisposedException)
+        catch (ObjectDisposedException)
         {
-            // The node is of an older version, or the client has been disposed.
+            // The client has been disposed.
             await _pollTimer.DisposeAsync().ConfigureAwait(false);
         }
     }

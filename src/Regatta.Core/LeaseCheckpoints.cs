@@ -5,8 +5,8 @@ using System.IO.Hashing;
 namespace Regatta.Core;
 
 /// <summary>
-/// Advances the table's <see cref="LeaseClock"/>, and stores or clears the deadlines of leases. The command creates no revision. Version
-/// 1.0.0-rc.2 cannot apply it. See decision 0102.
+/// Advances the table's <see cref="LeaseClock"/>, and stores or clears the deadlines of leases. The command creates no revision.
+/// See decision 0102.
 /// </summary>
 /// <param name="RequiredTerm">The command is refused unless it is appended to the Raft log in this term.</param>
 /// <param name="Clock">The clock's new value. The command is refused unless its scope is the table's.</param>

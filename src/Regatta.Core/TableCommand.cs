@@ -98,7 +98,7 @@ public sealed record MarkRetiringCommand : TableCommand;
 /// <param name="Ttl">How long the lease lasts without being renewed, in seconds.</param>
 public sealed record GrantLeaseCommand(long Id, long Ttl) : TableCommand
 {
-    /// <summary>Whether the write that takes away the lease's last key removes the lease. Version 1.0.0-rc.2 cannot apply this.</summary>
+    /// <summary>Whether the write that takes away the lease's last key removes the lease.</summary>
     public bool EndsWithLastKey { get; init; }
 }
 

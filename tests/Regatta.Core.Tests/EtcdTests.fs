@@ -112,7 +112,7 @@ let private leases =
               table.ApplyOne removal |> ignore
               Expect.isEmpty (leasesOf table) "without keys")
 
-      testCase "in a later epoch, a lease outlives its last key, as it does on a node of 1.0.0-rc.2" (fun () ->
+      testCase "in a later epoch, a lease outlives its last key" (fun () ->
           let table = TableUnderTest localSite
           let promotion = EpochCommand(SiteEpoch(1L, localSite, localSite), incarnation)
           table.Apply [ GrantLeaseCommand(7L, 5L, EndsWithLastKey = true); leased "a" 7L; promotion; delete allKeys ] |> ignore

@@ -62,7 +62,7 @@ internal sealed partial class GrpcRemoteSites
                 new Log.LogClient(route.Invoker).Replicate(request, cancellationToken: cancellationToken);
             while (await MoveNextAsync(call, route, cancellationToken))
             {
-                // Until a batch is complete, each part reports only the table's state. A node of 1.0.0-rc.2 sends whole batches.
+                // Until a batch is complete, each part reports only the table's state.
                 TableUpdate update = new() { State = call.ResponseStream.Current, Part = call.ResponseStream.Current.Part };
                 partial.TryAssemble(update, endpoints.MaxReceiveBytes ?? Array.MaxLength);
                 yield return ReplicationMessageMapper.ToItem(update);

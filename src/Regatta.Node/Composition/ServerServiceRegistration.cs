@@ -149,7 +149,6 @@ internal static class ServerServiceRegistration
         .AddLoop<WitnessLeaseRenewer>(static renewal => renewal.RunAsync)
         .AddLoop<WitnessReconfiguration>(static changes => changes.RunAsync)
         .AddLoop<OpenWatchStreams>(static streams => streams.RunAsync)
-        .AddLoop<LeaseFormatCheck>(static check => check.RunAsync)
         .AddLoop<Lessor>(static lessor => lessor.RunAsync)
         .AddStartStep<IServiceProvider>(static (provider, _) =>
         {

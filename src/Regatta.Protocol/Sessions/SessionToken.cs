@@ -18,8 +18,7 @@ namespace Regatta.Protocol.Sessions;
 /// hash, each as <c>[XXH3-64 of the name, 8 bytes][creation number, varint][revision, varint]</c>. Fixed-size fields are big-endian.
 /// </para>
 /// <para>
-/// An epoch marker, <c>[epoch, 8 bytes][0][epoch, varint]</c>, gives the epoch of the entries after it. It has the form of an entry, so
-/// that 1.0.0-rc.2 keeps it. That version sorts it before the real entries, which then all have the token's latest epoch.
+/// An epoch marker, <c>[epoch, 8 bytes][0][epoch, varint]</c>, gives the epoch of the entries after it. It has the form of an entry.
 /// </para>
 /// <para>
 /// <see cref="Join"/> can add a second entry for a table, which holds the lowest revision among the joined tokens. In that entry, the bits

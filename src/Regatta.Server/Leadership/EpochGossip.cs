@@ -152,11 +152,7 @@ internal sealed partial class EpochGossip(
     {
         if (!catalogue.UpstreamKind.HasEpochs)
             return null;
-        Meeting request = CreateMessage();
-        // A node of the leader site registers itself. A peer that runs 1.0.0-rc.2 would overwrite that record, and drop the copy id.
-        if (directory.CopyId != 0 && leadership.IsLeaderSite && IsLocalSiteAddress(node))
-            request.Node = null;
-        Meeting response = await sites.GossipAsync(node, request, cancellationToken);
+        Meeting response = await sites.GossipAsync(node, CreateMessage(), cancellationToken);
         // A site can register ever new addresses.
         if (_lastResponses.Count > RoundTripTracker.MaxTrackedAddresses)
             _lastResponses.Clear();

@@ -16,6 +16,5 @@ internal static class PeerServices
         .Add<TableCapacityCheck>()
         .AddSingleton<INodeAdminClient>(static provider => provider.Get<NodeAdminClient>())
         .Add<SharedAddressForwarder>()
-        .Add<LeaseFormatCheck>()
         .Add<PeerRequestDispatcher>();
 }

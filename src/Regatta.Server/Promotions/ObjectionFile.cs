@@ -6,8 +6,7 @@ namespace Regatta.Server.Promotions;
 
 /// <summary>Keeps <see cref="Objection">objections</see> across restarts. Not thread-safe.</summary>
 /// <remarks>
-/// Each line is <c>ADDRESS</c> or <c>ADDRESS is ahead in epoch NUMBER</c>. The format is frozen: 1.0.0-rc.2 looks for exactly these lines,
-/// so with any other a node would lose its hold in a downgrade.
+/// Each line is <c>ADDRESS</c> or <c>ADDRESS is ahead in epoch NUMBER</c>.
 /// </remarks>
 internal sealed class ObjectionFile(string path)
 {

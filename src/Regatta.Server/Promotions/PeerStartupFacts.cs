@@ -12,7 +12,7 @@ namespace Regatta.Server.Promotions;
 /// </summary>
 internal sealed record PeerStartupFacts(bool AnyNodeAcceptsWrites = false, bool IsDirectoryCopy = false, bool KnowsNewerData = false)
 {
-    // Part of the protocol between nodes, and frozen: 1.0.0-rc.2 sends and recognizes this fact only as this message.
+    // Part of the protocol between nodes, and frozen: 1.0.0-rc.3 sends and recognizes this fact only as this message.
     private const string CopyMessage = "its data directory is a copy, and may lack writes";
 
     /// <summary>Returns the findings of a starting node that <see cref="Merge"/> reads at its peers.</summary>

@@ -200,11 +200,7 @@ internal sealed class StartupSiteSurvey(
         if (!leadership.IsLeaderSite)
             return false;
         // A node of an earlier epoch has no writes of this one.
-        if (answer is null || CommandProtoMapper.FromProto(answer.Epoch) < leadership.LatestEpoch)
-            return false;
-        // Version 1.0.0-rc.2 refuses each site that lacks the right 'follow', so an objection would stop writes during the upgrade.
-        bool hasFollowRight = answer.Node is not null;
-        return hasFollowRight || answer.ListsRevisionsForLeaderSite;
+        return answer is not null && CommandProtoMapper.FromProto(answer.Epoch) >= leadership.LatestEpoch;
     }
 
     /// <param name="target">The node's id if it shares its address with others, else 0.</param>

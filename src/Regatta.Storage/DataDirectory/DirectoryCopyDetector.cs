@@ -38,8 +38,7 @@ internal static class DirectoryCopyDetector
         File.WriteAllBytes(tempPath, []);
         using (var stream = new FileStream(tempPath, FileMode.Open, FileAccess.Write))
         {
-            // 1.0.0-rc.2 deletes all mirrors unless the marker ends with two line breaks.
-            stream.Write(Encoding.ASCII.GetBytes((FileSystem.GetFileIdentity(tempPath) ?? "") + "\n\n"));
+            stream.Write(Encoding.ASCII.GetBytes((FileSystem.GetFileIdentity(tempPath) ?? "") + "\n"));
             stream.Flush();
             DurableFile.Sync(stream.SafeFileHandle, tempPath);
         }

@@ -135,7 +135,7 @@ let private apiserver =
                   $"shows '{expected}' kubectl get {objects} -o 'jsonpath={path}'" ])
 
 let private upgrade =
-    testCase "the Helm chart upgrades a release of 1.0.0-rc.2 with its values" (fun () ->
+    testCase "the Helm chart upgrades a release of 1.0.0-rc.3 with its values" (fun () ->
         use scratch = new TempDirectory()
         let install (name: string) (set: string) = $"helm install {name} {scratch.PathOf chart} --set '{set}'"
         let options = "kubectl get configmap/eu-regatta -o 'jsonpath={.data}'"
@@ -143,7 +143,7 @@ let private upgrade =
         inCluster
             scratch
             [ "start_apiserver"
-              $"git archive $(git log -1 --format=%%H -- tests/baselines/data/1.0.0-rc.2.zip) {chart} docs/monitoring | tar -xC {scratch.Path}"
+              $"git archive $(git log -1 --format=%%H -- tests/baselines/data/1.0.0-rc.3.zip) {chart} docs/monitoring | tar -xC {scratch.Path}"
               install "eu" "tls.certManager.issuer.name=a,serviceMonitor.enabled=true,podSpec.priorityClassName=high"
               $"before=$({options})"
               for flag in [ "--reuse-values"; "--reset-then-reuse-values" ] do

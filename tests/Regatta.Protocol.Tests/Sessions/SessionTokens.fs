@@ -312,14 +312,7 @@ let private epochs =
           for first, second in [ lost, kept; kept, lost ] do
               let joined = reparsed (text ((tokenOf [ "t", first ]).Join(tokenOf [ "t", second ])))
               Expect.equal (entryOf "t" joined) (Some kept) "the entry"
-              Expect.equal (joined.FindLowest(histories[0], ReadOnlySpan(bytes "t"))) (Nullable 0L) "the lowest revision")
-
-      testCase "have the latest epoch for all tables after 1.0.0-rc.2 has sorted the markers first" (fun () ->
-          // The version, the history id and the count take 18 bytes.
-          let plain = referenceToken [ histories[0], [ "a", 3L, 5L; "b", 3L, 6L ] ]
-          let sorted = Array.concat [ plain[..16]; [| 4uy |]; marker 70_000L; marker 900_000L; plain[18..] ]
-          let read = reparsed (encoded sorted)
-          Expect.equal [ entryOf "a" read; entryOf "b" read ] [ Some(inEpoch 900_000L 5L); Some(inEpoch 900_000L 6L) ] "the entries") ]
+              Expect.equal (joined.FindLowest(histories[0], ReadOnlySpan(bytes "t"))) (Nullable 0L) "the lowest revision") ]
 
 let private lowestOf (token: SessionToken) = Option.ofNullable (token.FindLowest(histories[0], ReadOnlySpan(bytes "t")))
 

@@ -164,7 +164,7 @@ let private rollingUpgrade (order: int list) (fleet: Fleet) =
         do! nodes[0].Run "kv get saved -t restored" |> succeeds
     }
 
-/// The first access rule grants nothing to the leader site, so the older standby site refuses to list its revisions.
+/// The first access rule grants nothing to the leader site, so it asks the standby site for its revisions without the right `follow`.
 let private upgradeWithoutFollowRight (fleet: Fleet) =
     task {
         let older = olderBuild ()

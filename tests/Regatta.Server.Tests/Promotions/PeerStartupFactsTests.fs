@@ -12,9 +12,9 @@ let private copyOfRc2 =
 let tests =
     testList
         "the facts of a starting node"
-        [ testCase "include that a peer's directory is a copy, if the peer says so as 1.0.0-rc.2 does" (fun () ->
+        [ testCase "include that a peer's directory is a copy, if the peer says so as 1.0.0-rc.3 does" (fun () ->
               let peer = NodeHealth()
               peer.Findings.Add copyOfRc2
               Expect.equal (PeerStartupFacts.Merge(PeerStartupFacts(), peer)) (PeerStartupFacts(IsDirectoryCopy = true)) "the facts")
-          testCase "name a copied directory in the words that 1.0.0-rc.2 recognizes" (fun () ->
+          testCase "name a copied directory in the words that 1.0.0-rc.3 recognizes" (fun () ->
               Expect.sequenceEqual (PeerStartupFacts.FindingsOf(true, [||])) [ copyOfRc2 ] "the findings") ]

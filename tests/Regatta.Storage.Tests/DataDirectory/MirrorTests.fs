@@ -54,9 +54,6 @@ let tests =
               Expect.equal (repair path) (Some "node.json, epoch.json") "what is repaired"
               Expect.isFalse (MirroredFile.Exists voter) "the promises")
 
-          test "the marker `place` ends with two line breaks, or 1.0.0-rc.2 would delete the mirrors" (fun path ->
-              Expect.stringEnds (File.ReadAllText(Path.Combine(path, "place"))) "\n\n" "the marker")
-
           test "a directory is a copy only if its marker names another file" (fun path ->
               let marker = Path.Combine(path, "place")
               // The marker is empty on a file system that cannot identify files.

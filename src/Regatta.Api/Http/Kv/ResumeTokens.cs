@@ -14,8 +14,7 @@ namespace Regatta.Api.Http.Kv;
 /// history, and SKIP counts the events of REVISION that the client already has. A listing's cursor is <c>EVENT_ID.LAST_KEY</c>, and its
 /// ETag is <c>EVENT_ID.CONTENT_TAG</c>.
 /// <para>
-/// HISTORY is the deployment's history id XOR the epoch. A 1.0.0-rc.2 node would call a sixth field malformed, but it answers an unknown
-/// HISTORY with "list again".
+/// HISTORY is the deployment's history id XOR the epoch.
 /// </para>
 /// </remarks>
 internal sealed class ResumeTokens(TableCatalogue catalogue)

@@ -11,6 +11,7 @@ internal sealed class LeasePeerHandler(ServedTables tables, Lessor lessor) : IPe
     public IEnumerable<PeerRoute> Routes =>
     [
         new(Kind.LeaseTime, async (request, token) => new() { LeaseTime = await GetLeaseTimeAsync(request.LeaseTime, token) }),
+        // A node of 1.0.0-rc.3 writes no checkpoint of leases until every peer has given this answer.
         new(Kind.LeaseFormat, static _ => new() { UnderstandsLeaseCheckpoints = true }),
     ];
 

@@ -32,9 +32,6 @@ internal sealed partial class LeaseTimers
     private long _lastCheckpointAt;
     private bool _hasBacklog;
 
-    /// <summary>Whether an earlier leader has written a checkpoint in this scope, which proves that all nodes can apply one.</summary>
-    public bool HasEarlierCheckpoint { get; }
-
     /// <summary>Hold this from taking a checkpoint until <see cref="Complete"/>, so that checkpoints reach the log in order.</summary>
     public SemaphoreSlim CheckpointLock { get; } = new(1);
 

@@ -37,8 +37,7 @@ internal sealed partial class LeaseTimers
     {
         (_reader, Term, Scope, _time) = (reader, term, scope, time);
         LeaseClock stored = reader.ReadLeaseClock();
-        HasEarlierCheckpoint = stored.Scope == scope;
-        _clockAtStart = _lastCheckpointAt = HasEarlierCheckpoint ? stored.Milliseconds : 0;
+        _clockAtStart = _lastCheckpointAt = stored.Scope == scope ? stored.Milliseconds : 0;
         _startedAt = time.GetTimestamp();
     }
 

@@ -5,7 +5,6 @@ using Regatta.Platform;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Peers;
 using Regatta.Tables;
 
 namespace Regatta.Server.Kv.Leases;
@@ -15,7 +14,7 @@ namespace Regatta.Server.Kv.Leases;
 /// monotonic clock. A new leader continues from the last checkpoint, so a lease can expire late but never early. Thread-safe.
 /// </summary>
 internal sealed partial class Lessor(
-    ServedTables tables, WriteGate writeGate, SiteLeadership leadership, LeaseFormatCheck format, LeaseHandover handover,
+    ServedTables tables, WriteGate writeGate, SiteLeadership leadership, LeaseHandover handover,
     ServerOptions options, TimeProvider time, ILogger<Lessor> logger) : ILeaseTimeSaver
 {
     /// <summary>How long a renewal waits for committed writes to be applied. Then it goes on without them, if it can.</summary>
@@ -199,9 +198,8 @@ internal sealed partial class Lessor(
         while (await GetTimersAsync(table, cancellationToken) is { } timers)
         {
             timers.Sync();
-            if (timers.HasEarlierCheckpoint || format.AllNodesUnderstandCheckpoints)
+            using (await timers.CheckpointLock.EnterAsync(cancellationToken))
             {
-                using SemaphoreScope held = await timers.CheckpointLock.EnterAsync(cancellationToken);
                 await CheckpointAsync(table, timers, timers.TakeClearingCheckpoint(), cancellationToken);
                 await CheckpointAsync(table, timers, timers.TakeDueCheckpoint(), cancellationToken);
             }
@@ -324,7 +322,7 @@ internal sealed partial class Lessor(
         ITableGroup group = table.Group;
         long term = group.Term;
         bool wasPromoted = group.Reader.Epoch.Site == leadership.SiteId;
-        if (!wasPromoted || group.Reader.LeaseCount == 0 || !format.AllNodesUnderstandCheckpoints)
+        if (!wasPromoted || group.Reader.LeaseCount == 0)
             return;
         // This site might have led so briefly that the timers have not started.
         if (!(await group.ReadBarrierAsync(cancellationToken)).Succeeded)

@@ -46,10 +46,7 @@ internal sealed class WatchStartCheck(
 
     private bool HasEpoch(WatchCommand.Create request) => request.Epoch is not { } epoch || epoch <= histories.GetEpoch(request.Table);
 
-    /// <remarks>
-    /// A watch with a chain hash needs no such check, because the hash identifies its history. It can also come from a 1.0.0-rc.2 node,
-    /// which reports no epoch.
-    /// </remarks>
+    /// <remarks>A watch with a chain hash needs no such check, because the hash identifies its history.</remarks>
     private bool IsFromEarlierEpoch(WatchCommand.Create request) =>
         request.Start.Chain is null && tables.Find(request.Table) is { IsInitialSyncDone: true } table
         && request.Epoch < sources.GetReadSource(table).ForcedEpoch;

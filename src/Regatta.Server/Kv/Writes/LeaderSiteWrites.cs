@@ -7,7 +7,6 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Leadership;
 using Regatta.Server.Options;
-using Regatta.Server.Peers;
 using Regatta.Server.Replication.Routing;
 using Regatta.Tables;
 
@@ -17,7 +16,7 @@ namespace Regatta.Server.Kv.Writes;
 internal sealed class LeaderSiteWrites(
     ServedTables tables, WriteGate gate, TxnWorkLimiter cost, SortedReads sorted, WriteOriginStamper origins,
     SessionConsistency sessions, LeaseAuthorizer leases, ReadOnlyCheck readOnly, IWriteLimiter limiter, ReplyMemoryReserver replies,
-    DryRunProposals dryRuns, LeaseFormatCheck leaseFormat, ServerOptions options)
+    DryRunProposals dryRuns, ServerOptions options)
 {
     public async ValueTask<WriteResult> ProposeAsync(
         Call call, ByteString name, TableCommand command, long sessionRevision, CallDeadline deadline)
@@ -25,8 +24,6 @@ internal sealed class LeaderSiteWrites(
         ServedTable table = gate.GetWritable(tables.Get(name));
         await readOnly.ThrowIfReadOnlyAsync(table, deadline);
         readOnly.ThrowIfForbidden(table, command);
-        if (command is GrantLeaseCommand { EndsWithLastKey: true } grant && !leaseFormat.AllNodesUnderstandCheckpoints)
-            command = grant with { EndsWithLastKey = false };
         // Check the session again: while the write waited, the table might have been replaced, or the session's revision discarded.
         sessions.ThrowIfReplaced(call, name, table);
         sessions.ThrowIfDiscarded(call, name, sessionRevision);

@@ -62,7 +62,6 @@ internal sealed partial class TableInstaller(
         $"cannot restore to '{draft}', because the backup has leases, and a draft cannot have any; nothing was changed. "
         + $"Restore with `--as TEMP_TABLE`, then run `regatta table revert {draft} --like TEMP_TABLE`");
 
-    // A client of 1.0.0-rc.2 does not send the name.
     private static string GetNameInBackup(RestoreTable table) => table.NameInBackup.Length > 0 ? table.NameInBackup : table.Name;
 
     private static bool BecomesDraft(RestoreTable table) => StagedTableNames.IsDraft(table.Name) && GetNameInBackup(table) != table.Name;
@@ -72,9 +71,8 @@ internal sealed partial class TableInstaller(
     {
         if (!StagedTableNames.IsDraft(table.Name) || catalogue.Find(table.Name) is not null)
             return null;
-        // The draft's table can be restored later. A dry run of a whole backup never restores it, and 1.0.0-rc.2 sends no name.
-        bool mayKeepName = table.NameInBackup == table.Name || (table.DryRun && table.NameInBackup.Length == 0);
-        if (mayKeepName)
+        // The draft's table can be restored later, and a dry run of a whole backup never restores it.
+        if (table.NameInBackup == table.Name)
             return null;
         string owner = StagedTableNames.TableOf(table.Name);
         if (await guard.ProtectsAsync(catalogue.Find(owner), cancellationToken))

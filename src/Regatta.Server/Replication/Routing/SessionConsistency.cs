@@ -72,9 +72,7 @@ internal sealed class SessionConsistency(
     {
         if (call.Session is not { } session || IncarnationOf(name, header) is not { } incarnation)
             return;
-        // A leader site that runs 1.0.0-rc.2 sends no epoch.
-        long localEpoch = tables.Find(name) is { } table && table.Incarnation == incarnation ? table.ForcedEpoch : 0;
-        SeenTable seen = new(_historyId, incarnation.Number, header.Revision) { Epoch = Math.Max(header.ForcedEpoch, localEpoch) };
+        SeenTable seen = new(_historyId, incarnation.Number, header.Revision) { Epoch = header.ForcedEpoch };
         call.Session = session.With(name.Span, seen);
     }
 
@@ -230,7 +228,7 @@ internal sealed class SessionConsistency(
     {
         if (!table.IsInitialSyncDone || seen.Epoch >= table.ForcedEpoch)
             return false;
-        // The record cannot tell if the table is ahead of the catalogue, or if 1.0.0-rc.2 has written it.
+        // The record cannot tell if the table is ahead of the catalogue, or if it is a stored record without the clock's revision.
         long latestBreak = table.Group.Reader.Break.Revision;
         return (latestBreak > 0 && seen.Revision >= latestBreak) || !catalogue.Recovery.MayContain(seen.Epoch, seen.Revision);
     }
@@ -318,8 +316,7 @@ internal sealed class SessionConsistency(
         ITableReader reader = source.Group.Reader;
         SeenTable? seen = call.Session?.Find(_historyId, name.Span);
         bool isSessionRevision = seen?.Revision == revision;
-        // The follower site has checked the epoch of a forwarded call. If it runs 1.0.0-rc.2, it does not send one.
-        bool isOutranked = isSessionRevision && !call.IsFromSite && IsFromOutrankedHistory(seen!.Value, source);
+        bool isOutranked = isSessionRevision && IsFromOutrankedHistory(seen!.Value, source);
         bool isFromLostTable = isSessionRevision && redirect is null && IsFromLostTable(seen!.Value, table);
         string reason;
         if (isOutranked || isFromLostTable || reader.MayHaveDiscarded(revision))

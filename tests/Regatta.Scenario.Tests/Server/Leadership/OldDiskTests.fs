@@ -89,7 +89,7 @@ let private storedByRc2 (name: string, line: string -> string, hold: string opti
             do! leader.Stop()
             let stored = IO.File.ReadAllText path
             let address = stored.Split(' ')[0]
-            Expect.equal stored $"{address} is ahead in epoch 0" "what 1.0.0-rc.2 looks for after a downgrade"
+            Expect.equal stored $"{address} is ahead in epoch 0" "the stored line"
 
             MirroredFile.Write(path, Text.Encoding.UTF8.GetBytes(line address))
             standby.Link.Close()
@@ -573,7 +573,7 @@ let private inheritedCopyId =
                 do! node.Stop()
         })
 
-/// Version 1.0.0-rc.2 registers a node without its copy id, as these calls do.
+/// The node records of a catalogue from 1.0.0-rc.2 have no copy id. These calls store such records.
 let private unregisteredIds =
     onlySimulated "a restored site whose catalogue lacks its copy ids completes a handover" (fun fleet ->
         task {
@@ -592,26 +592,6 @@ let private unregisteredIds =
                 ()
 
             do! runAll standby.Run [ "site promote --timeout 30s"; "kv put key 1 --timeout 30s" ]
-        })
-
-let private gossipWithPeers =
-    onlySimulated "a restored node of the leader site asks no peer to register it, because 1.0.0-rc.2 would drop its copy id" (fun fleet ->
-        task {
-            let! home, _ = twoSites fleet 3
-            do! restoreAll home
-            let machines = [ for node in home -> node.Simulated.Machine ]
-            let meeting = TaskCompletionSource<Replication.Meeting>()
-
-            use _listening =
-                home.Head.Simulated.Site.World.Network.Answered.Subscribe(fun call ->
-                    match call.Request with
-                    | :? Replication.Meeting as request when List.contains call.Client machines && List.contains call.Server machines ->
-                        meeting.TrySetResult request |> ignore
-                    | _ -> ())
-
-            do! until "a node gossips with a peer" (fun () -> Task.FromResult meeting.Task.IsCompleted)
-            let! request = meeting.Task
-            Expect.isNull request.Node "the node to register"
         })
 
 let private tableOfOwnEpoch (isImage: bool) =
@@ -872,7 +852,6 @@ let tests =
       emptyDiskAfterHandover
       inheritedCopyId
       unregisteredIds
-      gossipWithPeers
       tableOfOwnEpoch true
       tableOfOwnEpoch false
       newHandover 1

@@ -1,8 +1,3 @@
-{{/*
-`helm upgrade --reuse-values` replaces values.yaml with that of the installed chart. So every value that 1.0.0-rc.2 lacks may be
-missing: write (.Values.a).b, and repeat its default.
-*/}}
-
 {{/* Name of the site's objects. */}}
 {{- define "regatta.name" -}}
 {{- if .Values.fullnameOverride }}{{ .Values.fullnameOverride }}
@@ -62,7 +57,7 @@ type: {{ $type }}
 
 {{/* Not empty if the values say at which address other sites reach this one, or that none does. */}}
 {{- define "regatta.hasSiteAddress" -}}
-{{- if or (.Values.externalAccess).hosts .Values.singleCluster (index .Values.config "replication.advertise-address") }}true{{ end }}
+{{- if or .Values.externalAccess.hosts .Values.singleCluster (index .Values.config "replication.advertise-address") }}true{{ end }}
 {{- if eq (index .Values.config "replication.enabled" | toString) "false" }}true{{ end }}
 {{- range .Values.env }}{{ if eq .name "REGATTA_REPLICATION_ADVERTISE_ADDRESS" }}true{{ end }}{{ end }}
 {{- end }}
@@ -96,7 +91,7 @@ type: {{ $type }}
 - {{ include "regatta.name" . }}.{{ .Release.Namespace }}.svc
 - "*.{{ include "regatta.name" . }}-nodes.{{ .Release.Namespace }}.svc"
 - localhost
-{{- range (.Values.externalAccess).hosts }}
+{{- range .Values.externalAccess.hosts }}
 - {{ . | quote }}
 {{- end }}
 {{- end }}

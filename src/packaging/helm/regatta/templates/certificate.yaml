@@ -13,7 +13,7 @@ spec:
     organizations: [{{ include "regatta.site" $ | quote }}]
   dnsNames:
     {{- include "regatta.certificateNames" $ | nindent 4 }}
-    {{- $domain := printf "%s.svc.%s" $.Release.Namespace ($.Values.clusterDomain | default "cluster.local") }}
+    {{- $domain := printf "%s.svc.%s" $.Release.Namespace $.Values.clusterDomain }}
     - {{ include "regatta.name" $ }}.{{ $domain }}
     - "*.{{ include "regatta.name" $ }}-nodes.{{ $domain }}"
     {{- with .dnsNames }}

@@ -6,7 +6,7 @@
   "one, set replication.enabled to false under config") }}
 {{- end }}
 
-{{- with (.Values.externalAccess).hosts }}
+{{- with .Values.externalAccess.hosts }}
 {{- if not (has (len .) (list 1 (int $.Values.replicas))) }}
 {{- fail "externalAccess.hosts must have one host for each of the replicas, or one for all" }}
 {{- end }}
@@ -21,7 +21,7 @@
 {{- end }}
 
 {{- range $name := list "service" "externalAccess" }}
-{{- $values := index $.Values $name | default dict }}
+{{- $values := index $.Values $name }}
 {{- $service := include "regatta.serviceType" $values | fromYaml }}
 {{- $isPublic := and (or (eq $name "service") $values.hosts) (eq $service.type "LoadBalancer") (not $service.loadBalancerSourceRanges) }}
 {{- if and $.Values.tls.insecure $isPublic }}

@@ -24,7 +24,7 @@ data:
 }}
 {{- if eq $.Values.role "leader" }}{{ $_ := set $config "tables.names" "default" }}{{ end }}
 {{- with ($.Values.externalAccess).hosts }}
-{{- $port := $.Values.externalAccess.port | default 8444 }}
+{{- $port := $.Values.externalAccess.port }}
 {{- $_ := set $config "replication.advertise-address" (printf "%s://%s:%v" $scheme (index . (mod $pod (len .))) $port) }}
 {{- end }}
 {{- if $.Values.joinTokenSecret }}

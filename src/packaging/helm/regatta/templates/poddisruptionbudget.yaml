@@ -1,4 +1,4 @@
-{{- if dig "enabled" true (.Values.podDisruptionBudget | default dict) }}
+{{- if .Values.podDisruptionBudget.enabled }}
 # Drain one machine at a time. Nodes that aren't ready count against the budget, so the site keeps its majority.
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -32,7 +32,7 @@ spec:
     {{- range include "regatta.etcdPorts" . | fromJsonArray }}
     - { name: etcd-{{ . }}, port: {{ . }}, targetPort: {{ . }} }
     {{- end }}
-{{- $external := .Values.externalAccess | default dict }}
+{{- $external := .Values.externalAccess }}
 {{- range $index, $host := $external.hosts }}
 ---
 apiVersion: v1
@@ -52,5 +52,5 @@ spec:
     statefulset.kubernetes.io/pod-name: {{ include "regatta.name" $ }}-{{ $index }}
     {{- end }}
   ports:
-    - { name: replication, port: {{ $external.port | default 8444 }}, targetPort: replication }
+    - { name: replication, port: {{ $external.port }}, targetPort: replication }
 {{- end }}
