@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using System.Formats.Asn1;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 
@@ -51,7 +52,7 @@ public static class CertificateNames
     /// <summary>The common name in the certificate's subject. Empty if there is none, or more than one.</summary>
     public static string CommonName(X509Certificate2 certificate) => GetSubjectValues(certificate, CommonNameOid) is [var name] ? name : "";
 
-    /// <summary>The organizations in the certificate's subject.</summary>
+    /// <summary>The organizations in the certificate's subject. One that is not a known type of string is empty.</summary>
     public static ImmutableArray<string> Organizations(X509Certificate2 certificate) => GetSubjectValues(certificate, OrganizationOid);
 
     /// <summary>The site name in a certificate that was issued for a join token. Null for any other certificate.</summary>
@@ -83,8 +84,31 @@ public static class CertificateNames
     private static ImmutableArray<string> GetSubjectValues(X509Certificate2 certificate, string oid)
     {
         ArgumentNullException.ThrowIfNull(certificate);
-        return [.. certificate.SubjectName.EnumerateRelativeDistinguishedNames()
-            .Where(part => !part.HasMultipleElements && part.GetSingleElementType().Value == oid)
+        return [.. SplitMultiValuedParts(certificate.SubjectName).EnumerateRelativeDistinguishedNames()
+            .Where(part => part.GetSingleElementType().Value == oid)
             .Select(static part => part.GetSingleElementValue() ?? "")];
+    }
+
+    /// <summary>
+    /// Gives each attribute a part of its own, because .NET decodes no others. A part is a set of attributes (RFC 5280, 4.1.2.4), and Go
+    /// puts all values of one type into one part, as in <c>O=eu+O=acme</c>.
+    /// </summary>
+    private static X500DistinguishedName SplitMultiValuedParts(X500DistinguishedName name)
+    {
+        AsnWriter split = new(AsnEncodingRules.DER);
+        using (split.PushSequence())
+        {
+            AsnReader parts = new AsnReader(name.RawData, AsnEncodingRules.DER).ReadSequence();
+            while (parts.HasData)
+            {
+                AsnReader attributes = parts.ReadSetOf(skipSortOrderValidation: true);
+                while (attributes.HasData)
+                {
+                    using (split.PushSetOf())
+                        split.WriteEncodedValue(attributes.ReadEncodedValue().Span);
+                }
+            }
+        }
+        return new X500DistinguishedName(split.Encode());
     }
 }

@@ -90,14 +90,17 @@ internal sealed class PeerTls : IAsyncDisposable
     /// <remarks>
     /// A certificate is accepted if one of its organization (O) fields is the site's name, or if it has the same organizations as this
     /// node's certificate. In the second case, a wildcard certificate must also match the rest of the subject, because it identifies no
-    /// single host.
+    /// single host. So must one with an organization that we cannot decode, because all of those look alike.
     /// </remarks>
     private static bool IsOfSameSite(X509Certificate2 remote, X509Certificate2 local, string site)
     {
         ImmutableArray<string> organizations = CertificateNames.Organizations(remote);
         bool hasWildcard = remote.Extensions.OfType<X509SubjectAlternativeNameExtension>()
             .Any(static names => names.EnumerateDnsNames().Any(static name => name.Contains('*', StringComparison.Ordinal)));
-        return organizations.Contains(site)
-            || (hasWildcard ? remote.Subject == local.Subject : organizations.ToHashSet().SetEquals(CertificateNames.Organizations(local)));
+        if (organizations.Contains(site))
+            return true;
+        if (organizations.Contains(""))
+            return remote.SubjectName.RawData.SequenceEqual(local.SubjectName.RawData);
+        return hasWildcard ? remote.Subject == local.Subject : organizations.ToHashSet().SetEquals(CertificateNames.Organizations(local));
     }
 }

@@ -2,6 +2,7 @@
 module Regatta.Transport.Tests.PeerTlsTests
 
 open System
+open System.Formats.Asn1
 open System.IO
 open System.Security.Cryptography
 open System.Security.Cryptography.X509Certificates
@@ -54,6 +55,63 @@ let private unusuallyEncoded (host: string) (issued: IssuedCertificates) =
     File.WriteAllText(files.Certificate, unusual.ExportCertificatePem())
     File.WriteAllText(files.Key, key.ExportPkcs8PrivateKeyPem())
     Some(issued.Store(Some host, "ours"))
+
+/// A subject from its parts, each a set of attributes. The values have this type of string.
+let private subjectOf (stringType: UniversalTagNumber) (parts: (string * string) list list) =
+    let oids = dict [ "CN", "2.5.4.3"; "O", "2.5.4.10"; "OU", "2.5.4.11" ]
+    let writer = AsnWriter AsnEncodingRules.DER
+    writer.PushSequence() |> ignore
+
+    for part in parts do
+        writer.PushSetOf() |> ignore
+
+        for name, value in part do
+            writer.PushSequence() |> ignore
+            writer.WriteObjectIdentifier oids[name]
+
+            let bytes =
+                if stringType = UniversalTagNumber.UniversalString then
+                    Text.UTF32Encoding(true, false).GetBytes value
+                else
+                    Text.Encoding.UTF8.GetBytes value
+
+            writer.WriteEncodedValue(ReadOnlySpan(Array.append [| byte stringType; byte bytes.Length |] bytes))
+            writer.PopSequence()
+
+        writer.PopSetOf()
+
+    writer.PopSequence()
+    X500DistinguishedName(writer.Encode())
+
+let private utf8Subject = subjectOf UniversalTagNumber.UTF8String
+
+/// A node's certificate with this subject.
+let private withSubject (subject: X500DistinguishedName) (host: string) (issued: IssuedCertificates) =
+    issued.Issue("ours", host, [ host ])
+    let authority, files = issued.Files(Some "ours", "ours"), issued.Files(Some host, "ours")
+    use issuer = X509Certificate2.CreateFromPemFile(authority.Certificate, authority.Key)
+    use usual = X509CertificateLoader.LoadCertificateFromFile(files.Certificate)
+    let request = CertificateRequest(subject, usual.PublicKey, HashAlgorithmName.SHA256)
+    Seq.iter request.CertificateExtensions.Add usual.Extensions
+    use renamed = request.Create(issuer, DateTimeOffset usual.NotBefore, DateTimeOffset usual.NotAfter, [| 1uy |])
+    File.WriteAllText(files.Certificate, renamed.ExportCertificatePem())
+    Some(issued.Store(Some host, "ours"))
+
+let private multiValued =
+    testCase "each attribute of a subject counts, also if it shares a part with others"
+    <| fun () ->
+        let namesOf parts =
+            use key = ECDsa.Create ECCurve.NamedCurves.nistP256
+            let request = CertificateRequest(utf8Subject parts, key, HashAlgorithmName.SHA256)
+            use signed = request.CreateSelfSigned(DateTimeOffset.UnixEpoch, DateTimeOffset.UnixEpoch.AddDays 1.)
+            let organizations = CertificateNames.Organizations signed |> Seq.sort |> List.ofSeq
+            CertificateNames.CommonName signed, organizations, Option.ofObj (CertificateNames.JoinedSite signed)
+
+        Expect.equal (namesOf [ [ "O", "eu"; "O", "acme" ]; [ "CN", "a" ] ]) ("a", [ "acme"; "eu" ], None) "as Go writes organizations"
+        Expect.equal (namesOf [ [ "O", "eu"; "CN", "a" ] ]) ("a", [ "eu" ], None) "two types in one part"
+        Expect.equal (namesOf [ [ "CN", "a"; "CN", "b" ]; [ "CN", "root" ] ]) ("", [], None) "several common names are no name"
+        let units = [ "OU", "shop"; "OU", CertificateNames.JoinedNodeOrgUnit ]
+        Expect.equal (namesOf [ units; [ "CN", "eu" ] ]) ("eu", [], Some "eu") "the mark of a joined site beside another unit"
 
 let withCertificates body =
     task {
@@ -116,6 +174,12 @@ let private refused: (string * (IssuedCertificates -> int64 -> CertificateStore 
       second (fun issued -> certificate issued "ours" [ "node-2"; "*.example" ] 0.0),
       "does not name the site"
       "dials with a certificate of another organization", first (ofOrganization "south" "node-1"), "does not name the site"
+      "dials without an organization, at a node that has two in one part of its subject,",
+      second (withSubject (utf8Subject [ [ "O", "eu"; "O", "acme" ]; [ "CN", "node" ] ]) "node-2"),
+      "does not name the site"
+      "dials with another organization, where neither can be decoded,",
+      (fun issued id -> withSubject (subjectOf UniversalTagNumber.UniversalString [ [ "O", $"org-%d{id}" ] ]) $"node-%d{id}" issued),
+      "does not name the site"
       "dials with a revoked key", second (revoking "node-2"), "has a revoked key"
       "listens with a revoked key", first (revoking "node-1"), "has a revoked key"
       "dials with a key in an unusual encoding", first (unusuallyEncoded "node-1"), "has a key in an unusual encoding"
@@ -182,4 +246,4 @@ let private expiry =
                 Expect.equal reply [| 1uy |] "the reply"
             })
 
-let tests = testList "Raft / peers with TLS" (accepted :: impostor :: Tier.medium expiry :: refusals)
+let tests = testList "Raft / peers with TLS" (multiValued :: accepted :: impostor :: Tier.medium expiry :: refusals)
