@@ -13,11 +13,11 @@ namespace Regatta.Backups;
 /// </summary>
 /// <param name="prefix">The prefix of all object keys in the bucket; may be empty.</param>
 /// <param name="createClient">Is called on first use, because the client's constructor throws if no AWS region is configured.</param>
-internal sealed class S3BackupStorage(string bucket, string prefix, Func<AmazonS3Client> createClient, TimeProvider time) : IBackupStorage
+internal sealed class S3BackupStorage(string bucket, string prefix, Func<S3Client> createClient, TimeProvider time) : IBackupStorage
 {
     private const int MaxDownloadAttempts = 3;
 
-    private readonly Lazy<AmazonS3Client> _client = new(createClient);
+    private readonly Lazy<S3Client> _client = new(createClient);
 
     public bool HasChecksums => true;
 
@@ -80,13 +80,13 @@ internal sealed class S3BackupStorage(string bucket, string prefix, Func<AmazonS
     // Keep these types from being trimmed: the AWS SDK loads them by name when it assumes a role.
     [DynamicDependency(DynamicallyAccessedMemberTypes.PublicConstructors, typeof(AmazonSecurityTokenServiceClient))]
     [DynamicDependency(DynamicallyAccessedMemberTypes.PublicConstructors, typeof(AmazonSecurityTokenServiceConfig))]
-    public static AmazonS3Client CreateClient()
+    public static S3Client CreateClient()
     {
         // Pass a custom endpoint to the client explicitly, or the AWS SDK would replace it with the region's endpoint.
         string? address = new AmazonS3Config().ServiceURL;
         return address is null
-            ? new AmazonS3Client()
-            : new AmazonS3Client(new AmazonS3Config
+            ? new S3Client(new AmazonS3Config())
+            : new S3Client(new AmazonS3Config
             {
                 ServiceURL = address,
                 AuthenticationRegion = FallbackRegionFactory.GetRegionEndpoint()?.SystemName,
@@ -119,11 +119,6 @@ internal sealed class S3BackupStorage(string bucket, string prefix, Func<AmazonS
             {
                 // The AWS SDK repeats a failed request, but not once the body of the reply has begun.
                 content.SetLength(0);
-            }
-            // The AWS SDK compares the content with its ETag, and has no exception type for a mismatch.
-            catch (AmazonClientException e) when (e.Message.Contains("hash not equal", StringComparison.Ordinal))
-            {
-                throw new BackupException($"{name} is damaged: its content does not match the object store's checksum", e);
             }
         }
     }

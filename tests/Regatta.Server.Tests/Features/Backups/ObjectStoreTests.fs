@@ -1,4 +1,4 @@
-/// An object store whose connections stall or break.
+/// An object store whose connections stall or break, or whose ETags are no MD5.
 module Regatta.Server.Tests.ObjectStoreTests
 
 open System
@@ -26,7 +26,7 @@ type private Store() =
     do listener.Start()
 
     let createClient () =
-        new AmazonS3Client(
+        new S3Client(
             BasicAWSCredentials("id", "secret"),
             AmazonS3Config(ServiceURL = $"http://{listener.LocalEndpoint}", AuthenticationRegion = "us-east-1", ForcePathStyle = true)
         )
@@ -138,4 +138,20 @@ let private brokenThrice =
             Expect.stringStarts error "s3://bucket/site/a: " "the error"
         })
 
-let tests = testList "object store" (List.map stalled requests @ [ slow; brokenTwice; brokenThrice ])
+let private foreignETag (etag: string) =
+    testCaseTask $"a download with the ETag {etag}, which is not the MD5 of its content, is intact" (fun () ->
+        task {
+            use store = new Store()
+            let download = store.Storage.ReadAsync("a", never)
+            do! store.AnswerAndClose $"HTTP/1.1 200 OK\r\nContent-Length: 4\r\nETag: \"{etag}\"\r\n\r\n1234"
+            let! content = download.WaitAsync minute
+            use reader = new StreamReader(content)
+            Expect.equal (reader.ReadToEnd()) "1234" "the content"
+        })
+
+let tests =
+    testList
+        "object store"
+        (List.map stalled requests
+         @ List.map foreignETag [ "0123456789abcdef0123456789abcdef"; "opaque" ]
+         @ [ slow; brokenTwice; brokenThrice ])
