@@ -52,6 +52,8 @@ internal sealed class NodeProcess
         .Select(static table => (table.Name, table.Group)).Prepend((Name: "the catalogue", _running.Services.Get<TableCatalogue>().Group))
         .Select(static table => (table.Name, (ITableStore)table.Group.Reader));
 
+    public TableCatalogue Catalogue => _running!.Services.Get<TableCatalogue>();
+
     public SiteState State => _running!.Services.Get<SiteLeadership>().Current;
 
     public WitnessProbe? WitnessProbe => _running is null || Ended.IsCompleted

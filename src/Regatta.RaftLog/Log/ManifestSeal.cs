@@ -15,8 +15,14 @@ namespace Regatta.RaftLog.Log;
 internal static class ManifestSeal
 {
     private const string FileName = "OPENED";
+    private const string OptionsPrefix = "OPTIONS-";
 
-    /// <summary>Seals the current MANIFEST. Call it after the database is opened, and before the first write.</summary>
+    /// <summary>
+    /// RocksDB stores its options at each opening. Only 1.0.0-rc.1, which wrote no seal, opened the log with this one. No later build may.
+    /// </summary>
+    private const string OptionOfUnsealedLog = "target_file_size_base=67108864";
+
+    /// <summary>Seals the current MANIFEST. Call it while nothing writes to the database.</summary>
     public static void Write(string directory)
     {
         string name = ReadManifestName(directory);
@@ -31,11 +37,22 @@ internal static class ManifestSeal
 
     public static bool Exists(string directory) => File.Exists(Path.Combine(directory, FileName));
 
+    /// <summary>Whether the log has never had a seal, as opposed to having lost it.</summary>
+    public static bool WasNeverSealed(string directory)
+    {
+        if (Exists(directory) || !File.Exists(CurrentFilePath(directory)))
+            return false;
+        string? newestOptions = Directory.EnumerateFiles(directory, OptionsPrefix + "*").MaxBy(OptionsFileNumber);
+        return newestOptions is not null && File.ReadLines(newestOptions).Any(static line => line.Trim() == OptionOfUnsealedLog);
+    }
+
     /// <summary>Returns what is wrong if an existing log has lost CURRENT or the seal, and otherwise null.</summary>
     public static string? FindLoss(string directory)
     {
         if (!File.Exists(CurrentFilePath(directory)))
             return $"the file '{CurrentFilePath(directory)}' is missing";
+        if (WasNeverSealed(directory))
+            return null;
         string path = Path.Combine(directory, FileName);
         return ChecksummedFile.TryRead(path) is null ? $"the file '{path}' is missing or damaged" : null;
     }
@@ -59,6 +76,10 @@ internal static class ManifestSeal
             return null;
         return $"the file '{manifest}' is missing, truncated or changed";
     }
+
+    /// <summary>-1 for a temporary file.</summary>
+    private static long OptionsFileNumber(string path) =>
+        long.TryParse(Path.GetFileName(path).AsSpan(OptionsPrefix.Length), CultureInfo.InvariantCulture, out long number) ? number : -1;
 
     private static string CurrentFilePath(string directory) => Path.Combine(directory, "CURRENT");
 

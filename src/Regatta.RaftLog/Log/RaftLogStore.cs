@@ -82,6 +82,9 @@ internal sealed class RaftLogStore : IDisposable
         System.IO.Directory.CreateDirectory(directory);
         if ((WalHeaderCheck.FindDamage(directory) ?? ManifestSeal.FindDamage(directory)) is { } damage)
             throw DamageError(directory, damage);
+        // Opening replaces the stored options, after which a crash would make the missing seal look like a loss.
+        if (ManifestSeal.WasNeverSealed(directory))
+            ManifestSeal.Write(directory);
         SyncCountFile syncCountFile = SyncCountFile.Open(directory);
         string? newestWal = DamagedWalFinder.FindNewest(directory);
         RaftLogStore? store = null;

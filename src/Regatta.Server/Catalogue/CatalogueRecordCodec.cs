@@ -66,7 +66,7 @@ internal sealed record SiteNodeRecord(
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public string? ClaimedBy { get; init; }
 
-    /// <summary>Only 1.0.0-rc.2 reads this. When it grants <c>promote</c>, it deletes that identity's records without it.</summary>
+    /// <summary>False in a record of version 1.0.0-rc.1, which took a relay's word and set no <see cref="ClaimedBy"/>.</summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public bool IsChecked { get; init; }
 

@@ -124,7 +124,7 @@ let private read (archive: string) (fleet: Fleet) =
             Expect.equal value expected $"{key} in the backup of {archive}"
     }
 
-let tests =
+let private readsEveryVersion =
     testCaseTask "baseline: the data directories and backups of every version are read" (fun () ->
         task {
             let currentArchive = Path.Combine(Directory.CreateDirectory(archives).FullName, Baseline.version + ".zip")
@@ -134,3 +134,25 @@ let tests =
             for archive in Directory.GetFiles(archives, "*.zip") do
                 do! withFleet InProcess (read archive)
         })
+
+let private noticesLostSeal =
+    onRealNodes "a log that 1.0.0-rc.1 wrote needs no file OPENED, but one that a later version has opened does" (fun fleet ->
+        task {
+            let leaderOf (version: string) =
+                let stored = fleet.Path version
+                ZipFile.ExtractToDirectory(Path.Combine(archives, version + ".zip"), stored)
+                fleet.LeaderSite(1, site stored "eu").Head
+
+            let upgraded = leaderOf "1.0.0-rc.1"
+            do! upgraded.Start()
+            do! upgraded.Stop()
+            leaderOf "1.0.0-rc.2" |> ignore
+
+            for version in [ "1.0.0-rc.1"; "1.0.0-rc.2" ] do
+                let data = Path.Combine(fleet.Path version, "eu")
+                File.Delete(Path.Combine(data, "log", "OPENED"))
+                let! outcome = (regatta $"leader --data-dir {data}").WaitAsync testTimeout
+                Expect.stringContains outcome.Errors "OPENED' is missing" version
+        })
+
+let tests = TestList([ readsEveryVersion; noticesLostSeal ], Normal)

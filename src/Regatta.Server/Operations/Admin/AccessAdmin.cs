@@ -13,6 +13,9 @@ internal sealed partial class AccessAdmin(
     TableCatalogue catalogue, AccessWriter writer, Authorizer access, SiteLeadership leadership, CallDeadlinePool deadlines,
     TimeProvider time)
 {
+    private const string ReregistrationNote =
+        "the nodes of this rule that version 1.0.0-rc.1 has registered are unlisted until they reach the leader site again";
+
     private static readonly ServerError RuleNotFound = ServerError.NotFound(
         "no access rule has exactly this identity or group, table pattern and key prefix; `regatta access list` shows all rules");
 
@@ -29,11 +32,14 @@ internal sealed partial class AccessAdmin(
             {
                 writer.ThrowIfLockedOut([.. policy.Rules.Where(other => !HasSameScope(other, rule)), rule], call);
                 AccessRule[] followerRules = RulesForFollowers(policy, [AccessRecords.PutOp(rule)]);
+                TxnOp[] unlisted = UnregisterUncheckedOps(policy, rule);
                 notes = [.. DescribeFollowerGrants(followerRules)];
+                if (unlisted.Length > 0)
+                    notes = [.. notes, ReregistrationNote];
                 // When adding the first rule, delete the existing tokens. While there were no rules, anybody could create a token for any
                 // name.
                 TxnOp[] deletions = policy.IsUnrestricted ? DeleteTokenOps(policy, static _ => true, call) : [];
-                return [AccessRecords.PutOp(rule), .. deletions, .. followerRules.Select(AccessRecords.PutOp)];
+                return [AccessRecords.PutOp(rule), .. deletions, .. unlisted, .. followerRules.Select(AccessRecords.PutOp)];
             },
             call);
         return new AccessChanged { Revision = (ulong)revision, Notes = { notes } };
@@ -59,6 +65,20 @@ internal sealed partial class AccessAdmin(
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.ReadBarrierOrThrowAsync(deadline);
         return writer.ReadPolicy();
+    }
+
+    /// <summary>
+    /// Deletes the unchecked node records to which the rule would give the right <c>promote</c>. A relay may have invented them. Real
+    /// nodes register again.
+    /// </summary>
+    private TxnOp[] UnregisterUncheckedOps(AccessPolicy policy, AccessRule rule)
+    {
+        if (policy.IsUnrestricted || !rule.Rights.HasFlag(AccessRights.Promote))
+            return [];
+        return [.. catalogue.AllSiteNodes()
+            .Where(node => node is { IsChecked: false, Who: not null } && node.Site != leadership.SiteId)
+            .Where(node => rule.AppliesTo(node.ProvenIdentity) && !policy.Grants(node.ProvenIdentity, AccessRights.Promote))
+            .Select(static node => TableCatalogue.Delete(CatalogueKeys.SiteNodeKey(node.Site, node.NodeId)))];
     }
 
     private static bool HasSameScope(AccessRule rule, AccessRule other) =>

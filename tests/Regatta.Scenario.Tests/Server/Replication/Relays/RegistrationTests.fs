@@ -51,6 +51,26 @@ let private planted =
             Expect.equal tea "3" "the value"
         })
 
+let private inherited =
+    onlySimulated "a node record that 1.0.0-rc.1 took from a relay does not gain 'promote', but a checked one does" (fun fleet ->
+        task {
+            let! ca, home, _, _ = threeSites fleet "edge" forward
+            let catalogue = (nonNull home.Simulated.Process).Catalogue
+
+            for name, isChecked in [ "planted", false; "real", true ] do
+                let format = CatalogueRecordCodec.CurrentFormat
+
+                let record =
+                    SiteNodeRecord(format, Guid.NewGuid(), 1L, name, "https://127.0.0.1:2", name, [| "asia" |], IsChecked = isChecked)
+
+                do! catalogue.RegisterNodeAsync(record, Threading.CancellationToken.None)
+
+            do! ca.RunAsRoot home "access grant group:asia * follow,forward,promote" |> succeeds
+            let sites = [ for node in catalogue.AllSiteNodes() -> node.SiteName ]
+            Expect.contains sites "real" "the checked record"
+            Expect.isFalse (List.contains "planted" sites) "the unchecked record is listed"
+        })
+
 let private proven =
     simulated "a relayed registration has its name only with the node's signature, and otherwise ends with the relay" (fun fleet ->
         task {
@@ -96,4 +116,4 @@ let private quota =
 
         Expect.equal [ admitted 1000 3L "relay"; admitted 1997 1L "relay"; admitted 2000 1L "other" ] [ 10; 3; 10 ] "of ten new sites")
 
-let tests = testList "registrations" (quota :: List.map Tier.medium [ planted; proven; invented ])
+let tests = testList "registrations" (quota :: inherited :: List.map Tier.medium [ planted; proven; invented ])
