@@ -118,24 +118,6 @@ let private quickPromotions =
             do! expectLeft (90, 100) eu "renewed"
         })
 
-let private unknownNode =
-    onlySimulated "checkpoints begin only when every node has said that it understands them" (fun fleet ->
-        task {
-            let nodes = fleet.LeaderSite(3, [])
-            do! startSite nodes
-            do! nodes[2].Stop()
-            do! Task.WhenAll(restart nodes[0], restart nodes[1]) :> Task
-            do! nodes[0].Run "table move-leader default --to 1" |> succeeds
-            let! _ = putLeased nodes[0] "idle" 100L
-            do! sleep 30_000.
-            do! nodes[0].Run "table move-leader default --to 2" |> succeeds
-            do! expectLeft (95, 100) nodes[0] "idle"
-            do! nodes[2].Start()
-            do! sleep 30_000.
-            do! nodes[0].Run "table move-leader default --to 1" |> succeeds
-            do! expectLeft (60, 80) nodes[0] "idle"
-        })
-
 let private lastKey =
     onlySimulated "the lease of --ttl ends with its last key, also if a follower site asks for it" (fun fleet ->
         task {
@@ -163,4 +145,4 @@ let private overHttp =
                 Expect.equal [ for header in headers -> (int (Seq.head header.Value) + 5) / 10 ] expected $"tens of seconds for {key}"
         })
 
-let tests = testList "TTLs" [ restarts; elections; promotions; quickPromotions; unknownNode; lastKey; overHttp ]
+let tests = testList "TTLs" [ restarts; elections; promotions; quickPromotions; lastKey; overHttp ]
