@@ -31,6 +31,7 @@ export const sections = {
     'docs/how-to/etcd.md': 'etcd clients',
     'docs/how-to/etcd-programs.md': "Patroni, Vault and others",
     'docs/how-to/import-etcd.md': 'Migrate from etcd',
+    'docs/how-to/old-data.md': 'Migrate from an early build',
     'docs/how-to/go-regatta.md': 'Migrate from Go Regatta',
     'docs/how-to/install.md': 'Installation',
     'docs/how-to/services.md': 'systemd services',

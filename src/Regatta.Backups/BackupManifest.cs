@@ -8,7 +8,7 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Backups;
 
 /// <summary>Describes one backup: its tables, each at one revision, and the files that hold them. Stored as JSON.</summary>
-/// <param name="Format">The <see cref="FormatVersion"/> of the manifest and its files.</param>
+/// <param name="Format">The <see cref="StorageVersion"/> of the manifest and its files.</param>
 /// <param name="Node">Name of the node that made this backup automatically; null if a user requested the backup.</param>
 public sealed record BackupManifest(int Format, DateTimeOffset Created, string? Node, ImmutableArray<BackedUpTable> Tables)
 {
@@ -66,7 +66,7 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
         DateTimeOffset createdAt, string? node, ImmutableArray<BackedUpTable> tables, BackedUpCatalogue? catalogue)
     {
         ulong staleness = tables.Max(static table => table.StalenessMs) ?? 0;
-        return new BackupManifest(FormatVersion.Current, createdAt, node, tables)
+        return new BackupManifest(StorageVersion.Current, createdAt, node, tables)
         {
             Catalogue = catalogue,
             AsOf = staleness < (ulong)createdAt.ToUnixTimeMilliseconds()
@@ -106,22 +106,15 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
 
     internal byte[] Encode() => JsonSerializer.SerializeToUtf8Bytes(this, ManifestJson.Default.BackupManifest);
 
-    /// <exception cref="BackupException">The manifest is damaged, or uses a different format version.</exception>
+    /// <exception cref="BackupException">The manifest is damaged, or this build cannot read its version.</exception>
     internal static BackupManifest Decode(string name, ReadOnlySpan<byte> json)
     {
         try
         {
             // Read the format version on its own first, because the other fields depend on it.
             int version = JsonSerializer.Deserialize(json, ManifestJson.Default.ManifestVersion)?.Format ?? 0;
-            if (FormatVersion.DescribeMismatch(name, version) is { } mismatch)
-            {
-                throw new BackupException($"{mismatch}: to restore this backup, {FormatVersion.MigrationAdvice}")
-                {
-                    IsVersionMismatch =
-                    true
-                };
-            }
-
+            if (StorageVersion.DescribeUnreadable(name, version) is { } mismatch)
+                throw new BackupException($"{mismatch}: {StorageVersion.AdviseOnBackup(version)}") { IsVersionMismatch = true };
             return JsonSerializer.Deserialize(json, ManifestJson.Default.BackupManifest)!;
         }
         catch (JsonException e)
@@ -221,7 +214,7 @@ public sealed record BackedUpTable(
             ChainHash = FromHex(ChainHash),
             LogIndex = LogIndex,
             LogTerm = LogTerm,
-            FormatVersion = FormatVersion.Current,
+            FormatVersion = StorageVersion.Current,
         };
         message.Files.AddRange(
             Files.Select(static file => new TableFile { Name = file.Name, Bytes = (ulong)file.Bytes, Hash = FromHex(file.Hash) }));

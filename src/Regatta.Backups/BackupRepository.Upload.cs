@@ -98,7 +98,7 @@ public sealed partial class BackupRepository
     private async Task<BackedUpTable> UploadTableAsync(
         ResumableSnapshotReader reader, string name, UploadState upload, CancellationToken token)
     {
-        if (FormatVersion.DescribeMismatch("the node", reader.Files.FormatVersion) is { } mismatch)
+        if (StorageVersion.DescribeUnreadable("the node", reader.Files.FormatVersion) is { } mismatch)
             throw new BackupException(
                 $"cannot back up the node, because this regatta executable uses a different data format ({mismatch}); "
                 + "run the backup with the same Regatta version as the node");

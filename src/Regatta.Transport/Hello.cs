@@ -28,7 +28,7 @@ internal sealed record Hello(string SiteName, long NodeId, long ExpectedNodeId, 
         byte[] name = Encoding.UTF8.GetBytes($"{site}\0{engine}");
         byte[] bytes = new byte[FixedBytes + name.Length];
         BinaryPrimitives.WriteUInt32LittleEndian(bytes, Magic);
-        BinaryPrimitives.WriteUInt16LittleEndian(bytes.AsSpan(4), FormatVersion.Current);
+        BinaryPrimitives.WriteUInt16LittleEndian(bytes.AsSpan(4), WireVersion.Current);
         BinaryPrimitives.WriteUInt16LittleEndian(bytes.AsSpan(6), (ushort)name.Length);
         name.CopyTo(bytes, 8);
         Span<byte> rest = bytes.AsSpan(8 + name.Length);
@@ -46,7 +46,7 @@ internal sealed record Hello(string SiteName, long NodeId, long ExpectedNodeId, 
     {
         if (bytes.Length < 6 || BinaryPrimitives.ReadUInt32LittleEndian(bytes) != Magic)
             return (null, "It does not speak the protocol between nodes.");
-        if (FormatVersion.DescribeMismatch("It", BinaryPrimitives.ReadUInt16LittleEndian(bytes[4..])) is { } mismatch)
+        if (WireVersion.DescribeMismatch("It", BinaryPrimitives.ReadUInt16LittleEndian(bytes[4..])) is { } mismatch)
             return (null, $"{mismatch}. Run the same build on all nodes.");
         if (bytes.Length < FixedBytes || bytes.Length != FixedBytes + BinaryPrimitives.ReadUInt16LittleEndian(bytes[6..])
             || bytes[^ProofFieldBytes] > 1)

@@ -35,7 +35,7 @@ module Channels =
                 MaxReceiveBytes = Nullable(),
                 Clock = TimeProvider.System,
                 // Only the port for sites reads it.
-                FormatVersion = Nullable Regatta.Core.FormatVersion.Current,
+                FormatVersion = Nullable Regatta.Core.WireVersion.Current,
                 Certificates = defaultArg certificates CertificateStore.OfSystem
             )
         )

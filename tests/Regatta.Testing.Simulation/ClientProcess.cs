@@ -51,7 +51,7 @@ public sealed class ClientProcess : IDisposable
             MaxReceiveBytes = null,
             Clock = _sockets.Machine,
             Certificates = certificates,
-            FormatVersion = FormatVersion.Current,
+            FormatVersion = WireVersion.Current,
             OpenChannel = _sockets.OpenChannel,
         };
         return new ChannelSet([new Uri(url)], settings);

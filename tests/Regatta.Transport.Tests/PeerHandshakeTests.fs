@@ -30,7 +30,7 @@ let private helloFrom site localId remoteId (key: SiteKey | null) = helloFrame (
 /// First words without a proof of membership, and what node 2 writes to its log.
 let private unauthenticatedHellos =
     [ "another magic", corruptHello 0, "does not speak the protocol between nodes"
-      "another version", corruptHello 4, $"format version {Regatta.Core.FormatVersion.Current ^^^ 64}, but"
+      "another version", corruptHello 4, $"wire version {Regatta.Core.WireVersion.Current ^^^ 64}, but"
       "another site's name", helloFrom "south" 1L 2L null, "Node 1 belongs to the site 'south', and node 2 to 'north'"
       "a name that looks like lines of a log", helloFrom "a\nb" 1L 2L null, "'a?b'"
       "an unknown node", helloFrom "north" 9L 2L null, "Node 9 is not a member of this site"

@@ -63,7 +63,7 @@ internal sealed partial class GrpcRemoteSites(
             MetadataResponse reply = await new Metadata.MetadataClient(route.Invoker).GetAsync(new MetadataRequest(), call);
             Guid? history = reply.HistoryId.Length == 16 ? new Guid(reply.HistoryId.Span, bigEndian: true) : null;
             if (history is not null
-                && SiteFormatVersionCheck.DescribeMismatch($"the site at {route.Address.Authority}", reply.FormatVersion) is { } error)
+                && SiteWireVersionCheck.DescribeMismatch($"the site at {route.Address.Authority}", reply.FormatVersion) is { } error)
                 throw new LeaderSiteException(LeaderSiteFailure.Refused, error);
             return new LeaderSiteTables(history, [.. reply.Tables.Select(static table => table.Name)]);
         }

@@ -41,7 +41,7 @@ internal static class LeaderSiteChannelFactory
                     ConnectTo = options.ReplicationConnectTo,
                     ProxySelector = address => isLocalSite?.Invoke(address) == true ? null : HttpsProxy.FromEnvironment,
                     Certificates = certificates,
-                    FormatVersion = FormatVersion.Current,
+                    FormatVersion = WireVersion.Current,
                 },
                 firstIndex);
 

@@ -167,7 +167,7 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
         port.AdmissionCheck?.Invoke(call);
         call.AdmitConnection(isStream);
         if (port.IsReplicationPort)
-            SiteFormatVersionCheck.ThrowIfIncompatible(
+            SiteWireVersionCheck.ThrowIfIncompatible(
                 call.MethodName, HttpCallContext.GetHttpContextOf(context).Request.Headers[FormatVersionHeaderHandler.HeaderName]);
     }
 

@@ -212,7 +212,7 @@ public sealed record ChannelSettings
     /// <summary>For https:// addresses: the certificate to send, and the CAs to trust.</summary>
     public CertificateStore Certificates { get; init; } = CertificateStore.OfSystem;
 
-    /// <summary>The data format version that a node sends as a header in its calls to other sites. Null for clients.</summary>
+    /// <summary>The wire version that a node sends as a header in its calls to other sites. Null for clients.</summary>
     public int? FormatVersion { get; init; }
 
     /// <summary>Whether to limit the memory of parsed replies; see <see cref="RemoteMessageParser"/>.</summary>

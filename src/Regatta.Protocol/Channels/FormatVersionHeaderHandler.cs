@@ -3,7 +3,7 @@ using System.Globalization;
 namespace Regatta.Protocol.Channels;
 
 /// <summary>
-/// An HTTP handler that adds this node's data format version as a header to each request to another site. That site rejects the request if
+/// An HTTP handler that adds this node's wire version as a header to each request to another site. That site rejects the request if
 /// its own version differs. Thread-safe.
 /// </summary>
 internal sealed class FormatVersionHeaderHandler(int version, HttpMessageHandler inner) : DelegatingHandler(inner)

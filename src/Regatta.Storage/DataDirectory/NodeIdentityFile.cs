@@ -21,7 +21,7 @@ internal static class NodeIdentityFile
         using (var json = new Utf8JsonWriter(buffer, new JsonWriterOptions { Indented = true, NewLine = "\n" }))
         {
             json.WriteStartObject();
-            json.WriteNumber("formatVersion", FormatVersion.Current);
+            json.WriteNumber("formatVersion", StorageVersion.Current);
             json.WriteString("role", RoleName(identity.Role));
             json.WriteNumber("nodeId", identity.NodeId);
             json.WriteString("historyId", identity.HistoryId);
@@ -35,7 +35,7 @@ internal static class NodeIdentityFile
                 json.WriteString("succeeds", FormatEpoch(epoch));
             json.WriteString("address", identity.ConfiguredAddress);
             WriteNodes(json, identity);
-            json.WriteString("check", Checksum(identity));
+            json.WriteString("check", Checksum(identity, StorageVersion.Current));
             json.WriteEndObject();
         }
 
@@ -44,16 +44,16 @@ internal static class NodeIdentityFile
     }
 
     /// <exception cref="StorageCorruptionException">The identity is damaged or incomplete.</exception>
-    /// <exception cref="StorageRefusedException">The file has another format version.</exception>
+    /// <exception cref="StorageRefusedException">This build cannot read the file's version.</exception>
     internal static NodeIdentity Decode(string path, ReadOnlyMemory<byte> content)
     {
         try
         {
             using JsonDocument json = JsonDocument.Parse(content);
             JsonElement root = json.RootElement;
-            if (FormatVersion.DescribeMismatch(path, root.GetProperty("formatVersion").GetInt32()) is { } mismatch)
-                throw new StorageRefusedException(
-                    $"{mismatch}. Nothing was changed. Choose an empty data directory, or {FormatVersion.MigrationAdvice}.");
+            int version = root.GetProperty("formatVersion").GetInt32();
+            if (StorageVersion.DescribeUnreadable(path, version) is { } mismatch)
+                throw new StorageRefusedException($"{mismatch}. Nothing was changed. {StorageVersion.AdviseOnDirectory(version)}.");
             NodeIdentity identity = Read(root) with
             {
                 PredecessorEpoch = ReadPredecessorEpoch(root),
@@ -61,7 +61,7 @@ internal static class NodeIdentityFile
                 InitialNodeIds = ReadInitialNodeIds(root),
                 Nodes = ReadNodes(root),
             };
-            if (root.GetProperty("check").GetString() != Checksum(identity))
+            if (root.GetProperty("check").GetString() != Checksum(identity, version))
                 throw CorruptionError(path, null);
             return identity;
         }
@@ -132,10 +132,10 @@ internal static class NodeIdentityFile
         _ => throw new FormatException($"the field 'state' has the unknown value '{name}'"),
     };
 
-    private static string Checksum(NodeIdentity identity)
+    private static string Checksum(NodeIdentity identity, int version)
     {
         string fields = string.Join(
-            ' ', FormatVersion.Current, RoleName(identity.Role), identity.NodeId, identity.HistoryId, identity.StoreId,
+            ' ', version, RoleName(identity.Role), identity.NodeId, identity.HistoryId, identity.StoreId,
             StateName(identity.State), string.Join(',', identity.Founders),
             identity.PredecessorEpoch is { } epoch ? FormatEpoch(epoch) : "",
             identity.ConfiguredAddress, string.Join(',', identity.InitialNodeIds),

@@ -10,7 +10,7 @@ namespace Regatta.Storage.Formats;
 /// </summary>
 /// <remarks>
 /// <code>
-/// 0   u8    format version
+/// 0   u8    storage version
 /// 1   i64   Raft index       (integers are little-endian)
 /// 9   i64   Raft term
 /// 17  i64   table revision
@@ -41,7 +41,7 @@ internal static class AppliedStateCodec
     /// <param name="hasHistory">Whether the table keeps earlier versions of its keys (see <see cref="HistoryRecord"/>).</param>
     internal static ReadOnlySpan<byte> Encode(Span<byte> target, in AppliedState state, bool hasHistory = false)
     {
-        target[0] = FormatVersion.Current;
+        target[0] = StorageVersion.Current;
         BinaryPrimitives.WriteInt64LittleEndian(target[1..], state.Index);
         BinaryPrimitives.WriteInt64LittleEndian(target[9..], state.Term);
         BinaryPrimitives.WriteInt64LittleEndian(target[17..], state.Revision);
@@ -66,11 +66,11 @@ internal static class AppliedStateCodec
 
     internal static bool HasHistory(ReadOnlySpan<byte> record) => record.Length == EncodedBytes && record[HasHistoryOffset] == 1;
 
-    /// <summary>Returns false if the record's length, format version or checksum is wrong.</summary>
+    /// <summary>Returns false if the record's length, storage version or checksum is wrong.</summary>
     internal static bool TryDecode(ReadOnlySpan<byte> record, out AppliedState state)
     {
         state = default;
-        if (record.Length != EncodedBytes || record[0] != FormatVersion.Current
+        if (record.Length != EncodedBytes || !StorageVersion.IsReadable(record[0])
             || BinaryPrimitives.ReadUInt64LittleEndian(record[ChecksumOffset..]) != XxHash3.HashToUInt64(record[..ChecksumOffset]))
             return false;
         state = new AppliedState(

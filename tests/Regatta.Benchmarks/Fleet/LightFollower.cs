@@ -31,7 +31,7 @@ internal sealed class LightFollower(string name, Uri upstream, int tables, Arriv
         MaxReceiveBytes = null,
         StreamWindowBytes = 2 << 20,
         Clock = Time,
-        FormatVersion = Core.FormatVersion.Current,
+        FormatVersion = Core.WireVersion.Current,
     };
 
     /// <summary>How often a stream has started to deliver the first table.</summary>

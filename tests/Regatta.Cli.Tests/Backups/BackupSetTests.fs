@@ -99,7 +99,7 @@ type private FakeSource(random: Random) =
             let described =
                 TableFiles(HistoryId = ByteString.CopyFrom(Array.zeroCreate 16), ChainHash = ByteString.CopyFrom(Array.zeroCreate 16))
 
-            described.FormatVersion <- Regatta.Core.FormatVersion.Current
+            described.FormatVersion <- Regatta.Core.StorageVersion.Current
             described.IsChecked <- true
 
             for content in contents do

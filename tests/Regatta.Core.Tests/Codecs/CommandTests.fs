@@ -93,12 +93,17 @@ let private numbers =
               let mutable reader = EntryReader entry
               Expect.equal (reader.GetMaxRevisionAfter(incarnation, 10L)) highest $"the revision after {command}")
 
-      testCase "another format version is reported as missing, older or newer" (fun () ->
-          Expect.isNull (FormatVersion.DescribeMismatch("it", FormatVersion.Current)) "the current one"
+      testCase "another wire version is reported as missing, older or newer" (fun () ->
+          Expect.isNull (WireVersion.DescribeMismatch("it", WireVersion.Current)) "the current one"
 
           for version, words in
-              [ 0, "it states no"; FormatVersion.Current - 1, "it has the older"; FormatVersion.Current + 1, "it has the newer" ] do
-              Expect.stringStarts (nonNull (FormatVersion.DescribeMismatch("it", version))) words "the message")
+              [ 0, "it states no"; WireVersion.Current - 1, "it has the older"; WireVersion.Current + 1, "it has the newer" ] do
+              Expect.stringStarts (nonNull (WireVersion.DescribeMismatch("it", version))) words "the message")
+
+      testCase "every storage version from 12 to the current one is readable, and no other" (fun () ->
+          let readable = [ 0..255 ] |> List.filter (fun version -> isNull (StorageVersion.DescribeUnreadable("it", version)))
+          Expect.equal readable [ 12 .. StorageVersion.Current ] "without an error"
+          Expect.equal ([ 0..255 ] |> List.filter StorageVersion.IsReadable) readable "readable")
 
       testCase "a batch within a batch is refused" (fun () ->
           let nested = ReplicatedBatch(incarnation, 1L, [| batch 1L :> TableCommand |].ToImmutableArray())

@@ -100,7 +100,7 @@ let private refusals =
                 task {
                     use call = Backup.BackupClient(channels.Current.Invoker).Restore headers
                     let files = TableFiles(HistoryId = none, ChainHash = none, Incarnation = 5UL, Revision = 1UL)
-                    files.FormatVersion <- Regatta.Core.FormatVersion.Current
+                    files.FormatVersion <- Regatta.Core.StorageVersion.Current
                     files.Files.Add(TableFile(Name = "000001.sst", Bytes = bytes, Hash = none))
 
                     do!

@@ -65,7 +65,7 @@ type Clients(node: RegattaNode) =
         GrpcChannel.ForAddress(
             address.ToString(),
             GrpcChannelOptions(
-                HttpHandler = new Regatta.Protocol.Channels.FormatVersionHeaderHandler(Regatta.Core.FormatVersion.Current, sockets),
+                HttpHandler = new Regatta.Protocol.Channels.FormatVersionHeaderHandler(Regatta.Core.WireVersion.Current, sockets),
                 DisposeHttpClient = true,
                 MaxReceiveMessageSize = 64 * 1024 * 1024,
                 MaxSendMessageSize = 64 * 1024 * 1024,

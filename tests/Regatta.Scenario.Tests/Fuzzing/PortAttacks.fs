@@ -54,7 +54,7 @@ let private raftFrames (draw: Random) =
 
     let hello =
         [ "RGTA"B
-          BitConverter.GetBytes(uint16 Regatta.Core.FormatVersion.Current)
+          BitConverter.GetBytes(uint16 Regatta.Core.WireVersion.Current)
           BitConverter.GetBytes(uint16 names.Length)
           names
           BitConverter.GetBytes(draw.Of [ 2UL; draw.Boundary() ])

@@ -54,8 +54,7 @@ let post version target headers = Http { Version = version; Verb = "POST"; Targe
 let pathOf (method: MethodDescriptor) = $"/{method.Service.FullName}/{method.Name}"
 let frame (flags: byte) (message: byte array) = Array.concat [ [| flags |]; Array.rev (BitConverter.GetBytes message.Length); message ]
 
-let grpcHeaders =
-    [ "content-type", "application/grpc"; "regatta-format-version", string Regatta.Core.FormatVersion.Current ]
+let grpcHeaders = [ "content-type", "application/grpc"; "regatta-format-version", string Regatta.Core.WireVersion.Current ]
 
 let http2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"B
 

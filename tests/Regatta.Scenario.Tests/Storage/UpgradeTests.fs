@@ -1,4 +1,4 @@
-/// Data, nodes and sites of another format version are refused. `tests/run upgrade` also upgrades from a real older build.
+/// Unreadable data, and sites of another wire version, are refused. `tests/run upgrade` also upgrades from a real older build.
 module Regatta.Scenario.Tests.UpgradeTests
 
 open System
@@ -15,22 +15,25 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
-let private currentVersion = Regatta.Core.FormatVersion.Current
+let private currentVersion = Regatta.Core.WireVersion.Current
 let private otherVersions = [ currentVersion - 1, "older"; currentVersion + 1, "newer" ]
+let private newer = Regatta.Core.StorageVersion.Current + 1, "newer storage version .*or a later one"
+let private migrated = "older storage version .*regatta migrate start .* but no access rules"
+let private dumped = "older storage version .*regatta kv dump .*regatta import .* but no revisions"
 let private hash (content: byte array) = Convert.ToHexStringLower(XxHash128.Hash content)
 
 let private contents (directory: string) =
     [ for path in Array.sort (Directory.GetFileSystemEntries(directory, "*", SearchOption.AllDirectories)) ->
           path, File.GetLastWriteTimeUtc path, (if File.Exists path then hash (File.ReadAllBytes path) else "") ]
 
-let private expectRefusedUnchanged (age: string) (directory: string) (commands: string list) =
+let private expectRefusedUnchanged (advice: string) (directory: string) (commands: string list) =
     task {
         let before = contents directory
 
         for command in commands do
             let! outcome = (regatta command).WaitAsync testTimeout
             Expect.equal outcome.Code ExitCode.Failed $"{command}: {outcome.Errors}"
-            Expect.isMatch outcome.Errors $"has the {age} format version .*regatta export" command
+            Expect.isMatch outcome.Errors advice command
             Expect.equal (contents directory) before $"the files after {command}"
     }
 
@@ -51,30 +54,30 @@ let private backupCommands (node: Node) (location: string) =
       $"backup restore {location} --replace --yes --endpoints 127.0.0.1:{node.Ports.Clients}" ]
 
 let private directories =
-    onRealNodes "every command refuses a data directory of another format version, and leaves it untouched" (fun fleet ->
+    onRealNodes "every command refuses an unreadable data directory, names its migration, and leaves it untouched" (fun fleet ->
         task {
-            for version, age in otherVersions do
-                let root = fleet.Path age
+            for version, advice in [ 2, dumped; 3, migrated; newer ] do
+                let root = fleet.Path(string version)
                 let data = Directory.CreateDirectory(Path.Combine(root, "site-0", "node-1")).FullName
                 File.WriteAllText(Path.Combine(data, "node.json"), $"{{ \"formatVersion\": {version} }}")
-                do! expectRefusedUnchanged age root ($"dev --data-dir {root} --sites 2 --base-port 0" :: dataCommands fleet data)
+                do! expectRefusedUnchanged advice root ($"dev --data-dir {root} --sites 2 --base-port 0" :: dataCommands fleet data)
         })
 
 let private backups =
-    onRealNodes "every command refuses a backup of another format version, and leaves it untouched" (fun fleet ->
+    onRealNodes "every command refuses an unreadable backup, names its migration, and leaves it untouched" (fun fleet ->
         task {
             let! node = fleet.Leader()
 
-            for version, age in otherVersions do
-                let location = fleet.Path age
+            for version, advice in [ 1, migrated; newer ] do
+                let location = fleet.Path(string version)
                 let manifests = Directory.CreateDirectory(Path.Combine(location, "backups")).FullName
                 let manifest = Text.Encoding.UTF8.GetBytes $"{{ \"format\": {version} }}"
                 File.WriteAllBytes(Path.Combine(manifests, $"20260101T000000.000Z-{hash manifest}.json"), manifest)
-                do! expectRefusedUnchanged age location (backupCommands node location)
+                do! expectRefusedUnchanged advice location (backupCommands node location)
         })
 
 let private sites =
-    onRealNodes "a site refuses callers of another format version, and callers without one get only Go Regatta's methods" (fun fleet ->
+    onRealNodes "a site refuses callers of another wire version, and callers without one get only Go Regatta's methods" (fun fleet ->
         task {
             let! node = fleet.Leader()
             use handler = new SocketsHttpHandler(UseProxy = false)
@@ -102,12 +105,21 @@ let private sites =
 
             for version, age in otherVersions do
                 for call in [ put; follow ] do
-                    do! call (callWithVersion version) |> refused $"the {age} format version"
+                    do! call (callWithVersion version) |> refused $"the {age} wire version"
 
-            do! follow (withTestTimeout ()) |> refused "no format version"
+            do! follow (withTestTimeout ()) |> refused "no wire version"
             do! put (withTestTimeout ())
             do! put (callWithVersion currentVersion)
         })
+
+let private migration =
+    testCase "a migration accepts the key of revision 1, which a table that had no etcd port can have" (fun () ->
+        let convert (created: int64) =
+            let key = V1Ext.ImportedKey(Kv = Mvcc.KeyValue(Key = bytes "tea", CreateRevision = created, ModRevision = 2L, Version = 2L))
+            Regatta.Server.Operations.Imports.ImportedKeyConverter.ToRecord(key, 2L, Regatta.Core.Limits.Default)
+
+        Expect.equal (convert 1L).Record.Header.CreateRevision 1L "the key's first revision"
+        Expect.throwsT<Regatta.Server.ServerException> (fun () -> convert 0L |> ignore) "revision 0")
 
 /// The program of an older build.
 let private olderBuild () =
@@ -191,4 +203,4 @@ let private fromOlder =
       onProcesses "is upgraded node by node, the follower site first" (rollingUpgrade [ 4; 3; 2; 1 ])
       onProcesses "is upgraded with access rules, a leader site of one node first" upgradeWithoutFollowRight ]
 
-let tests = testList "upgrade" [ directories; backups; sites; Tier.long (testList "an older build" fromOlder) ]
+let tests = testList "upgrade" [ directories; backups; sites; migration; Tier.long (testList "an older build" fromOlder) ]

@@ -28,7 +28,7 @@ internal static class SnapshotManifestMessages
             LogIndex = (ulong)state.Index,
             LogTerm = (ulong)state.Term,
             Epoch = (ulong)Math.Max(epoch, CatalogueKeys.EpochOf(state.Incarnation.Number)),
-            FormatVersion = FormatVersion.Current,
+            FormatVersion = StorageVersion.Current,
             // Running and stopped nodes check all blocks when they take a snapshot.
             IsChecked = true,
         };
@@ -37,11 +37,11 @@ internal static class SnapshotManifestMessages
         return message;
     }
 
-    /// <exception cref="InvalidDataException">A field is invalid, or the backup has a different format version.</exception>
+    /// <exception cref="InvalidDataException">A field is invalid, or this build cannot read the backup's version.</exception>
     public static SnapshotManifest ToManifest(TableFiles message)
     {
-        if (FormatVersion.DescribeMismatch("the backup", message.FormatVersion) is { } mismatch)
-            throw new InvalidDataException($"{mismatch}: {FormatVersion.MigrationAdvice}");
+        if (StorageVersion.DescribeUnreadable("the backup", message.FormatVersion) is { } mismatch)
+            throw new InvalidDataException($"{mismatch}: {StorageVersion.AdviseOnBackup(message.FormatVersion)}");
         if (message.HistoryId.Length != HashBytes)
             throw new InvalidDataException("the backup's history_id must have 16 bytes");
         Guid history = new(message.HistoryId.Span, bigEndian: true);

@@ -14,7 +14,8 @@ internal static class ImportedKeyConverter
     public static ImportedRecord ToRecord(ImportedKey key, long revision, Limits limits)
     {
         KeyValue kv = Validate(key, limits);
-        if (kv.Version < 1 || kv.CreateRevision < 2 || kv.CreateRevision > kv.ModRevision || kv.ModRevision > revision)
+        // The first write has revision 2 in etcd, but 1 in a table of Regatta, which can be the source too.
+        if (kv.Version < 1 || kv.CreateRevision < 1 || kv.CreateRevision > kv.ModRevision || kv.ModRevision > revision)
             throw Invalid(
                 $"a key has inconsistent metadata: version {kv.Version}, "
                     + $"create_revision {kv.CreateRevision} and mod_revision {kv.ModRevision}, in an import at revision {revision}");

@@ -26,7 +26,7 @@ internal sealed class TableRequestHandler(
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.ReadBarrierOrThrowAsync(deadline);
         CatalogueState state = catalogue.Read();
-        MetadataResponse reply = new() { HistoryId = CommandProtoMapper.Id(catalogue.HistoryId), FormatVersion = FormatVersion.Current };
+        MetadataResponse reply = new() { HistoryId = CommandProtoMapper.Id(catalogue.HistoryId), FormatVersion = WireVersion.Current };
         foreach (string name in state.Tables.Select(static table => table.Name).Where(access.GetReplicableTableFilter(call))
             .Order(StringComparer.Ordinal))
             reply.Tables.Add(new Table { Name = name, Type = Table.Types.Type.Replicated });

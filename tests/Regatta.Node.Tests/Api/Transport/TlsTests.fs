@@ -239,7 +239,7 @@ let private onlyNodes =
 
                         headers.Add(
                             Regatta.Protocol.Channels.FormatVersionHeaderHandler.HeaderName,
-                            string Regatta.Core.FormatVersion.Current
+                            string Regatta.Core.WireVersion.Current
                         )
 
                         let! status = AccessTests.statusOf port.Current.Invoker method headers

@@ -111,7 +111,7 @@ let private restore (node: RunningNode) =
     task {
         use call = Backup.BackupClient(node.Clients.Invoker).Restore()
         let files = TableFiles(HistoryId = Bytes.ofLength 16, ChainHash = Bytes.ofLength 16)
-        files.FormatVersion <- Regatta.Core.FormatVersion.Current
+        files.FormatVersion <- Regatta.Core.StorageVersion.Current
         do! call.RequestStream.WriteAsync(RestoreRequest(Table = RestoreTable(Name = "restored", Files = files)))
         let! _ = call.ResponseStream.MoveNext()
         ()

@@ -406,7 +406,7 @@ let private unrecorded =
 let private helloFrame =
     let site = [| yield! "home"B; 0uy; yield! "raft"B |]
     let ids = Array.append (BitConverter.GetBytes 1L) (BitConverter.GetBytes 2L)
-    let version = byte Regatta.Core.FormatVersion.Current
+    let version = byte Regatta.Core.WireVersion.Current
     let body = Array.concat [ "RGTA"B; [| version; 0uy; byte site.Length; 0uy |]; site; ids; Array.zeroCreate 49 ]
     Array.concat [ BitConverter.GetBytes body.Length; Array.zeroCreate 12; [| 1uy; 0uy |]; body ]
 

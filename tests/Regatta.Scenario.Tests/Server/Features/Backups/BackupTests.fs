@@ -90,7 +90,7 @@ let private backUp (location: string) (key: string) (minutesAgo: int) (names: st
                     { new IBackupSnapshot with
                         member _.Files =
                             V1Ext.TableFiles(
-                                FormatVersion = Regatta.Core.FormatVersion.Current,
+                                FormatVersion = Regatta.Core.StorageVersion.Current,
                                 HistoryId = bytes (String('h', 16)),
                                 ChainHash = bytes (String('c', 16)),
                                 IsChecked = true,

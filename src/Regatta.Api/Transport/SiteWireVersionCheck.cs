@@ -5,16 +5,16 @@ using Regatta.Server;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>Rejects calls between sites that have different <see cref="FormatVersion"/>s.</summary>
-internal static class SiteFormatVersionCheck
+/// <summary>Rejects calls between sites that have different <see cref="WireVersion"/>s.</summary>
+internal static class SiteWireVersionCheck
 {
     public static string? DescribeMismatch(string site, int version) =>
-        FormatVersion.DescribeMismatch(site, version) is { } mismatch ? $"{mismatch}: run the same build at all sites" : null;
+        WireVersion.DescribeMismatch(site, version) is { } mismatch ? $"{mismatch}: run the same build at all sites" : null;
 
     /// <summary>The version is optional for the methods that Go Regatta (jamf/regatta) calls, because it never sends one.</summary>
     /// <param name="method">The method's name, such as <c>Log.Follow</c>.</param>
     /// <param name="versionHeader">The value of <see cref="FormatVersionHeaderHandler"/>, or null if the header is absent.</param>
-    /// <exception cref="ServerException">The calling site uses a different format version.</exception>
+    /// <exception cref="ServerException">The calling site uses a different wire version.</exception>
     public static void ThrowIfIncompatible(string method, string? versionHeader)
     {
         if (versionHeader is null && IsGoRegattaMethod(method))
