@@ -455,7 +455,11 @@ let private refusals =
                   do! refused 4L (site.Address 4L) "node 4 was removed, and ids cannot be reused: use a new id, such as 5"
 
                   do! site.Crash 3L
-                  do! pollUntil (fun () -> Seq.exists (fun (node: MemberNode) -> not node.IsConnected) (site.Host 1L).Membership.Nodes)
+
+                  // Either can be the leader, which decides.
+                  for id in [ 1L; 2L ] do
+                      do! site.WaitForMembership(id, List.exists (fun node -> node.Id = 3L && not node.IsConnected))
+
                   do! refused 2L "" "only 1 of the remaining 2 nodes can be reached, which is not a majority: node 3"
                   do! site.Remove(1L, 3L)
               })
