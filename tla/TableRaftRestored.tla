@@ -1,10 +1,13 @@
 -------------------------- MODULE TableRaftRestored --------------------------
 (* The Raft group of one table when an older copy of a node's disk is put back. The node has then forgotten votes and entries that it
-   acknowledged, which Raft does not allow. There are two cases (docs/design/decisions/0017):
+   acknowledged, which Raft does not allow. There are three cases (docs/design/decisions/0017):
 
    - The node notices the copy. It drops its data and recovers as after the loss of its disk, and nothing is lost.
-   - The copy is an image of the whole volume, which no node can notice. Then committed entries can be lost and histories can differ. So
-     each follower compares what it has applied with its leader, and takes the leader's state if it differs.
+   - The copy is a snapshot of the whole volume, and peers remember how far the disk had come. The node asks each peer before it talks to
+     that peer. As long as it meets no peer that does not know, it is the first case.
+   - The copy is an image that no peer knows of. Then committed entries can be lost and histories can differ. So each follower compares
+     what it has applied with its leader. If it differs, it quarantines its state and takes the leader's. It stores its commit index, so
+     this holds after a crash, too.
 
    Coarser than TableRaft: logs are synced at once, an election is one step, and each leader proposes one entry, in that step. *)
 EXTENDS Naturals, Sequences, FiniteSets
@@ -14,7 +17,9 @@ CONSTANTS
     MaxTerm,         \* no election after this term
     RestorableNodes, \* the nodes on which a copy is put back, once on each
     MaxRestoreTerm,  \* no copy is put back when a later term has begun
-    Copies,          \* "directories": the node notices that its disk is a copy, and the others have theirs; "images": it does not notice
+    Copies,          \* "directories": the node notices that its disk is a copy, and the others have theirs; "snapshots": peers may
+                     \* remember a later state; "images": nobody notices
+    HasCrashes,      \* TRUE: a node that has applied entries can crash
     HasWrites,       \* FALSE: no entry contains a write. The chain hash covers writes only
     Broken           \* what is done wrong; "nothing" is the system
 
@@ -27,9 +32,14 @@ VARIABLES
     acked,       \* node -> whether it has acknowledged that leader's own entry, which is the last one of the leader's log
     verdict,     \* node -> result of its comparison with that leader: "unknown", "same" or "differs"; "empty": it has dropped its data
     restored,    \* the nodes on which a copy was put back
-    acknowledged \* the entries that must not be lost
+    acknowledged, \* the entries that must not be lost
+    remembers,   \* the pairs <<p, n>> of a peer that remembers a later state of n than its copy
+    unasked,     \* the pairs <<n, p>> of a restored node and a peer that it has not asked yet
+    unnoticed,   \* the nodes that have gone on with a copy
+    served       \* node -> what it had applied when it crashed, until it gives that state up
 
-vars == <<term, vote, log, applied, leader, acked, verdict, restored, acknowledged>>
+memory == <<remembers, unasked, unnoticed>>
+vars == <<term, vote, log, applied, leader, acked, verdict, restored, acknowledged, memory, served>>
 
 Terms == 1..MaxTerm
 None == 0
@@ -51,6 +61,7 @@ History(n) == Prefix(log[n], applied[n])
 IsLeader(n) == leader[n] = n
 Follows(n, l) == n # l /\ leader[n] = l /\ IsLeader(l) /\ term[n] = term[l]
 Followers(l) == {n \in Nodes : Follows(n, l)}
+CanTalk(a, b) == Broken = "votes-before-it-asks" \/ {<<a, b>>, <<b, a>>} \intersect unasked = {}
 
 (* Node 1 leads term 1 with the votes of all and has proposed an entry. The copies are of this moment. *)
 FirstLog(n) == IF n = 1 THEN <<[term |-> 1, write |-> IF HasWrites THEN <<1, 0>> ELSE NoWrite]>> ELSE <<>>
@@ -65,6 +76,8 @@ Init ==
     /\ verdict = [n \in Nodes |-> "unknown"]
     /\ restored = {}
     /\ acknowledged = <<>>
+    /\ remembers = {} /\ unasked = {} /\ unnoticed = {}
+    /\ served = [n \in Nodes |-> <<>>]
 
 ------------------------------------------------------------------------------
 (* Raft. *)
@@ -76,7 +89,7 @@ IsUpToDate(candidate, voter) ==
 Elect(n, t, voters) ==
     /\ n \in voters
     /\ t > term[n] /\ \E m \in Nodes : t <= term[m] + 1
-    /\ \A v \in voters : verdict[v] # "empty"
+    /\ \A v \in voters : verdict[v] # "empty" /\ CanTalk(n, v)
     /\ \A v \in voters \ {n} : IsUpToDate(n, v) /\ (term[v] < t \/ (term[v] = t /\ vote[v] \in {None, n}))
     /\ term' = [v \in Nodes |-> IF v \in voters THEN t ELSE term[v]]
     /\ vote' = [v \in Nodes |-> IF v \in voters THEN n ELSE vote[v]]
@@ -84,7 +97,7 @@ Elect(n, t, voters) ==
     /\ acked' = [v \in Nodes |-> IF v \in voters THEN FALSE ELSE acked[v]]
     /\ verdict' = [v \in Nodes |-> IF v \in voters THEN "unknown" ELSE verdict[v]]
     /\ log' = [log EXCEPT ![n] = Append(log[n], [term |-> t, write |-> NewWrite(n)])]
-    /\ UNCHANGED <<applied, restored, acknowledged>>
+    /\ UNCHANGED <<applied, restored, acknowledged, memory, served>>
 
 (* Every leader has all committed entries. So if a message has another entry where this node has applied one, the histories differ. *)
 Contradicts(n, l, from, upTo) ==
@@ -110,7 +123,7 @@ Receive(n, l, from, upTo) ==
         committed == IF accepts THEN Max(applied[n], Min(applied[l], upTo)) ELSE applied[n]
         isStale == committed > applied[n] /\ Broken # "trusts-an-old-comparison"
     IN
-    /\ IsLeader(l) /\ n # l
+    /\ IsLeader(l) /\ n # l /\ CanTalk(n, l)
     /\ verdict[n] # "empty"
     /\ term[l] >= term[n]
     /\ term' = [term EXCEPT ![n] = term[l]]
@@ -120,7 +133,7 @@ Receive(n, l, from, upTo) ==
     /\ applied' = [applied EXCEPT ![n] = committed]
     /\ acked' = [acked EXCEPT ![n] = (~isNewLeader /\ acked[n]) \/ (accepts /\ upTo = Len(remote))]
     /\ verdict' = [verdict EXCEPT ![n] = IF differs THEN "differs" ELSE IF isStale THEN "unknown" ELSE known]
-    /\ UNCHANGED <<restored, acknowledged>>
+    /\ UNCHANGED <<restored, acknowledged, memory, served>>
 
 (* After an image was put back, committed entries are safe again when each other node has a prefix of the leader's log, or knows that it
    differs and has no entry of this term. *)
@@ -128,19 +141,36 @@ HasRecovered(l) ==
     \A n \in Nodes \ {l} : Follows(n, l) /\ (IsPrefix(log[n], log[l]) \/ (verdict[n] = "differs" /\ LastTerm(log[n]) < term[l]))
 
 Commit(l) ==
-    LET isSafe == Copies = "directories" \/ restored = {} \/ HasRecovered(l) IN
+    LET isSafe == unnoticed = {} \/ HasRecovered(l) IN
     /\ IsLeader(l)
     /\ applied[l] < Len(log[l])
     /\ IsMajority({l} \union {n \in Followers(l) : acked[n]})
     /\ applied' = [applied EXCEPT ![l] = Len(log[l])]
     /\ acknowledged' = IF isSafe /\ Len(log[l]) > Len(acknowledged) THEN log[l] ELSE acknowledged
-    /\ UNCHANGED <<term, vote, log, leader, acked, verdict, restored>>
+    /\ UNCHANGED <<term, vote, log, leader, acked, verdict, restored, memory, served>>
+
+(* The table's files lack what was applied last. The stored commit index says how much of the log to apply again. *)
+Crash(n) ==
+    /\ HasCrashes /\ applied[n] > 0
+    /\ \A m \in Nodes : served[m] = <<>>
+    /\ served' = [served EXCEPT ![n] = History(n)]
+    /\ applied' = [applied EXCEPT ![n] = IF Broken = "forgets-its-commit-index" THEN 0 ELSE applied[n]]
+    /\ leader' = [m \in Nodes |-> IF m = n \/ leader[m] = n THEN None ELSE leader[m]]
+    /\ acked' = [acked EXCEPT ![n] = FALSE]
+    /\ verdict' = [verdict EXCEPT ![n] = "unknown"]
+    /\ UNCHANGED <<term, vote, log, restored, acknowledged, memory>>
 
 (* The leader has applied its own entry, so all that was committed before, and a majority follows it. *)
 HasBarrier(l) == applied[l] = Len(log[l]) /\ IsMajority({l} \union Followers(l))
 
 ------------------------------------------------------------------------------
 (* A copy is put back. *)
+
+(* A node tells a peer how far its disk has come. A start counts, so it can be later than the copy at any time. *)
+Tell(n, p) ==
+    /\ Copies = "snapshots" /\ n \in RestorableNodes \ restored /\ p # n
+    /\ remembers' = remembers \union {<<p, n>>}
+    /\ UNCHANGED <<term, vote, log, applied, leader, acked, verdict, restored, acknowledged, unasked, unnoticed, served>>
 
 (* The node is stopped, and started with the copy. Its followers lose their leader. *)
 Restore(n) ==
@@ -156,6 +186,35 @@ Restore(n) ==
     /\ verdict' = [verdict EXCEPT ![n] = IF drops THEN "empty" ELSE "unknown"]
     /\ restored' = restored \union {n}
     /\ acknowledged' = IF Copies = "images" THEN <<>> ELSE acknowledged
+    /\ remembers' = {pair \in remembers : pair[1] # n}
+    /\ unasked' = IF Copies = "snapshots" THEN unasked \union {<<n, p>> : p \in Nodes \ {n}} ELSE unasked
+    /\ unnoticed' = IF Copies = "images" THEN unnoticed \union {n} ELSE unnoticed
+    /\ served' = [served EXCEPT ![n] = <<>>]
+
+(* The node asks a peer that remembers a later state, and drops its data. It does so only while the others have theirs. *)
+Notice(n, p) ==
+    /\ <<n, p>> \in unasked /\ <<p, n>> \in remembers
+    /\ leader[n] = None /\ \A m \in Nodes : verdict[m] # "empty"
+    /\ term' = [term EXCEPT ![n] = 0]
+    /\ vote' = [vote EXCEPT ![n] = None]
+    /\ log' = [log EXCEPT ![n] = <<>>]
+    /\ applied' = [applied EXCEPT ![n] = 0]
+    /\ verdict' = [verdict EXCEPT ![n] = "empty"]
+    /\ remembers' = {pair \in remembers : pair[2] # n}
+    /\ unasked' = {pair \in unasked : pair[1] # n}
+    /\ served' = [served EXCEPT ![n] = <<>>]
+    /\ UNCHANGED <<leader, acked, restored, acknowledged, unnoticed>>
+
+(* The node asks a peer that does not know, or it is too late: the node has gone on with another such peer. From the first such answer on,
+   the copy is like an image. *)
+GoOn(n, p) ==
+    /\ <<n, p>> \in unasked
+    /\ <<p, n>> \notin remembers \/ n \in unnoticed
+    /\ remembers' = remembers \ {<<p, n>>}
+    /\ unasked' = unasked \ {<<n, p>>}
+    /\ unnoticed' = unnoticed \union {n}
+    /\ acknowledged' = IF n \in unnoticed THEN acknowledged ELSE <<>>
+    /\ UNCHANGED <<term, vote, log, applied, leader, acked, verdict, restored, served>>
 
 (* A node that has dropped its data does not vote until it has the state of a leader whose term is the latest. TableRaft has the details:
    QueryTerms and Rejoin. *)
@@ -169,7 +228,7 @@ Recover(n, l) ==
     /\ applied' = [applied EXCEPT ![n] = applied[l]]
     /\ leader' = [leader EXCEPT ![n] = l]
     /\ verdict' = [verdict EXCEPT ![n] = "unknown"]
-    /\ UNCHANGED <<acked, restored, acknowledged>>
+    /\ UNCHANGED <<acked, restored, acknowledged, memory, served>>
 
 IsSame(n, l) ==
     /\ applied[n] <= applied[l]
@@ -185,10 +244,10 @@ Compare(n, l) ==
     /\ verdict[n] = "unknown" \/ (verdict[n] = "differs" /\ Broken = "forgets-that-it-differs")
     /\ applied[n] <= applied[l] \/ HasBarrier(l) \/ Broken = "judges-without-a-barrier"
     /\ verdict' = [verdict EXCEPT ![n] = IF IsSame(n, l) THEN "same" ELSE "differs"]
-    /\ UNCHANGED <<term, vote, log, applied, leader, acked, restored, acknowledged>>
+    /\ UNCHANGED <<term, vote, log, applied, leader, acked, restored, acknowledged, memory, served>>
 
-(* The leader's state replaces state and log of a node that differs. Term and vote stay. The leader may count an entry that the node has
-   acknowledged, so the state must contain it. *)
+(* The leader's state replaces state and log of a node that differs, which quarantines and reports its own. Term and vote stay. The leader
+   may count an entry that the node has acknowledged, so the state must contain it. *)
 Replace(n, l) ==
     /\ verdict[n] = "differs"
     /\ Follows(n, l)
@@ -197,11 +256,13 @@ Replace(n, l) ==
     /\ applied' = [applied EXCEPT ![n] = applied[l]]
     /\ vote' = [vote EXCEPT ![n] = IF Broken = "forgets-its-vote-with-its-state" THEN None ELSE vote[n]]
     /\ verdict' = [verdict EXCEPT ![n] = "unknown"]
-    /\ UNCHANGED <<term, leader, acked, restored, acknowledged>>
+    /\ served' = [served EXCEPT ![n] = <<>>]
+    /\ UNCHANGED <<term, leader, acked, restored, acknowledged, memory>>
 
 ------------------------------------------------------------------------------
 Next ==
-    \/ \E n \in Nodes : Restore(n)
+    \/ \E n \in Nodes : Restore(n) \/ Crash(n)
+    \/ \E n, p \in Nodes : Tell(n, p) \/ Notice(n, p) \/ GoOn(n, p)
     \/ \E n \in Nodes, t \in Terms, voters \in Quorums : Elect(n, t, voters)
     \/ \E l \in {n \in Nodes : IsLeader(n)} :
         \/ Commit(l)
@@ -216,7 +277,7 @@ Role(n) ==
     ELSE IF IsLeader(n) THEN <<"leads">>
     ELSE IF leader[n] # None /\ Follows(n, leader[n]) THEN <<"follows", leader[n], acked[n], verdict[n]>>
     ELSE <<"has no leader">>
-View == <<term, vote, log, applied, restored, acknowledged, [n \in Nodes |-> Role(n)]>>
+View == <<term, vote, log, applied, restored, acknowledged, memory, served, [n \in Nodes |-> Role(n)]>>
 
 ------------------------------------------------------------------------------
 (* No committed entry is lost: the leader of the latest term has all. *)
@@ -227,13 +288,16 @@ NoSilentDivergence ==
     \A n, l \in Nodes :
         (Follows(n, l) /\ (verdict[n] = "same" \/ Broken = "does-not-compare")) => IsPrefix(Writes(History(n)), Writes(log[l]))
 
+(* A crash makes no node drop what it had served, unless it quarantines that. *)
+NoSilentLoss == \A n \in Nodes : IsPrefix(served[n], log[n])
+
 (* Two nodes lead one term only if a copy was put back between their elections. *)
 ElectionSafety ==
     \A a, b \in Nodes :
         (a # b /\ IsLeader(a) /\ IsLeader(b) /\ term[a] = term[b]) => log[a][Len(log[a])].write[2] # log[b][Len(log[b])].write[2]
 
-(* Only an image makes nodes differ. *)
-NoFalseAlarm == (Copies = "directories" \/ restored = {}) => \A n \in Nodes : verdict[n] # "differs"
+(* Only a copy that has gone unnoticed makes nodes differ. *)
+NoFalseAlarm == unnoticed = {} => \A n \in Nodes : verdict[n] # "differs"
 
 TypeOK ==
     \A n \in Nodes :
