@@ -38,6 +38,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
         {
             Trace = log.Entries.Trace,
             ShouldDeferElection = replica.ShouldDeferElection,
+            MayAskForVote = node.Members.MayAskForVote,
             OnHigherTerm = (node, term) => _ = OnHigherTermAsync(node, term),
         };
         _members = [.. node.Members.Ids.Select(id => new GroupMemberProxy(replica.GroupId, id, node.Members.GetPeer(id), context))];

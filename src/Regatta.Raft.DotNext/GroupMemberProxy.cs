@@ -74,7 +74,7 @@ internal sealed partial class GroupMemberProxy(long groupId, long nodeId, IPeer?
     public async Task<Result<PreVoteResult>> PreVoteAsync(long term, long lastLogIndex, long lastLogTerm, CancellationToken token)
     {
         const long Accepted = (long)PreVoteResult.Accepted;
-        if (!context.IsTransfer() && context.ShouldDeferElection())
+        if (!context.MayAskForVote(nodeId) || (!context.IsTransfer() && context.ShouldDeferElection()))
             return new Result<PreVoteResult> { Term = term, Value = PreVoteResult.RejectedByFollower };
         VoteRequest request = new(term + 1, lastLogIndex, lastLogTerm, context.IsTransfer());
         (long remoteTerm, long vote) = await RequestVoteAsync(context.PreVotes, PeerMethod.PreVote, request, (term, Accepted),
@@ -181,6 +181,9 @@ internal sealed record MemberContext(
     public RaftEventTrace? Trace { get; init; }
 
     public Func<bool> ShouldDeferElection { get; init; } = static () => false;
+
+    /// <summary>Takes a member's node id. Without its pre-vote, no election begins that depends on it.</summary>
+    public Func<long, bool> MayAskForVote { get; init; } = static _ => true;
 
     /// <summary>Called when a member reports a higher term than this node's. The arguments are the member's node id and its term.</summary>
     public Action<long, long> OnHigherTerm { get; init; } = static (_, _) => { };

@@ -80,7 +80,8 @@ internal enum PeerMethod : byte
     Compare = 9,
 
     /// <summary>
-    /// With group id 0, asks a node which site it belongs to. With any other id, asks for that Raft group's term or members.
+    /// With group id 0, asks a node which site it belongs to, or with a body how far the caller's disk had come. With any other id, asks
+    /// for that Raft group's term or members.
     /// </summary>
     Site = 16,
 

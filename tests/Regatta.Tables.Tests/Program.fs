@@ -57,6 +57,7 @@ let private slowTests =
       SnapshotFetchTests.tests
       SnapshotInstallTests.tests
       RestoredCopyTests.tests
+      RollbackTests.tests
       InstallTests.tests
       InstallCrashTests.tests
       LargeWriteTests.tests ]

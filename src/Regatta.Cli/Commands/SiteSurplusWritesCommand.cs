@@ -7,7 +7,7 @@ namespace Regatta.Cli.Commands;
 
 /// <summary>
 /// <c>regatta site surplus</c>: shows the writes that a site rolled back after a change of leader site, because the new leader site did not
-/// have them.
+/// have them, or that it lost with restored disks.
 /// </summary>
 internal static class SiteSurplusWritesCommand
 {
@@ -19,10 +19,10 @@ internal static class SiteSurplusWritesCommand
         table.Aliases.Add("-t");
         Command command = new(
             "surplus",
-            "Show writes that this site accepted or replicated, but later discarded because the current leader site did not have them, so "
-                + "that you can decide which to reapply. Changes to tables, access rules and tokens are listed under $catalogue. "
-                + "Revocations are reapplied automatically. The node keeps these writes until you delete the directory shown by `regatta "
-                + "status`.")
+            "Show writes that this site accepted or replicated, but later discarded because the current leader site or its restored "
+                + "disks did not have them, so that you can decide which to reapply. Changes to tables, access rules and tokens are listed "
+                + "under $catalogue. After a promotion, revocations are reapplied automatically. The node keeps these writes until you "
+                + "delete the directory shown by `regatta status`.")
         {
             table,
         };

@@ -33,6 +33,12 @@ internal sealed class SiteMembers
     /// </summary>
     public Membership InitialMembership { get; init; }
 
+    /// <summary>
+    /// Whether this node may count the given peer's vote. For an engine whose votes are replies to its own calls, and so are not held back
+    /// with the peer's messages while this node's disk may have gone back.
+    /// </summary>
+    public Func<long, bool> MayAskForVote { get; init; } = static _ => true;
+
     public IEnumerable<IPeer> Peers => Ids.Select(GetPeer).OfType<IPeer>();
 
     public static SiteMembers SingleNode(long localId) =>

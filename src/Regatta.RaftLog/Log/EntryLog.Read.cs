@@ -24,8 +24,11 @@ internal sealed partial class EntryLog
         {
             Load();
             CheckAgainstAppliedState(applied);
-            _commitIndex = Math.Max(_hardState.SnapshotIndex, applied.Index);
-            Trace?.RecordOpened(group, _hardState, _lastIndex, TermAtCore(_lastIndex), _commitIndex);
+            Trace?.RecordOpened(group, _hardState, _lastIndex, TermAtCore(_lastIndex), applied.Index);
+            _storedCommitIndex = LoadCommitIndex();
+            _commitIndex = Math.Max(applied.Index, _storedCommitIndex);
+            if (_commitIndex > applied.Index)
+                Trace?.RecordCommitted(group, _commitIndex);
         }
     }
 

@@ -13,10 +13,13 @@ internal static class LogKey
     public const long HardStateIndex = 0;
 
     /// <summary>
-    /// A reserved id that no Raft group uses. The single record under this id stores the number of synced write batches (group commits).
-    /// See <see cref="SyncCountFile"/>.
+    /// A reserved id that no Raft group uses. Index 0 stores the number of synced write batches (group commits). See
+    /// <see cref="SyncCountFile"/>.
     /// </summary>
     public const long SyncCounterGroup = 0;
+
+    /// <summary>The index of the <see cref="DiskPosition"/>'s record, under <see cref="SyncCounterGroup"/>.</summary>
+    public const long DiskRecordIndex = 1;
 
     public static void Write(Span<byte> key, long group, long index)
     {

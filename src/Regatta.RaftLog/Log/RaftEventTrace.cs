@@ -45,6 +45,8 @@ internal sealed class RaftEventTrace(long node, int memberCount, Stream output) 
     /// </summary>
     public void RecordQueued(ReadOnlySpan<LogOp> ops)
     {
+        if (ops[0].Group == LogKey.SyncCounterGroup)
+            return;
         lock (_gate)
         {
             BeginLine("wrote").Append(CultureInfo.InvariantCulture, $" {ops[0].Group}");

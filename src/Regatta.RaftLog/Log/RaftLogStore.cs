@@ -45,6 +45,7 @@ internal sealed class RaftLogStore : IDisposable
         Directory = directory;
         Options = options;
         Trace = trace;
+        CommitIndexes = new PositionFile(Path.Combine(directory, "COMMITTED"));
         UnsyncedBytesBudget = new ByteBudget(options.MaxPendingBytes);
         _writer = new RaftLogWriter(database, directory, syncCountFile, UnsyncedBytesBudget, failStop, beforeWrite, trace);
     }
@@ -60,6 +61,12 @@ internal sealed class RaftLogStore : IDisposable
     public RaftEventTrace? Trace { get; }
 
     public long GroupCommitCount => _syncCountFile.Count;
+
+    /// <summary>The exact count when the log was opened. After a power loss, <see cref="GroupCommitCount"/> can start lower.</summary>
+    public long GroupCommitCountAtOpen { get; private set; }
+
+    /// <summary>Each group's commit index, tagged with that entry's term. See <see cref="EntryLog.StoreCommitIndex"/>.</summary>
+    public PositionFile CommitIndexes { get; }
 
     /// <summary>
     /// Limits the total size of unsynced entries. Callers reserve bytes before they create a record, and the writer releases them after the
@@ -104,6 +111,7 @@ internal sealed class RaftLogStore : IDisposable
             ManifestSeal.Write(directory);
             // This empty write allocates the write-ahead log. Later, that could take the space of a table that is being opened.
             database.Write();
+            store.GroupCommitCountAtOpen = groupCommits;
             trace?.RecordStarted(groupCommits);
             store._writer.Start(groupCommits);
             return store;
@@ -153,7 +161,14 @@ internal sealed class RaftLogStore : IDisposable
     public void WakeWriter() => _writer.Wake();
 
     /// <summary>Atomically deletes all records of a Raft group. Completes when the deletion is synced.</summary>
-    public Task DropAsync(long group) => Enqueue(LogOp.Delete(group, LogKey.HardStateIndex, long.MaxValue - 1));
+    public Task DropAsync(long group)
+    {
+        CommitIndexes.Remove(group);
+        return Enqueue(LogOp.Delete(group, LogKey.HardStateIndex, long.MaxValue - 1));
+    }
+
+    /// <summary>Returns the record of the <see cref="DiskPosition"/>, or null if the log has none.</summary>
+    public byte[]? ReadDiskRecord() => Get(LogKey.SyncCounterGroup, LogKey.DiskRecordIndex);
 
     /// <summary>Returns the ids of all Raft groups that have records in this store, in ascending order.</summary>
     public List<long> ListGroups()
@@ -276,6 +291,7 @@ internal sealed class RaftLogStore : IDisposable
         _refCount.Wait();
         _database.Dispose();
         _syncCountFile.Dispose();
+        CommitIndexes.Dispose();
     }
 
     private static string[] BuildSettings(RaftLogOptions options, long freeBytes) =>

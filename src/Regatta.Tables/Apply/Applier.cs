@@ -72,6 +72,9 @@ internal sealed class Applier : IThreadPoolWorkItem
     /// </summary>
     public Func<Task>? WaitForMemtableRoom { get; init; }
 
+    /// <summary>Called with the index and term of a batch's last entry, before readers can see the batch.</summary>
+    public Action<long, long>? BeforeApply { get; init; }
+
     public bool IsAwaitingSnapshot { get; private set; }
 
     /// <summary>
@@ -122,6 +125,17 @@ internal sealed class Applier : IThreadPoolWorkItem
     {
         while (TryApplyBatch())
         {
+        }
+    }
+
+    /// <summary>Applies the entries that were committed when the log was opened. Call it before the group starts.</summary>
+    public async Task ReplayAsync()
+    {
+        ApplyAllCommitted();
+        while (Interlocked.Exchange(ref _memtableRoomWait, null) is { } pause)
+        {
+            await pause.ConfigureAwait(false);
+            ApplyAllCommitted();
         }
     }
 
@@ -271,6 +285,7 @@ internal sealed class Applier : IThreadPoolWorkItem
             _batchEntries.Add(new CommittedEntry(first + _batchEntries.Count, entry.Term, payload, entry.Proposal?.Waiters));
         }
 
+        BeforeApply?.Invoke(last, entries[^1].Term);
         long previousRevision = _store.Applied.Revision;
         _stateMachine.Apply(CollectionsMarshal.AsSpan(_batchEntries));
         _batchEntries.Clear();

@@ -52,6 +52,7 @@ internal sealed partial class TableGroup : ITableGroup
             index => context.RequestSnapshot(new SnapshotCatchUpRequest(spec.GroupId, 0, index)))
         {
             WaitForMemtableRoom = () => context.WaitForMemtableRoom(UnflushedBytes),
+            BeforeApply = StoreCommitIndex,
         };
         _flusher = new GroupFlusher(log, storage, context.Options, context.Time);
         _log.OnCommit = () =>
@@ -222,6 +223,9 @@ internal sealed partial class TableGroup : ITableGroup
     /// <inheritdoc cref="HistoryCheck.HasDivergedFrom"/>
     public bool HasDivergedFrom(long leader) => _historyCheck.HasDivergedFrom(leader);
 
+    /// <summary>Records that this node's copy differs from the given leader's.</summary>
+    public void OnDivergence(long leader) => _historyCheck.OnDivergence(leader, Term);
+
     /// <summary>Call it after fetching a snapshot, because the next entry may be waiting to install it.</summary>
     public void ResumeApplying() => _applier.Schedule();
 
@@ -307,13 +311,21 @@ internal sealed partial class TableGroup : ITableGroup
     private async Task StartAsync()
     {
         long lastIndex = _log.LastIndex;
+        // Nobody may read the table until it is back at the stored commit index.
+        await _applier.ReplayAsync().ConfigureAwait(false);
         // In a single-node group, this node becomes leader at once and commits its whole log. Wait until the log is applied, so that reads
-        // see all writes acknowledged before the restart. A larger group skips the wait, because its commit index is unknown until it has a
-        // leader.
+        // see all writes acknowledged before the restart. In a larger group, only a leader knows whether the rest is committed.
         if (await _consensus.StartAsync(_stopToken).ConfigureAwait(false))
             await WaitForAppliedAsync(lastIndex).ConfigureAwait(false);
         long applied = Math.Min(_progress.Index, lastIndex);
         LogStarted(_spec.Name, GroupId, Term, applied, lastIndex);
+    }
+
+    /// <summary>A single node needs no stored commit index, because it commits its whole log at each start.</summary>
+    private void StoreCommitIndex(long index, long term)
+    {
+        if (!_context.Members.IsSingleNode)
+            _log.StoreCommitIndex(index, term);
     }
 
     private async Task WaitForAppliedAsync(long index)

@@ -5,8 +5,9 @@ using Regatta.Tables.Site;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Handles startup from a copied data directory, such as a restored backup. The copy may lack writes that this node has acknowledged. If
-/// the other nodes have all the data, this node discards the copy and fetches the data from them. Otherwise it uses the copy.
+/// Handles startup from a copied data directory, such as a restored backup, or a volume snapshot that a peer has noticed. The copy may
+/// lack writes that this node has acknowledged. If the other nodes have all the data, this node discards the copy and fetches the data
+/// from them. Otherwise it uses the copy.
 /// </summary>
 /// <remarks>See docs/design/decisions/0017.</remarks>
 internal static partial class CopiedDirectoryStartup

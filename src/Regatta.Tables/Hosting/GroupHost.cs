@@ -34,6 +34,7 @@ public sealed class GroupHost : IGroupHost
     private readonly SnapshotStaging _staging;
     private readonly SnapshotCatchUp _catchUp;
     private readonly DiskSpaceWatch _diskWatch;
+    private readonly PositionSync _positionSync;
     private readonly BackgroundJob _tickJob;
     private readonly BackgroundJob? _membershipJob;
     private readonly BackgroundJob? _heartbeatJob;
@@ -67,6 +68,8 @@ public sealed class GroupHost : IGroupHost
         Purges = new GroupPurges(directory, context, Groups, _snapshotServer.Source, downloads);
         _diskWatch = new DiskSpaceWatch(context, Groups, options.DiskCheckInterval, directory.Root);
         Maintenance = new GroupMaintenance(context, options, environment, Groups, _lifecycle, downloads);
+        PositionFile commitIndexes = context.Log.CommitIndexes;
+        _positionSync = new PositionSync(context, network is null ? [commitIndexes] : [commitIndexes, network.PeerPositions]);
         ILogger logger = context.Loggers.CreateLogger<GroupHost>();
         _tickJob = new BackgroundJob(TickInterval, _ => TickAsync(), context.Time, logger);
         if (network is not null)
@@ -119,6 +122,8 @@ public sealed class GroupHost : IGroupHost
 
     internal GroupMaintenance Maintenance { get; }
 
+    internal RollbackCheck? RollbackCheck => _network?.RollbackCheck;
+
     public TimeSpan GetCurrentApplyDuration(long groupId)
     {
         if (Groups.TryGetSlot(groupId, out GroupSlot? slot) && slot.Group is { } group)
@@ -139,6 +144,20 @@ public sealed class GroupHost : IGroupHost
     {
         ArgumentNullException.ThrowIfNull(dir);
         ArgumentNullException.ThrowIfNull(options);
+        while (true)
+        {
+            GroupHost host = await OpenAndJoinAsync(dir, options, loggers, time, cancellationToken).ConfigureAwait(false);
+            if (host.RollbackCheck is not { HasFoundRollback: true })
+                return host;
+            // The next pass handles the directory like any copy, which gives the disk a new id.
+            await host.DisposeAsync().ConfigureAwait(false);
+            dir.MarkAsRolledBack();
+        }
+    }
+
+    private static async Task<GroupHost> OpenAndJoinAsync(
+        NodeDirectory dir, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken)
+    {
         FailStop failStop = new();
         StorageEnvironment? environment = null;
         GroupHost? host = null;
@@ -261,6 +280,7 @@ public sealed class GroupHost : IGroupHost
         if (_heartbeatJob is not null)
             await _heartbeatJob.DisposeAsync().ConfigureAwait(false);
         await _lifecycle.StopAllAsync().ConfigureAwait(false);
+        await _positionSync.DisposeAsync().ConfigureAwait(false);
         if (_network is not null)
             await _network.DisposeAsync().ConfigureAwait(false);
         await _snapshotServer.DisposeAsync().ConfigureAwait(false);
@@ -298,6 +318,8 @@ public sealed class GroupHost : IGroupHost
 
     private void OnLeaderChanged(long groupId)
     {
+        if (Groups.Find(groupId) is { LeaderNodeId: not 0 })
+            RollbackCheck?.OnLeaderFound();
         OnCommitOrMemberChange(groupId);
         LeaderChanged?.Invoke(groupId);
     }
@@ -308,12 +330,18 @@ public sealed class GroupHost : IGroupHost
             Context.FailStop.Trigger(error);
         if (Context.Log.Damage is { } damage)
             _logRepair.OnDamage(damage, PeerRpc, Context.FailStop);
+        if (RollbackCheck is { HasFoundRollback: true } && Context.FailStop.Cause is null)
+        {
+            Context.FailStop.Trigger("This node's disk has gone back to an older state. Start the node again: it then recovers.");
+            _directory.MarkAsRolledBack();
+        }
+
         Maintenance.Tick();
         // Poll for membership changes, because a follower can receive one without an event being raised. Skip this if the site's membership
         // has never changed.
         if (Membership.Catalogue?.Log.LatestMembers is not null)
             _membershipJob?.Schedule();
-        await _diskWatch.ReportToPeersAsync().ConfigureAwait(false);
+        await Task.WhenAll(_diskWatch.ReportToPeersAsync(), RollbackCheck?.ReportAsync() ?? Task.CompletedTask).ConfigureAwait(false);
         await _snapshotServer.Source.DeleteIdleSnapshotsAsync().ConfigureAwait(false);
         return true;
     }

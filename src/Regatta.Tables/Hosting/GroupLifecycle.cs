@@ -79,15 +79,19 @@ internal sealed partial class GroupLifecycle(
             if (directory.IsCopy || ReadCurrentCopyId(groupId) is not { } copyId)
                 return false;
             string copyPath = directory.GetTableCopies(groupId).PathOf(copyId);
+            if (DivergenceMarker.ExistsIn(copyPath))
+                return false;
             AppliedState flushed = TableStore.ReadFlushed(copyPath);
-            bool isUsable = flushed.Revision > 0 && !DivergenceMarker.ExistsIn(copyPath);
-            if (isUsable && requireFlushedLog)
-            {
-                context.Log.Scan(groupId, flushed.Index + 1, long.MaxValue - 1,
-                    (_, record) => isUsable = LogRecord.IsConfiguration(record) || LogRecord.GetPayload(record).IsEmpty);
-            }
-
-            return isUsable;
+            if (FindFirstWrite(groupId, after: flushed.Index) is not { } unflushedWrite)
+                return flushed.Revision > 0;
+            if (requireFlushedLog)
+                return false;
+            if (context.Members.IsSingleNode)
+                return flushed.Revision > 0;
+            // Without a stored commit index, the node cannot know whether it has served that write.
+            if (context.Log.CommitIndexes.Find(groupId) is not { } commit)
+                return false;
+            return flushed.Revision > 0 || unflushedWrite <= commit.Position;
         }
         catch (Exception e) when (e is StorageException or InvalidDataException)
         {
@@ -297,6 +301,19 @@ internal sealed partial class GroupLifecycle(
         {
             LogUnreadable(spec.Name, spec.GroupId, e.Message);
         }
+    }
+
+    /// <summary>Returns the index of the first entry with commands after the given index, or null if there is none.</summary>
+    private long? FindFirstWrite(long groupId, long after)
+    {
+        long? first = null;
+        context.Log.Scan(groupId, after + 1, long.MaxValue - 1, (index, record) =>
+        {
+            if (!LogRecord.IsConfiguration(record) && !LogRecord.GetPayload(record).IsEmpty)
+                first = index;
+            return first is null;
+        });
+        return first;
     }
 
     /// <summary>Returns null if the Raft log has no record of the group.</summary>

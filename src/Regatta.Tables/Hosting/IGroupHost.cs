@@ -83,8 +83,8 @@ public interface IGroupHost : IAsyncDisposable
 
     /// <summary>
     /// Whether this node can serve its copy of a table without first comparing it with the Raft leader's. False if the copy is empty, comes
-    /// from a copied data directory, or is known to have diverged. Even a usable copy can be older than what the node served before a
-    /// crash.
+    /// from a copied data directory, is known to have diverged, or has lost its commit index. A usable copy has all that the node has
+    /// served, except for the last second before a power loss.
     /// </summary>
     /// <param name="requireFlushedLog">
     /// If true, the copy is usable only if every command in this node's Raft log has been applied and flushed.

@@ -62,7 +62,7 @@ internal sealed partial class SnapshotCatchUp(
                 DivergenceMarker.Set(storage.Directory);
             FetchedSnapshot snapshot = await fetches.RunAsync(request.GroupId, () => FetchAsync(slot, request, linked.Token), linked.Token)
                 .ConfigureAwait(false);
-            if (request.HasDiverged)
+            if (request.HasDiverged || await FindDivergenceAsync(request, snapshot, linked.Token).ConfigureAwait(false))
             {
                 await ReplaceHistoryAsync(slot, request, snapshot, linked.Token).ConfigureAwait(false);
             }
@@ -120,6 +120,32 @@ internal sealed partial class SnapshotCatchUp(
         if (context.Time.GetElapsedTime(replacement.StartedAt) < context.Options.ReadBarrierTimeout)
             return request;
         return request with { MinIndex = 0 };
+    }
+
+    /// <summary>
+    /// Checks that a copy which seems only to lag has no write that the leader lacks. No entry can show that, because the leader has
+    /// compacted them.
+    /// </summary>
+    /// <returns>True if the copy has diverged. Its group then knows that too.</returns>
+    private async Task<bool> FindDivergenceAsync(
+        SnapshotCatchUpRequest request, FetchedSnapshot snapshot, CancellationToken cancellationToken)
+    {
+        if (request.LeaderNodeId == 0 || groups.Find(request.GroupId) is not { } group)
+            return false;
+        AppliedState applied = group.Status.Applied;
+        if (applied.Revision == 0 || applied.Index >= snapshot.Applied.Index)
+            return false;
+        // At a follower site, or across a promotion, one of those entries may have replaced the table's history on purpose.
+        if (applied.Epoch != snapshot.Applied.Epoch || !directory.HasBecomeLeaderSite(applied.Epoch))
+            return false;
+        using TimeLimit timeout = new(context.Options.ReadBarrierTimeout, context.Time, cancellationToken);
+        ReadOnlyMemory<byte> reply = await context.Members.GetPeer(request.LeaderNodeId)!
+            .CallAsync(request.GroupId, PeerMethod.Compare, HistoryPoint.Of(term: 0, applied).Encode(), timeout.Token)
+            .ConfigureAwait(false);
+        if (HistoryPoint.DecodeVerdict(reply) != HistoryVerdict.Different)
+            return false;
+        group.OnDivergence(request.LeaderNodeId);
+        return true;
     }
 
     /// <summary>Replaces this node's diverged copy with the leader's snapshot, and moves the old copy to quarantine.</summary>

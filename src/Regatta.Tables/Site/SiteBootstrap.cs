@@ -136,6 +136,12 @@ internal sealed partial class SiteBootstrap(
             return $"{loss}; {wait}";
         if (directory.LogDamage is not null)
             return $"its Raft log is damaged or missing; {wait}";
+        if (directory.IsRolledBack)
+        {
+            return $"its disk has gone back to an older state and may lack acknowledged writes; {wait}. Start the nodes that are down. "
+                + "If they are lost for good, stop the others, and run `regatta site recover --data-dir DIRECTORY --dry-run` on each";
+        }
+
         return $"its data directory is a copy and may lack acknowledged writes; {wait}. If nothing was written since the copy, "
             + $"delete the file '{Path.Combine(directory.Root, "place")}' and start the node again";
     }

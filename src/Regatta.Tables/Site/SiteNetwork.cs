@@ -26,6 +26,8 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
     private readonly TimeProvider _time;
     private readonly PeerNetwork _peers;
     private readonly SiteBootstrap _bootstrap;
+    private readonly PeerDiskMemory _peerDisks;
+    private volatile RollbackCheck? _rollbackCheck;
     private volatile IGroupRequestTarget? _requestTarget;
     private RaftLogStore? _log;
     private SnapshotSource? _snapshotSource;
@@ -64,11 +66,20 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
         Members = new SiteMembers(identity.NodeId, nodes.Keys, id => _peers[id])
         {
             InitialMembership = new Membership(NodeSet.Of(identity.InitialNodeIds.Select(static id => (int)id))),
+            MayAskForVote = id => id == identity.NodeId || _rollbackCheck?.HasPassed(id) == true,
         };
         _bootstrap = new SiteBootstrap(directory, Members, options.GetHistoryId, progress, time, loggers.CreateLogger<SiteBootstrap>());
+        PeerPositions = new PositionFile(directory.PeerPositionsPath);
+        _peerDisks = new PeerDiskMemory(PeerPositions);
     }
 
     public SiteMembers Members { get; }
+
+    /// <summary>The file of the <see cref="PeerDiskMemory"/>. The caller syncs it.</summary>
+    public PositionFile PeerPositions { get; }
+
+    /// <summary>Null until <see cref="StartAsync"/> has been called.</summary>
+    public RollbackCheck? RollbackCheck => _rollbackCheck;
 
     /// <summary>
     /// Returns the node addresses to use at startup: those stored in the data directory, plus the configured ones. Including the configured
@@ -89,11 +100,16 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
     /// <summary>Available once <see cref="StartAsync"/> has been called.</summary>
     public GroupRecovery Recovery => _recovery ?? throw new InvalidOperationException("The network has not started.");
 
-    /// <summary>Connects to the other nodes, and waits until this node has joined or created a site.</summary>
+    /// <summary>
+    /// Connects to the other nodes, waits until this node has joined or created a site, and asks them whether its disk has gone back.
+    /// </summary>
     /// <param name="source">Serves this node's snapshots. The caller keeps ownership of it.</param>
     public async Task StartAsync(
         IGroupRequestTarget groups, SnapshotSource source, RaftLogStore log, GroupOptions groupOptions, CancellationToken cancellationToken)
     {
+        DiskPosition disk = await DiskPosition.OpenAsync(log, _directory.Identity.StoreId, _directory.IsCopy).ConfigureAwait(false);
+        RollbackCheck check = _rollbackCheck = new RollbackCheck(disk, Members, _time, _loggers.CreateLogger<RollbackCheck>());
+        _peers.ConnectionChanged += _ => check.OnConnectionChanged();
         _log = log;
         _recovery = new GroupRecovery(
             _directory, log, Members, groupOptions, _progress, (lists, token) => ConnectToListedNodesAsync(lists, dropRemoved: true, token),
@@ -104,6 +120,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
         if (!Members.IsSingleNode)
             await ListenAsync(cancellationToken).ConfigureAwait(false);
         await _bootstrap.RunAsync(cancellationToken).ConfigureAwait(false);
+        await check.AskRunningPeersAsync(cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Does nothing if already listening.</summary>
@@ -189,6 +206,11 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
     public async ValueTask<ReadOnlyMemory<byte>> HandleAsync(
         long fromNode, long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
+        // Answer at once, because both nodes ask before they handle anything else.
+        if (method == PeerMethod.Site && group == 0 && !request.IsEmpty)
+            return _peerDisks.Handle(fromNode, request);
+        if (_rollbackCheck is { } check && !check.HasPassed(fromNode))
+            await check.WaitUntilPassedAsync(fromNode, cancellationToken).ConfigureAwait(false);
         switch (method)
         {
             case PeerMethod.Site when group == 0:
@@ -231,10 +253,17 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
         if (method != PeerMethod.Frame)
             throw new MalformedFrameException($"it sent {method} without expecting a reply");
         // Frames that arrive while this node is starting are dropped. The sender learns of the loss later and resends.
-        _requestTarget?.Consensus.Receive(fromNode, method, message);
+        if (_rollbackCheck?.HasPassed(fromNode) == true)
+            _requestTarget?.Consensus.Receive(fromNode, method, message);
     }
 
-    public ValueTask DisposeAsync() => _peers.DisposeAsync();
+    public async ValueTask DisposeAsync()
+    {
+        await _peers.DisposeAsync().ConfigureAwait(false);
+        if (_rollbackCheck is { } check)
+            await check.DisposeAsync().ConfigureAwait(false);
+        PeerPositions.Dispose();
+    }
 
     /// <summary>Null if the node's disk was lost, is a copy or has no usable log.</summary>
     private long? FindTerm(long group)

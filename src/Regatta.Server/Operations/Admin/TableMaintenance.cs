@@ -179,14 +179,14 @@ internal sealed class TableMaintenance(
         }
     }
 
-    /// <summary>Returns, in pages, the writes that this node discarded because the newly promoted leader site did not have them.</summary>
+    /// <summary>Returns, in pages, the writes that this node discarded because a new leader site, or restored disks, lacked them.</summary>
     /// <param name="name">The table's name, or empty for all tables.</param>
     /// <returns>A page has <c>IsIncomplete</c> set if compaction has removed some of its table's discarded changes.</returns>
     public async IAsyncEnumerable<(string Table, WatchEvent[] Writes, bool IsIncomplete)> ReadDiscardedWritesAsync(Call call, string name)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.ReadAll(name.Length > 0 ? name : AccessRule.AllTables));
         IEnumerable<ReplacedCopy> states = groups.ReplacedCopies
-            .Where(static state => state.History.Epoch > 0)
+            .Where(static state => state.History.Epoch > 0 || state.History.HasLostRevisions)
             .Where(state => name.Length == 0 || state.History.Table == name || StagedTableNames.TableOf(state.History.Table) == name
                 || state.GroupId == CatalogueKeys.CatalogueGroupId)
             .OrderBy(static state => state.History.Table, StringComparer.Ordinal)

@@ -84,8 +84,8 @@ internal sealed class NodeStatusHandler(
         return string.Create(
             CultureInfo.InvariantCulture,
             $"table '{history.Table}': revisions {history.FirstRevision} to {history.LastRevision} were lost at {history.At:u}, "
-                + $"because older copies of data directories were restored; this node's former state is kept in {directory}: "
-                + $"delete that directory when you no longer need it, to clear this message");
+                + $"because older copies of data directories were restored; `regatta site surplus` at this node shows them; "
+                + $"delete {directory} when you no longer need them, to clear this message");
     }
 
     private string Id => options.RaftNodeId.ToString(CultureInfo.InvariantCulture);

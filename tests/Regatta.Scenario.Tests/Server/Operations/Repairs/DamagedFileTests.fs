@@ -43,6 +43,8 @@ let private harmlessCases =
       "/IDENTITY ", "RocksDB takes the id from its MANIFEST"
       @"^tables/.*\.log ", "tables have no write-ahead log"
       "^scrub.json ", "it only says when the next scrub is due"
+      "^log/COMMITTED ", "without it, the node waits for a leader before it serves unflushed writes"
+      "^peers ", "the other nodes tell it their positions again"
       "^scratch/", "each start deletes it"
       "^place (empty|missing)", "it only detects copies, and each start writes it" ]
 
