@@ -12,6 +12,7 @@ using Regatta.Cli.Help;
 using Regatta.Cli.Input;
 using Regatta.Cli.Nodes;
 using Regatta.Cli.Running;
+using Regatta.Cli.Settings;
 
 namespace Regatta.Cli;
 
@@ -31,11 +32,15 @@ internal static class CommandLine
             if (await new TableAndKeyCompleter(root, parser, common, context).TryPrintAsync(arguments, interrupted))
                 return ExitCode.Ok;
             ParseResult parsed = root.Parse(arguments is [] ? ["--help"] : MoveContextOptionAfterCommand(arguments), parser);
+            if (parsed.Action is not HelpPage)
+                EmptyValueCheck.CheckArguments(arguments, parsed);
             ThrowIfValueIsOption(parsed);
             if (FindUnknownOption(parsed) is { } unknownOption)
                 return ReportUnknownOption(unknownOption, parsed, context);
             if (parsed.Action is ParseErrorAction || HasUnknownCommand(parsed))
                 return ReportParseError(parsed, context);
+            if (parsed.Action == parsed.CommandResult.Command.Action)
+                EmptyValueCheck.CheckVariables(context.Environment, CliEnvironmentVariables.NonEmpty, parsed);
             using StreamWriter output = new(context.Output, leaveOpen: true);
             InvocationConfiguration configuration = new()
             {

@@ -35,14 +35,6 @@ internal sealed class BackupLocationOptions
     {
         if (BackupStorageFactory.ValidateLocation(run.Get(_locationArgument)) is { } problem)
             throw CommandException.UsageError("the backup location " + problem, "");
-        // Reject an empty file name, so that an unset variable in a script cannot silently turn encryption off.
-        if (run.Get(_encryptionKeyFileOption) is "")
-        {
-            throw CommandException.UsageError(
-                $"{_encryptionKeyFileOption.Name} was given an empty file name; name the key file, "
-                + "or omit the option for unencrypted backups");
-        }
-
         return BackupStorageFactory.Open(run.Get(_locationArgument), run.Get(_encryptionKeyFileOption) ?? "", run.Context.Clock);
     }
 

@@ -197,10 +197,8 @@ internal sealed class CommonCliOptions(CommandContext context)
     public SavedSignIn? FindSignIn(ParseResult parsed)
     {
         SignInFile file = new(context);
-        // Even an empty token overrides the saved sign-in. Otherwise, a script whose secret is missing would run as the signed-in user.
-        bool hasCredential = context.Environment.ContainsKey("REGATTA_TOKEN")
-            || ((Option<string>[])[BearerToken, TokenFile, TlsCertificateFile])
-                .Any(option => parsed.GetResult(option) is { } result && (!result.Implicit || parsed.GetValue(option) is { Length: > 0 }));
+        bool hasCredential = ((Option<string>[])[BearerToken, TokenFile, TlsCertificateFile])
+            .Any(option => parsed.GetResult(option) is not null && parsed.GetValue(option) is { Length: > 0 });
         if (hasCredential || !file.Exists || parsed.GetResult(Endpoints) is null || parsed.CommandResult.Command.Name == LoginCommand.Name)
             return null;
         ClientOptions connection = GetClientOptions(parsed);

@@ -54,7 +54,8 @@ internal sealed class SuggestedConnectionFlags(ParseResult parsed, CommonCliOpti
         [.. FindContexts(nodes => !nodes.Intersect(ParseAddresses(parsed.GetValue(common.Endpoints)!)).Any())];
 
     private static IEnumerable<string> ParseAddresses(string endpoints) =>
-        CommaList.Split(endpoints).Select(static endpoint => endpoint.Split("://")[^1]);
+        endpoints.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries)
+            .Select(static endpoint => endpoint.Split("://")[^1]);
 
     private static Func<IEnumerable<string>, bool> SharesAddressWith(string endpoint) =>
         nodes => nodes.Intersect(ParseAddresses(endpoint)).Any();

@@ -36,7 +36,6 @@ internal static class TableRevertCommand
         {
             PastState state = (run.Get(key), run.Get(to), run.Get(like)) switch
             {
-                ("", _, _) => throw CommandException.UsageError("KEY is empty", "name a key, or omit KEY to revert the whole table"),
                 (not null, _, var other) when other is not null || confirmation.IsDryRun(run) => throw CommandException.UsageError(
                     "--like and --dry-run cannot be used when reverting a single key",
                     "to see the key's earlier values before you revert it, run `regatta kv history KEY`"),

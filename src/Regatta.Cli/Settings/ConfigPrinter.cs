@@ -18,8 +18,9 @@ internal static partial class ConfigPrinter
         IReadOnlyDictionary<string, long> limits = OptionCatalog.GetDerivedLimits(settings.Options);
         foreach ((string name, string value) in OptionCatalog.GetEffectiveValues(settings.Options))
         {
-            // Comment out masked secrets, so that a node started with this file does not use the mask as the real value.
-            string comment = value == OptionDefinition.SecretMask ? "# " : "";
+            // Comment out what a node must not read back: a mask would become the real value, and an empty value would be refused.
+            bool isRefused = value.Length == 0 && !EmptySettingCheck.MayBeEmpty(name);
+            string comment = value == OptionDefinition.SecretMask || isRefused ? "# " : "";
             string effect = limits.TryGetValue(name, out long limit) ? $"; in effect: {limit}" : "";
             text.Append($"{comment}{name}: {QuoteIfNeeded(value)}  # {settings.GetSource(name)}{effect}\n");
         }

@@ -21,7 +21,10 @@ internal sealed record EffectiveSettings(NodeOptions Options, IReadOnlyDictionar
         Dictionary<string, string> sources = new(StringComparer.Ordinal);
         foreach (RawNodeSetting setting in layers.SelectMany(layer => layer.Settings))
         {
-            if (OptionCatalog.Find(setting.Name)!.TrySet(options, setting.Text, out NodeOptions? changed, out string? error))
+            OptionDefinition option = OptionCatalog.Find(setting.Name)!;
+            if (EmptySettingCheck.FindProblem(option, setting.Text) is { } problem)
+                errors.Add($"{setting.Source}: {problem}");
+            else if (option.TrySet(options, setting.Text, out NodeOptions? changed, out string? error))
                 (options, sources[setting.Name]) = (changed, setting.Source);
             else
                 errors.Add($"{setting.Source}: {error}");

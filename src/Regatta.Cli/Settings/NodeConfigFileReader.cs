@@ -105,6 +105,6 @@ internal sealed class NodeConfigFileReader
         "list" => "a value, or a list of values without commas",
         "issuers" => "a map from names to maps of settings, whose values have no commas",
         "members" => "a map from node IDs to HOST:PORT",
-        _ => "one value (\"\" for an empty one)",
+        _ => "one value",
     };
 }

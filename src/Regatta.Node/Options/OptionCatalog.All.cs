@@ -87,7 +87,7 @@ public static partial class OptionCatalog
         .. DefineSignIn(),
         Option("audit.file", OptionKinds.Text, o => o.AuditFile, (o, v) => o with { AuditFile = v },
             "Path to the audit log, which records administrative and denied requests as JSON lines, without keys or values. The file is "
-                + "rotated to FILE.1 at 64 MiB. If empty, audit logging is disabled."),
+                + "rotated to FILE.1 at 64 MiB. If not set, audit logging is disabled."),
         Option("audit.writes", OptionKinds.Flag, o => o.AuditWrites, (o, v) => o with { AuditWrites = v },
             "Also record puts, deletes and transactions in the audit log."),
         Option("releases.allowed-hosts", OptionKinds.List, o => o.ReleasesAllowedHosts, (o, v) => o with { ReleasesAllowedHosts = v },
@@ -148,7 +148,7 @@ public static partial class OptionCatalog
             "Address to listen on for the web console, /healthz, /readyz, /metrics and the HTTP API. Uses HTTPS if tls.cert is set, and "
                 + "HTTP otherwise."),
         Option("rest.allowed-hosts", OptionKinds.List, o => o.RestAllowedHosts, (o, v) => o with { RestAllowedHosts = v },
-            "Host names by which clients and proxies may call the APIs at rest.address, besides localhost and IP addresses. If empty, "
+            "Host names by which clients and proxies may call the APIs at rest.address, besides localhost and IP addresses. If not set, "
                 + "other names are refused only on loopback connections without TLS."),
         RangedOption("rest.read-timeout", OptionKinds.Duration, o => o.RestReadTimeout, (o, v) => o with { RestReadTimeout = v },
             Millisecond, TimeSpan.FromHours(1), "Timeout for receiving the headers of an HTTP request."),
@@ -236,7 +236,7 @@ public static partial class OptionCatalog
             "Serve the Tables API."),
         SecretOption("tables.token", o => o.TablesToken, (o, v) => o with { TablesToken = v },
             "Bearer token required for the Tables API, maintenance.v1 and Site.Adopt. It does not protect data, and access rules replace "
-                + "it once you add any. If empty, no token is required."),
+                + "it once you add any. If not set, no token is required."),
         Option("tables.names", OptionKinds.List, o => o.TablesNames, (o, v) => o with { TablesNames = v },
             "Comma-separated list of tables to create at startup if they do not exist."),
         RangedOption("changelog.max-bytes", OptionKinds.Bytes, o => o.ChangelogMaxBytes, (o, v) => o with { ChangelogMaxBytes = v },
@@ -280,12 +280,12 @@ public static partial class OptionCatalog
     [
         Option("backup.storage", OptionKinds.Text, o => o.Backup.Storage, (o, v) => o with { Backup = o.Backup with { Storage = v } },
             "Directory or s3://BUCKET/PREFIX for scheduled backups of all tables. If several nodes in a site share a location, only one of "
-                + "them takes each backup. If empty, scheduled backups are disabled.",
+                + "them takes each backup. If not set, scheduled backups are disabled.",
             static value => value.Length == 0 ? null : BackupStorageFactory.ValidateLocation(value)),
         Option("backup.encryption-key-file", OptionKinds.Text, o => o.Backup.EncryptionKeyFile,
             (o, v) => o with { Backup = o.Backup with { EncryptionKeyFile = v } },
             "File containing the key that encrypts and authenticates scheduled backups (32 random bytes, base64-encoded). All backups in a "
-                + "location must use the same key. If empty, backups are not encrypted."),
+                + "location must use the same key. If not set, backups are not encrypted."),
         RangedOption(
             "backup.interval", OptionKinds.Duration, o => o.Backup.Interval, (o, v) => o with { Backup = o.Backup with { Interval = v } },
             TimeSpan.FromSeconds(1), TimeSpan.FromDays(365), "Time between scheduled backups."),

@@ -51,22 +51,21 @@ let private mistakes directory =
       node [ "--data-dir"; "a\000b" ], ExitCode.Usage, "data-dir must be text without NUL characters"
       [ "leader"; "--config"; at "none.yaml" ], ExitCode.Usage, $"""{at "none.yaml"} cannot be read: it does not exist"""
       [ "leader"; "--config"; at "full" ], ExitCode.Usage, $"""{at "full"} cannot be read: it is a directory"""
-      [ "dev"; "--data-dir"; "" ], ExitCode.Usage, "--data-dir must not be an empty string"
+      [ "dev"; "--data-dir"; "" ], ExitCode.Usage, "--data-dir is empty"
       [ "dev"; "--nodes"; "1"; "--base-port"; "0"; "--data-dir"; at "file" ], ExitCode.Failed, "cannot be created"
 
       for name, reason in
-          [ "", "\"\" cannot be read: the file name is empty"
-            at "none", $"""{at "none"} cannot be read: it does not exist"""
+          [ at "none", $"""{at "none"} cannot be read: it does not exist"""
             at "none/file", $"""{at "none/file"} cannot be read: its directory does not exist"""
             at "full", $"""{at "full"} cannot be read: it is a directory""" ] do
           [ "import"; name ] @ unreachable, ExitCode.Failed, reason
           [ "kv"; "put"; "a"; "@" + name ] @ unreachable, ExitCode.Failed, reason
           [ "kv"; "txn"; name ] @ unreachable, ExitCode.Failed, reason
 
-      [ "kv"; "get"; "a"; "--session"; "" ] @ unreachable, ExitCode.Failed, "\"\" cannot be read: the file name is empty"
+      [ "kv"; "put"; "a"; "@" ] @ unreachable, ExitCode.Failed, "\"\" cannot be read: the file name is empty"
       [ "kv"; "get"; "a"; "--session"; at "full" ] @ unreachable, ExitCode.Failed, "it is a directory"
       [ "kv"; "del"; "a"; "-m"; "--dry-run" ] @ unreachable, ExitCode.Usage, "-m needs a value"
-      [ "export"; "" ] @ unreachable, ExitCode.Usage, "the path is empty"
+      [ "export"; "" ] @ unreachable, ExitCode.Usage, "FILE is empty"
       [ "export"; at "full" ] @ unreachable, ExitCode.Usage, "one file per key, use --dir"
       [ "export"; at "none/file" ] @ unreachable, ExitCode.Failed, "its directory does not exist"
       [ "kv"; "get"; "a"; "--endpoints"; "0.0.0.0:8443" ], ExitCode.Usage, "use an address of the node's machine, such as 127.0.0.1:8443"

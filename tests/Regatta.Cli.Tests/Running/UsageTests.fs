@@ -1,8 +1,10 @@
 module UsageTests
 
 open System
+open System.CommandLine
 open System.IO
 open Expecto
+open Regatta.Cli.Input
 open Regatta.Cli.Running
 
 let private expectUsage (site: FakeSite.Site) (part: string) (arguments: string list) =
@@ -158,4 +160,53 @@ let private completion =
                 Expect.stringContains script.Output "[suggest:" shell
         })
 
-let all = testList "usage" [ wrong; helpCommand; dashes; version; completion ]
+let private emptyValues =
+    testCase "An empty argument or option of any command is refused, unless it has a documented meaning" (fun () ->
+        let root = Regatta.Cli.CommandLine.CreateRootCommand(Run.context Run.defaultSetup Stream.Null TextWriter.Null, false)
+
+        let isAccepted (name: string) (words: string list) =
+            try
+                EmptyValueCheck.CheckArguments(words, root.Parse(Array.ofList words))
+                true
+            with :? CommandException as e ->
+                Expect.equal e.Message $"{name} is empty" $"%A{words}"
+                false
+
+        let accepted =
+            [ for command in CliCommandExtensions.Flatten root |> Seq.filter (fun command -> command.Subcommands.Count = 0) do
+                  let path = (CliCommandExtensions.FullName command).Split ' ' |> List.ofArray |> List.tail
+                  let title = String.concat " " path
+
+                  for index, argument in Seq.indexed command.Arguments do
+                      if isAccepted argument.Name (path @ List.replicate index "x" @ [ "" ]) then $"{title} {argument.Name}"
+
+                  for option in CliCommandExtensions.AllOptions command do
+                      if isAccepted option.Name (path @ [ option.Name + "=" ]) then $"{title} {option.Name}="
+
+                      if option.Arity.MinimumNumberOfValues > 0 && option.Name <> "--message" then
+                          if isAccepted option.Name (path @ [ option.Name; "" ]) then $"{title} {option.Name}" ]
+
+        let expected = [ "kv put VALUE"; "kv watch --prefix"; "release hotfix VALUE"; "lock COMMAND"; "context set NAME" ]
+        Expect.equal (set accepted) (set expected) "what may be empty")
+
+let private emptyElsewhere =
+    testCaseTask "An empty variable, list element or --flag= is refused, and nothing is sent" (fun () ->
+        task {
+            use! site = FakeSite.start ()
+            do! expectUsage site "--yes is empty" [ "kv"; "del"; "--prefix"; "a"; "--yes=" ]
+            do! expectUsage site "has an empty element" [ "kv"; "put"; "a"; "1"; "--wait-for"; "eu," ]
+            do! expectUsage site "has an empty element" [ "status"; "--sites"; " " ]
+
+            for name in Regatta.Cli.Settings.CliEnvironmentVariables.All |> Seq.except [ "REGATTA_TIMEOUT"; "NO_COLOR" ] do
+                let words = if name = "REGATTA_CONFIG" then [ "leader"; "--print-config" ] else [ "kv"; "get"; "a" ]
+                let setup = { Run.defaultSetup with Environment = [ "REGATTA_ENDPOINTS", site.Endpoint; name, "" ] }
+                let! result = Run.withSetup setup words
+                Expect.equal (result.Code, result.Errors.Split('\n')[0]) (ExitCode.Usage, $"regatta: {name} is empty") name
+
+            Expect.isEmpty site.State.Calls "nothing is sent"
+            let setup = { Run.defaultSetup with Environment = [ "REGATTA_ENDPOINTS", "" ] }
+            let! overridden = Run.withSetup setup [ "kv"; "put"; "a"; ""; "-m"; ""; "--endpoints"; site.Endpoint ]
+            Expect.equal overridden.Code ExitCode.Ok overridden.Errors
+        })
+
+let all = testList "usage" [ wrong; emptyValues; emptyElsewhere; helpCommand; dashes; version; completion ]

@@ -58,6 +58,23 @@ let private precedence =
                   (fun error -> error.StartsWith "node.yaml, line 1: raft.node-id must be")
                   "names place and option")
 
+          testCase "an empty value is refused in each, unless the option only adds something" (fun () ->
+              let isRefused (name: string) (layer: SettingsLayer) =
+                  (resolve [ dataDir; layer ]).Errors |> Seq.exists _.Contains($": {name} is empty")
+
+              let accepted =
+                  [ for option in OptionCatalog.All do
+                        let name = option.Name
+                        let sources = [ flags [ name, "" ]; environment [ option.EnvironmentNames[0], "" ]; yaml [ $"{name}: ''" ] ]
+                        if not (List.forall (isRefused name) sources) then name ]
+
+              let protections = Regex @"^(tls\.(?!join-ca)|backup\.|audit\.|webhook\.)|token|filename|auth|allowed|members|insecure"
+              Expect.isEmpty (List.filter (fun (name: string) -> protections.IsMatch name) accepted) "protections that may be empty"
+              Expect.contains accepted "etcd.listen" "a port that is not opened"
+              Expect.isTrue (isRefused "rest.allowed-hosts" (yaml [ "rest.allowed-hosts: []" ])) "an empty list"
+              let members = resolve [ dataDir; flags [ "raft.initial-members", "1=localhost:1,," ] ]
+              Expect.stringContains members.Errors[0] "has an empty element" "two missing members")
+
           testCase "rules between options apply to the result" (fun () ->
               let settings = resolve [ yaml [ "limits.max-key-bytes: 2" ]; flags [ "limits.max-value-bytes", "8MiB" ]; dataDir ]
               Expect.exists settings.Errors (fun error -> error.Contains "limits.max-request-bytes must be at least") "limits contradict"

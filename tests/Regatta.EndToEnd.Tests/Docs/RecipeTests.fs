@@ -141,7 +141,7 @@ let private secure (recipe: Recipe) =
           $"echo export XDG_CONFIG_HOME=/tmp/{name} REGATTA_TOKEN=$token REGATTA_CONTEXT=dev-eu > /tmp/{name}.env"
 
           for site, port in [ "eu", 8443; "us", 8543; "asia", 8643 ] do
-              $"REGATTA_CONTEXT= XDG_CONFIG_HOME=/tmp/{name} regatta context set dev-{site} --endpoints 127.0.0.1:{port} "
+              $"env -u REGATTA_CONTEXT XDG_CONFIG_HOME=/tmp/{name} regatta context set dev-{site} --endpoints 127.0.0.1:{port} "
               + $"--token-file /tmp/{name}.token"
 
           if name = "root" then ". /tmp/root.env; regatta access grant root '*' admin"

@@ -36,7 +36,7 @@ internal static class ExportCommand
             {
                 if (run.Get(file) is not null)
                     throw CommandException.UsageError("specify either FILE or --dir, not both");
-                if (root.Length == 0 || File.Exists(root))
+                if (File.Exists(root))
                     throw CommandException.UsageError(
                         $"{FileArgumentReader.FormatPath(root)} is not a directory", "to export to a single file, omit --dir");
                 KeyFolderSnapshot state =

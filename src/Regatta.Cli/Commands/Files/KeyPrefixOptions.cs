@@ -14,12 +14,6 @@ internal sealed class KeyPrefixOptions
     public KeyPrefixOptions(Command command, CommonCliOptions common)
         : this(command, common, "Select the keys that begin with this prefix. If keys stand for files, it must end with a slash.")
     {
-        // Otherwise, an unset shell variable would select the working directory.
-        command.Validators.Add(result =>
-        {
-            if (result.GetResult(command.Arguments[0])?.Tokens is [{ Value: "" }])
-                result.AddError("the path is empty");
-        });
     }
 
     public KeyPrefixOptions(Command command, CommonCliOptions common, string description)
@@ -28,12 +22,6 @@ internal sealed class KeyPrefixOptions
         command.Add(_prefixOption);
         command.Add(common.Table);
         common.WithClientOptions(command);
-        // Otherwise, an unset shell variable would select the whole table.
-        command.Validators.Add(result =>
-        {
-            if (result.GetResult(_prefixOption)?.Tokens is [{ Value: "" }])
-                result.AddError("--prefix is empty; omit it to use the whole table");
-        });
     }
 
     public ByteString GetPrefix(CommandInvocation run, bool escaped) =>

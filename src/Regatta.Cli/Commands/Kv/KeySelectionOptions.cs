@@ -46,13 +46,6 @@ internal sealed class KeySelectionOptions
             _ => throw CommandException.UsageError($"to select keys, specify exactly one of {_syntaxHint}"),
         };
 
-        // Reject empty arguments, so that an unset shell variable cannot select unintended keys.
-        ByteString ParseKey(string text, Symbol source)
-        {
-            if (text.Length > 0)
-                return BytesArgument.Parse(text, source.Name, run.Get(_escapedFlag));
-            throw CommandException.UsageError(
-                $"{source.Name} is empty", $"check for an unset shell variable; select keys with {_syntaxHint}");
-        }
+        ByteString ParseKey(string text, Symbol source) => BytesArgument.Parse(text, source.Name, run.Get(_escapedFlag));
     }
 }

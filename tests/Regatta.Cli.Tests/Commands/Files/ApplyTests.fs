@@ -77,7 +77,7 @@ let private badInput =
               "~/blank", "has an entry with an empty key"
               "~/blank --prefix ", "--prefix is empty"
               "~/blank --prefix app", "write --prefix app/"
-              "", "the path is empty"
+              "", "PATH is empty"
               "~/list.yaml", "line 2: b is a list"
               "~/null.yaml", "a has no value"
               "~/twice.yaml", "a/b is defined twice"
