@@ -17,6 +17,10 @@ public static class BackupStorageFactory
 
     public static string? ValidateLocation(string location)
     {
+        // The location appears in messages, so it must not have a secret. A secret key can contain a slash.
+        if (location.Split("://", 2) is [_, var rest] && rest.Contains('@', StringComparison.Ordinal)
+            && rest.Split('/')[0].AsSpan().ContainsAny(':', '@'))
+            return "cannot have a user name or password; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead";
         bool lacksBucket = location == S3Scheme || location.StartsWith("s3:///", StringComparison.Ordinal);
         bool hasOtherScheme =
             location.Contains("://", StringComparison.Ordinal) && !location.StartsWith(S3Scheme, StringComparison.Ordinal);

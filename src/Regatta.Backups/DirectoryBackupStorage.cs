@@ -42,9 +42,8 @@ internal sealed class DirectoryBackupStorage(string root, TimeProvider time) : I
         string tempPath = Path.Combine(_tempDirectory, Guid.NewGuid().ToString("N"));
         try
         {
-            using (FileStream file = new(tempPath, FileMode.CreateNew, FileAccess.Write, FileShare.None))
+            using (FileStream file = FileModes.CreateForGroup(tempPath))
             {
-                FileModes.RemoveWorldPermissions(tempPath);
                 await write(file);
                 await file.FlushAsync(cancellationToken);
                 DurableFile.Sync(file.SafeFileHandle, tempPath);

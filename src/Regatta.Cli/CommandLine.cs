@@ -151,7 +151,7 @@ internal static class CommandLine
     }
 
     // Returns the first argument that looks like an option, or null. The parser treats unknown options as positional arguments, so without
-    // this check `kv del a --prefx` would delete the key range from "a" to "--prefx".
+    // this check `kv del a --prefx` would delete the key range from "a" to "--prefx". The result has no =VALUE, which can be a secret.
     private static string? FindUnknownOption(ParseResult parsed)
     {
         Token? previous = null;
@@ -159,7 +159,7 @@ internal static class CommandLine
         {
             if (token is { Type: TokenType.Argument, Value: ['-', not (>= '0' and <= '9' or '.'), ..] }
                 && !IsOptionTakingValue(previous, parsed))
-                return token.Value;
+                return token.Value.Split('=')[0];
             previous = token;
         }
         return null;

@@ -7,13 +7,11 @@ public static class FileModes
     public const UnixFileMode PrivateDirectory = PrivateFile | UnixFileMode.UserExecute;
 
     /// <summary>Opens a file for writing, without a buffer. If that creates the file, only its owner has access.</summary>
-    public static FileStream OpenPrivate(string path, FileMode mode, FileShare share)
-    {
-        FileStreamOptions options = new() { Mode = mode, Access = FileAccess.Write, Share = share, BufferSize = 0 };
-        if (!OperatingSystem.IsWindows())
-            options.UnixCreateMode = PrivateFile;
-        return new FileStream(path, options);
-    }
+    public static FileStream OpenPrivate(string path, FileMode mode, FileShare share) => Open(path, mode, share, PrivateFile);
+
+    /// <summary>Creates a file for writing, without a buffer. Its group has the access that the umask allows; others have none.</summary>
+    public static FileStream CreateForGroup(string path) =>
+        Open(path, FileMode.CreateNew, FileShare.None, PrivateFile | UnixFileMode.GroupRead | UnixFileMode.GroupWrite);
 
     /// <summary>Creates a private file that disappears when it is closed, even if the process is killed.</summary>
     public static FileStream CreateTemporary(string directory)
@@ -55,5 +53,13 @@ public static class FileModes
     {
         if (!OperatingSystem.IsWindows())
             File.SetUnixFileMode(path, mode);
+    }
+
+    private static FileStream Open(string path, FileMode mode, FileShare share, UnixFileMode permissions)
+    {
+        FileStreamOptions options = new() { Mode = mode, Access = FileAccess.Write, Share = share, BufferSize = 0 };
+        if (!OperatingSystem.IsWindows())
+            options.UnixCreateMode = permissions;
+        return new FileStream(path, options);
     }
 }

@@ -157,7 +157,8 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
     member _.Run(site: Site, line: string, ?token: string) =
         task {
             use shell = site.NewClient $"operator at {site.Name}"
-            let nodes = site.Nodes |> Seq.map _.Endpoint |> Seq.randomShuffleWith world.Scheduler.Random |> String.concat ","
+            let urls = site.Nodes |> Seq.map (fun node -> $"http://{node.Endpoint}")
+            let nodes = urls |> Seq.randomShuffleWith world.Scheduler.Random |> String.concat ","
 
             let variables =
                 readOnlyDict [ "REGATTA_ENDPOINTS", nodes; "REGATTA_TOKEN", defaultArg token tokens.Admin; "REGATTA_TIMEOUT", "20s" ]

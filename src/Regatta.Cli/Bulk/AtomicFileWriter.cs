@@ -7,7 +7,8 @@ namespace Regatta.Cli.Bulk;
 
 /// <summary>
 /// Replaces a file atomically and durably: writes a temporary file in the same directory, syncs it and renames it. Disposing without
-/// <see cref="Commit"/> deletes the temporary file. Devices and pipes are written directly.
+/// <see cref="Commit"/> deletes the temporary file. Devices and pipes are written directly. Only its owner can read a new file, and an
+/// existing one keeps its permissions.
 /// </summary>
 internal sealed class AtomicFileWriter : IDisposable
 {
@@ -30,10 +31,7 @@ internal sealed class AtomicFileWriter : IDisposable
             ? link.ResolveLinkTarget(returnFinalTarget: true)!.FullName
             : Path.GetFullPath(path);
         _tempPath = $"{_targetPath}.{Environment.ProcessId}.tmp";
-        // The existing file might be confidential, so only the owner can access the new file until Commit copies the old permissions to it.
-        _stream = File.Exists(_targetPath)
-            ? FileModes.OpenPrivate(_tempPath, FileMode.Create, FileShare.Read)
-            : new FileStream(_tempPath, FileMode.Create, FileAccess.Write, FileShare.Read, bufferSize: 0);
+        _stream = FileModes.OpenPrivate(_tempPath, FileMode.Create, FileShare.Read);
     }
 
     public Stream Stream => _stream;

@@ -33,6 +33,8 @@ internal sealed class CommandInvocation(ParseResult parsed, CommonCliOptions com
 
     public bool HasOutputFormat => Get(common.OutputFormatOption) is not null;
 
+    public bool AsksForValues => Get(common.ShowValuesFlag);
+
     public bool HasExplicitTimeout =>
         IsSpecified(common.Timeout) || context.Environment.GetValueOrDefault("REGATTA_TIMEOUT") is { Length: > 0 };
 

@@ -91,6 +91,8 @@ internal sealed class CommonCliOptions(CommandContext context)
         "--message", "TEXT", "Describe the change, like a commit message. `regatta kv history` or `regatta release log` shows it.")
     { Aliases = { "-m" } };
 
+    public Flag ShowValuesFlag { get; } = new("--show-values", "Show values in the plan even if it does not go to a terminal.");
+
     public IReadOnlyList<Option> ConnectionOptions =>
         [ContextName, Endpoints, Timeout, BearerToken, TlsCertificateFile, TlsKeyFile, CaCertificateFile, TokenFile];
 
@@ -176,7 +178,7 @@ internal sealed class CommonCliOptions(CommandContext context)
             Authorities = parsed.GetValue(CaCertificateFile) ?? "",
         };
         bool isIdTokenFromFile = string.IsNullOrEmpty(parsed.GetValue(BearerToken)) && RotatingIdTokenFile.IsIdToken(bearer);
-        return options with
+        options = options with
         {
             Timeout = timeout,
             Certificates = files == new CertificateFiles() ? null : files,
@@ -188,6 +190,9 @@ internal sealed class CommonCliOptions(CommandContext context)
             Clock = context.Clock,
             OpenChannel = context.OpenChannel,
         };
+        if (bearer.Length > 0)
+            PlaintextCheck.ThrowIfExposed(options, "token", Endpoints.Name, CaCertificateFile.Name);
+        return options;
     }
 
     /// <summary>

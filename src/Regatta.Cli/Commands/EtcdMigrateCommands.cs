@@ -96,7 +96,11 @@ internal sealed class EtcdMigrateCommands(CommonCliOptions common)
     private Command SetAction(Command command, Func<CommandInvocation, EtcdImport, CancellationToken, Task> action) =>
         common.SetAction(command, async (run, token) =>
         {
-            using EtcdConnection etcd = new(GetEtcdOptions(run), GetEtcdCredentials(run));
+            ClientOptions etcdOptions = GetEtcdOptions(run);
+            AuthenticateRequest? credentials = GetEtcdCredentials(run);
+            if (credentials is not null)
+                PlaintextCheck.ThrowIfExposed(etcdOptions, "password", _etcdEndpointsOption.Name, _etcdCaCertOption.Name);
+            using EtcdConnection etcd = new(etcdOptions, credentials);
             // Disable sessions. The migration's reads are linearizable anyway, and `migrate start --restart` would invalidate the session.
             ClientOptions options = run.ConnectionOptions;
             using RegattaClient client = new(options with { Timeout = GetTimeout(options), Session = Session.None });

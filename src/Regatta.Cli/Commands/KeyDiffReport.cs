@@ -16,23 +16,20 @@ internal sealed class KeyDiffReport(CommandInvocation run, KeyFolder folder, IRe
     public static string FormatChangeCounts(Func<ChangeKind, long> count) =>
         $"{count(ChangeKind.Create)} to create, {count(ChangeKind.Update)} to update, {count(ChangeKind.Delete)} to delete";
 
-    public Task PrintAsync()
-    {
-        if (run.HasOutputFormat)
-            return run.PrintRowsAsync(OutputColumns, Rows);
-        return run.Context.PrintAsync(output => Encoding.UTF8.GetBytes(FormatDiff(run.Context.OutputIsTerminal), output));
-    }
+    /// <summary>Prints the diff as the result that the user has asked for, and so with its values.</summary>
+    public Task PrintAsync() => PrintAsync(withValues: true);
 
     /// <returns>True if the caller should make the changes, or false for a dry run.</returns>
     public async Task<bool> ConfirmAsync(ConfirmationPrompt confirmation, IEnumerable<string> plan, bool prompt, CancellationToken token)
     {
         if (confirmation.IsDryRun(run))
         {
-            await PrintAsync();
+            await PrintAsync(PlanShowsValues(run.Context.OutputIsTerminal));
         }
         else
         {
-            run.Context.StandardError.Write(FormatDiff(run.Context.IsStderrTerminal));
+            bool isTerminal = run.Context.IsStderrTerminal;
+            run.Context.StandardError.Write(FormatDiff(isTerminal, PlanShowsValues(isTerminal)));
             if (prompt)
                 return await confirmation.ConfirmAsync(run, plan, "yes", token);
         }
@@ -46,6 +43,16 @@ internal sealed class KeyDiffReport(CommandInvocation run, KeyFolder folder, IRe
 
     private int Count(ChangeKind kind) => changes.Count(change => change.Kind == kind);
 
-    private string FormatDiff(bool isTerminal) =>
-        DiffText.Format(folder, changes, withValues: !run.HasOutputFormat, withColors: isTerminal && !run.Context.IsColorDisabled);
+    // Values can be secrets, and what does not go to a terminal usually goes to a log.
+    private bool PlanShowsValues(bool isTerminal) => run.AsksForValues || (isTerminal && !run.HasOutputFormat);
+
+    private Task PrintAsync(bool withValues)
+    {
+        if (run.HasOutputFormat)
+            return run.PrintRowsAsync(OutputColumns, Rows);
+        return run.Context.PrintAsync(output => Encoding.UTF8.GetBytes(FormatDiff(run.Context.OutputIsTerminal, withValues), output));
+    }
+
+    private string FormatDiff(bool isTerminal, bool withValues) =>
+        DiffText.Format(folder, changes, withValues, withColors: isTerminal && !run.Context.IsColorDisabled);
 }

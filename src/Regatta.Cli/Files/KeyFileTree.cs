@@ -224,7 +224,7 @@ internal sealed class KeyFileTree
             Directory.Delete(fullPath);
         Directory.CreateDirectory(Path.GetDirectoryName(fullPath)!);
         // CreateNew fails instead of overwriting if two keys map to one file, such as `a` and `A` on a case-insensitive file system.
-        using FileStream file = new(fullPath, exists ? FileMode.Create : FileMode.CreateNew, FileAccess.Write);
+        using FileStream file = FileModes.OpenPrivate(fullPath, exists ? FileMode.Create : FileMode.CreateNew, FileShare.Read);
         file.Write(value.Span);
     }
 

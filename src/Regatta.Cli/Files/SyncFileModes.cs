@@ -2,23 +2,24 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>
-/// Chooses the Unix permissions of the files that <c>regatta sync</c> writes. The default is 644, as in a Kubernetes ConfigMap volume.
-/// </summary>
+/// <summary>Chooses the Unix permissions of the files that <c>regatta sync</c> writes.</summary>
 /// <param name="options">The <c>--mode</c> arguments, each in the form <c>[PATTERN=]MODE</c>.</param>
 internal sealed class SyncFileModes(IEnumerable<string> options)
 {
-    public const UnixFileMode DirectoryMode =
-        DefaultMode | UnixFileMode.UserExecute | UnixFileMode.GroupExecute | UnixFileMode.OtherExecute;
+    /// <summary>640, so that an application under another account can get access through a group, such as a pod's fsGroup.</summary>
+    public const UnixFileMode GroupReadable = UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.GroupRead;
 
-    private const UnixFileMode DefaultMode =
-        UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.GroupRead | UnixFileMode.OtherRead;
+    public const UnixFileMode WorldReadable = GroupReadable | UnixFileMode.OtherRead;
+
+    /// <summary>755, so that the mode of each file alone decides who can read it.</summary>
+    public const UnixFileMode DirectoryMode =
+        WorldReadable | UnixFileMode.UserExecute | UnixFileMode.GroupExecute | UnixFileMode.OtherExecute;
 
     /// <summary>The last matching rule wins. Rules without a pattern are sorted first, so they never override one with a pattern.</summary>
     private readonly FileModeRule[] _rules = [.. options.Select(Parse).OrderBy(static rule => rule.Pattern is not null)];
 
-    public UnixFileMode GetMode(string path) =>
-        Array.FindLast(_rules, rule => rule.Pattern?.MatchesFileOrParent(path) ?? true)?.Mode ?? DefaultMode;
+    /// <returns>Null if no rule matches.</returns>
+    public UnixFileMode? FindMode(string path) => Array.FindLast(_rules, rule => rule.Pattern?.MatchesFileOrParent(path) ?? true)?.Mode;
 
     public IEnumerable<string> FindUnmatchedPatterns(IReadOnlyCollection<string> paths) =>
         _rules.Where(rule => rule.Pattern is { } pattern && !paths.Any(pattern.MatchesFileOrParent)).Select(static rule => rule.OptionText);

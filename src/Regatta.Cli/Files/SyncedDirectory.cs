@@ -27,6 +27,9 @@ internal sealed class SyncedDirectory : IDisposable
     /// </summary>
     private const string StateDirectoryName = "..regatta";
 
+    /// <summary>A directory that has files but lacks this mark keeps the mode 644, on which its readers may depend.</summary>
+    private const string PrivateMarkName = "..private";
+
     private const string LockFileName = "..lock";
     private const string CandidateName = "..candidate";
     private const string TempLinkName = "..data_tmp";
@@ -36,6 +39,7 @@ internal sealed class SyncedDirectory : IDisposable
 
     private readonly TimeProvider _clock;
     private readonly SafeFileHandle _lockFileHandle;
+    private readonly UnixFileMode _defaultMode;
 
     /// <summary>Creates the directory if necessary, and locks it for this process.</summary>
     /// <exception cref="CommandException">
@@ -64,6 +68,11 @@ internal sealed class SyncedDirectory : IDisposable
                 ExitCode.Failed, $"cannot lock {root}: {e.Message}",
                 "only one `regatta sync` can use a directory at a time; check whether another is running");
         }
+
+        string privateMark = Path.Join(StateDirectory, PrivateMarkName);
+        if (CurrentSnapshotName is null)
+            DurableFile.Replace(privateMark, []);
+        _defaultMode = File.Exists(privateMark) ? SyncFileModes.GroupReadable : SyncFileModes.WorldReadable;
     }
 
     public string Root { get; }
@@ -213,7 +222,7 @@ internal sealed class SyncedDirectory : IDisposable
             string path = Path.GetRelativePath(snapshot, file);
             if (!files.TryGetValue(path, out ByteString? value))
                 return false;
-            return File.GetUnixFileMode(file) == FileModes.GetMode(path) && value.Span.SequenceEqual(File.ReadAllBytes(file));
+            return File.GetUnixFileMode(file) == GetMode(path) && value.Span.SequenceEqual(File.ReadAllBytes(file));
         }
     }
 
@@ -251,7 +260,7 @@ internal sealed class SyncedDirectory : IDisposable
         foreach ((string path, ByteString value) in files)
         {
             token.ThrowIfCancellationRequested();
-            UnixFileMode mode = FileModes.GetMode(path);
+            UnixFileMode mode = GetMode(path);
             using FileStream file = new(
                 Path.Join(directory, path),
                 new FileStreamOptions { Mode = FileMode.CreateNew, Access = FileAccess.Write, BufferSize = 0, UnixCreateMode = mode });
@@ -262,6 +271,8 @@ internal sealed class SyncedDirectory : IDisposable
 
         return folders;
     }
+
+    private UnixFileMode GetMode(string path) => FileModes.FindMode(path) ?? _defaultMode;
 
     private void RemoveCandidate()
     {

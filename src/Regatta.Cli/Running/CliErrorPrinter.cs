@@ -23,6 +23,7 @@ internal static class CliErrorPrinter
 
     public static void Write(TextWriter error, string message, string hint)
     {
+        (message, hint) = (UrlPasswords.Mask(message), UrlPasswords.Mask(hint));
         // The message can come from a relay, if the node forwarded the call.
         error.WriteLine("regatta: " + string.Join('\n', message.ReplaceLineEndings("\n").Split('\n').Select(CertificateNames.Printable)));
         if (hint.Length > 0)

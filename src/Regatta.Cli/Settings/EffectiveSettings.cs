@@ -1,3 +1,4 @@
+using Regatta.Cli.Running;
 using Regatta.Node.Options;
 
 namespace Regatta.Cli.Settings;
@@ -24,6 +25,8 @@ internal sealed record EffectiveSettings(NodeOptions Options, IReadOnlyDictionar
             OptionDefinition option = OptionCatalog.Find(setting.Name)!;
             if (EmptySettingCheck.FindProblem(option, setting.Text) is { } problem)
                 errors.Add($"{setting.Source}: {problem}");
+            else if (HasUserInfo(option, setting.Text))
+                errors.Add($"{setting.Source}: {option.Name} cannot have a user name or password");
             else if (option.TrySet(options, setting.Text, out NodeOptions? changed, out string? error))
                 (options, sources[setting.Name]) = (changed, setting.Source);
             else
@@ -40,4 +43,13 @@ internal sealed record EffectiveSettings(NodeOptions Options, IReadOnlyDictionar
     }
 
     public string GetSource(string option) => Sources.GetValueOrDefault(option, DefaultSourceLabel);
+
+    // No option uses one. Refusing it first keeps it out of other errors, logs, --print-config and the node's replies.
+    private static bool HasUserInfo(OptionDefinition option, string text) => option switch
+    {
+        { IsSecret: true } => false,
+        { Type: "url" or "urls" or "address" } => text.Contains('@', StringComparison.Ordinal),
+        { Type: "issuers" } => text.Split(',').Any(UrlPasswords.AppearIn),
+        _ => UrlPasswords.AppearIn(text),
+    };
 }

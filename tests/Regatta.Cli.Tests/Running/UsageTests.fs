@@ -209,4 +209,41 @@ let private emptyElsewhere =
             Expect.equal overridden.Code ExitCode.Ok overridden.Errors
         })
 
-let all = testList "usage" [ wrong; emptyValues; emptyElsewhere; helpCommand; dashes; version; completion ]
+let private plaintext =
+    testCase "A token needs TLS, loopback or an explicit http://" (fun () ->
+        let isAllowed (options: Regatta.Client.ClientOptions) =
+            try
+                PlaintextCheck.ThrowIfExposed(options, "token", "--endpoints", "--cacert")
+                true
+            with :? CommandException ->
+                false
+
+        let at = Regatta.Client.ClientOptions.Of
+        Expect.all [ "127.0.0.2:1"; "[::1]:1"; "LOCALHOST:1"; "http://a.test:1"; "https://a.test:1" ] (at >> isAllowed) "allowed"
+        Expect.all [ "a.test:1"; "localhost.test:1"; "127.0.0.1:1,10.0.0.1:1" ] (at >> isAllowed >> not) "refused")
+
+let private passwords =
+    testCaseTask "No message repeats a password or a mistyped option's token" (fun () ->
+        task {
+            use! site = FakeSite.start ()
+            let node more = [ "leader"; "--print-config"; "--data-dir"; "/d" ] @ more
+
+            for words in
+                [ node [ "--telemetry.endpoint"; "https://me:s3cret@127.0.0.1:1" ]
+                  node [ "--replication.leader-address"; "me:s3cret@127.0.0.1:1" ]
+                  node [ "--api.advertise-address"; "https://me:s3cret@127.0.0.1:1" ]
+                  node [ "--access.oidc-issuer"; "https://s3cret@127.0.0.1:1"; "--access.oidc-client-id"; "c" ]
+                  node [ "--backup.storage"; "ftp://me:s3cret/x@bucket" ]
+                  [ "backup"; "list"; "ftp://me:s3cret/x@bucket" ]
+                  [ "status"; "https://me:s3cret@127.0.0.1:1"; "--endpoints"; site.Endpoint ]
+                  [ "status"; "--tokn=s3cret"; "--endpoints"; site.Endpoint ] ] do
+                let! result = Run.regatta words
+                Expect.equal result.Code ExitCode.Usage $"%A{words}"
+                Expect.isFalse ((result.Output + result.Errors).Contains "s3cret") result.Errors
+
+            let problem = Regatta.Backups.BackupStorageFactory.ValidateLocation
+            Expect.stringStarts (string (problem "s3://id:s3/cret@bucket")) "cannot have a user name" "a key in the location"
+            Expect.isNull (problem "s3://bucket/me@home") "an @ in the prefix"
+        })
+
+let all = testList "usage" [ wrong; plaintext; passwords; emptyValues; emptyElsewhere; helpCommand; dashes; version; completion ]

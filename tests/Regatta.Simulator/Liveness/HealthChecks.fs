@@ -37,7 +37,8 @@ type HealthChecks(fleet: Fleet, core: HealthyCore, healthy: Node list, probes: P
     /// Runs `status` with all endpoints of a site, this node's first.
     let checkStatus (asked: Node) : Task =
         task {
-            let endpoints = asked :: List.except [ asked ] (List.ofSeq asked.Site.Nodes) |> List.map _.Endpoint |> String.concat ","
+            let nodes = asked :: List.except [ asked ] (List.ofSeq asked.Site.Nodes)
+            let endpoints = nodes |> List.map (fun node -> $"http://{node.Endpoint}") |> String.concat ","
             let! outcome = fleet.Run(asked.Site, $"status -o json --endpoints {endpoints}")
             let fail check (text: string) = journal.Fail(check, $"status at {describe asked} {text}")
 

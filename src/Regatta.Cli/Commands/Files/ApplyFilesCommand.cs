@@ -33,9 +33,9 @@ internal static class ApplyFilesCommand
                 + "is nothing to release, 1 if it is aborted, or 8 if it is stuck.");
         Command command = new("apply",
             "Make keys match files. Shows a plan, asks for confirmation, and writes all changes as one revision. "
-                + "Writes nothing if the keys have changed since the plan. With --output, the plan omits values.")
+                + "Writes nothing if the keys have changed since the plan.")
         {
-            path, prune, noValidate, lenientJson, release, wait, common.WriteMessageOption,
+            path, prune, noValidate, lenientJson, release, wait, common.WriteMessageOption, common.ShowValuesFlag,
         };
         ConfirmationPrompt confirmation = new(command);
         KeyPrefixOptions options = new(command, common);

@@ -143,6 +143,8 @@ internal sealed class DiffCommand
         {
             ClientOptions targetOptions =
                 LongRunningCall.WithStepTimeout(run) with { Endpoints = ClientOptions.Of(endpoints).Endpoints, Session = Session.Begin() };
+            if (targetOptions.Token.Length > 0)
+                PlaintextCheck.ThrowIfExposed(targetOptions, "token", "--to-endpoints", "--cacert");
             if (run.IdTokenProvider is null
                 || new SignInFile(run.Context).Read()
                     .Exists(saved => saved.IsValidFor(run.ConnectionOptions) && saved.IsValidFor(targetOptions)))

@@ -24,7 +24,7 @@ internal static class ExportCommand
             "Write the keys and values of one revision as JSON lines, which `regatta import` reads. Identical tables give identical files. "
                 + "Ignores keys with a lease.")
         {
-            file, directory, prune, escaped,
+            file, directory, prune, escaped, common.ShowValuesFlag,
         };
         ConfirmationPrompt confirmation = new(command);
         ReadConsistencyOptions readOptions = new(command, common, "global");

@@ -17,7 +17,7 @@ internal static class ReleaseStartCommands
             "Release the draft's changes to the first ring. Shows them and asks for confirmation. Releases nothing if the draft changes "
                 + "in the meantime. Exits with 1 if the release is refused, even with --dry-run.")
         {
-            name, overrideGuards, insist, common.WriteMessageOption,
+            name, overrideGuards, insist, common.WriteMessageOption, common.ShowValuesFlag,
         };
         ConfirmationPrompt confirmation = new(command);
         return common.SetAction(command, async (run, token) =>
@@ -54,7 +54,7 @@ internal static class ReleaseStartCommands
             "Undo the last completed release, ring by ring, and abort any release in progress. Shows the changes and asks for "
                 + "confirmation. Needs no evidence, and is safe to repeat. Hotfixes stay, and the draft does not change.")
         {
-            name, to, now, common.WriteMessageOption,
+            name, to, now, common.WriteMessageOption, common.ShowValuesFlag,
         };
         ConfirmationPrompt confirmation = new(command);
         return common.SetAction(command, async (run, token) =>

@@ -27,7 +27,10 @@ let private expectConflict (shell: Shell) (apply: string) (others: string list) 
 let private basics =
     oneSite "writes one revision after confirmation, and nothing without changes" (fun shell ->
         shell.Write [ "in/a", "1"; "in/db/url", "x"; "in/.git/config", "hidden" ]
-        Expect.equal (shell.Output(0, "apply ~/in --prefix app/ --dry-run")) "+ app/a\n    + 1\n+ app/db/url\n    + x\n" "the plan"
+        let dryRun = "apply ~/in --prefix app/ --dry-run"
+        Expect.equal (shell.Output(0, dryRun)) "+ app/a\n+ app/db/url\n" "the plan in a log"
+        Expect.equal (shell.Output(0, dryRun + " --show-values")) "+ app/a\n    + 1\n+ app/db/url\n    + x\n" "the plan on request"
+        shell.ExpectFailure(ExitCode.Usage, "apply ~/in --prefix app/", "+ app/a\n+ app/db/url\nplan:")
 
         shell.ExpectFailure(
             ExitCode.Usage,

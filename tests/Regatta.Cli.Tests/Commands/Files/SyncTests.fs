@@ -71,7 +71,7 @@ let private following =
         after "table delete default -y" "keeping the current files" [ "a", "1"; "d/b", "1" ]
         after "table create default" "now has no keys" [ "a", "1"; "d/b", "1" ]
         after "kv put p/d 3" "synced 1 key" [ "d", "3" ]
-        Expect.hasLength (Directory.GetFiles(shell.Path "out/..regatta")) 2 "only the lock and one state are left")
+        Expect.hasLength (Directory.GetFiles(shell.Path "out/..regatta")) 3 "only the lock, the mark and one state are left")
 
 let private snapshots (shell: Shell) = Directory.GetDirectories(shell.Path "out", "..2*")
 
@@ -110,12 +110,35 @@ let private mistyped =
         wait (Polling.until "the command" (fun () -> FileInfo(shell.Path "log").Length > 0L))
         Expect.equal (File.ReadAllText(shell.Path "log")) "2 x\n" "the runs")
 
+let private earlierModes =
+    oneSite "a directory that an earlier version has filled keeps the mode 644, also for new files" (fun shell ->
+        shell.Do "kv put a 1"
+        shell.Do "sync ~/out --once --mode 644"
+        File.Delete(shell.Path "out/..regatta/..private")
+        shell.Do "kv put b 1"
+        shell.Do "sync ~/out --once"
+
+        for file in [ "a"; "b" ] do
+            Expect.equal (Convert.ToString(int (File.GetUnixFileMode(shell.Path $"out/..data/{file}")), 8)) "644" file)
+
+let private exportModes =
+    oneSite "only the owner can read a new file of export, and an existing file keeps its mode" (fun shell ->
+        let files = [ shell.Path "dump.jsonl"; shell.Path "out/db/password" ]
+        let owner = UnixFileMode.UserRead ||| UnixFileMode.UserWrite
+
+        for value, expected in [ "1", owner; "2", owner ||| UnixFileMode.OtherRead ] do
+            List.iter shell.Do [ $"kv put db/password {value}"; "export ~/dump.jsonl"; "export --dir ~/out --yes" ]
+
+            for file in files do
+                Expect.equal (File.GetUnixFileMode file) expected file
+                File.SetUnixFileMode(file, owner ||| UnixFileMode.OtherRead))
+
 let private modes =
     oneSite "--mode sets the permissions of all files or of a pattern, even if no key has changed" (fun shell ->
         let files = [ "a"; "bin/run"; "bin/tls.key" ]
         List.iter shell.Do [ for file in files -> $"kv put {file} 1" ]
 
-        for options, expected in [ "", "644 644 644"; " --mode bin/=755 --mode *.key=0400 --mode 666", "666 755 400" ] do
+        for options, expected in [ "", "640 640 640"; " --mode bin/=755 --mode *.key=0400 --mode 666", "666 755 400" ] do
             shell.Do $"sync ~/out --once{options}"
             let actualModes = [ for file in files -> Convert.ToString(int (File.GetUnixFileMode(shell.Path $"out/..data/{file}")), 8) ]
             Expect.equal (String.concat " " actualModes) expected options
@@ -311,6 +334,8 @@ let all =
           configMap
           mistyped
           modes
+          earlierModes
+          exportModes
           ownership
           lostDirectory
           exec

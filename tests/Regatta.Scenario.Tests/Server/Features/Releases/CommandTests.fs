@@ -61,14 +61,14 @@ let private reviewed =
     scenario "start releases only what was reviewed, and a repeated promote skips no ring" (fun user node ->
         user.ExpectExit(ExitCode.Failed, "release start default", "nothing to release")
         user.Do "kv put -t default@draft a 2"
-        user.ExpectExit(ExitCode.Usage, "release start default", "~ a\n    - 1\n    + 2\n")
+        user.ExpectExit(ExitCode.Usage, "release start default", "~ a\nplan:")
         user.RunWithRace("release start default -y", "plan:", [ "kv put -t default@draft b 1" ], ExitCode.Failed, "since you reviewed it")
         user.Do "release start default --dry-run"
         user.ExpectContent("default@canary", "a=1")
         user.ExpectOutput("release start default -y -m why\u001b", "why\\x1b")
         let id = JsonElement.Parse(user.Output "release status default -o json").GetProperty "release"
         user.ExpectOutput($"release log default --release {id}", "~ a\n    - 1\n    + 2\n")
-        user.ExpectExit(ExitCode.Failed, "release start default --dry-run", "~ a\n    - 1\n    + 2\n")
+        user.ExpectExit(ExitCode.Failed, "release start default --dry-run --show-values", "~ a\n    - 1\n    + 2\n")
         user.ExpectOutput("release promote default --from canary", "ring world")
         user.ExpectExit(ExitCode.Failed, "release promote default --from canary", "not the one that you named")
         user.ExpectExit(ExitCode.Failed, "release abort default --release 1", "not the one that you named")
@@ -120,7 +120,7 @@ let private applied =
         user.RunWithRace(apply + " --prune", "plan:", [ "release start default -y" ], ExitCode.Failed, "still in progress")
         user.ExpectContent("default@draft", "a=2 theirs=1")
         user.Do "release abort default"
-        user.ExpectOutput(apply + " --prune", "~ a\n    - 1\n    + 3\nplan:")
+        user.ExpectOutput(apply + " --prune --show-values", "~ a\n    - 1\n    + 3\nplan:")
         user.ExpectContent("default@canary", "a=3")
 
         user.Do "release abort default"
