@@ -250,11 +250,11 @@ internal sealed class CommonCliOptions(CommandContext context)
 
     private static string ReadTokenFile(string file) => file.Length > 0 ? FileArgumentReader.ReadText(file).Trim() : "";
 
-    // Loads the saved connection settings that --context selects. The parser might not have computed that option's default yet, so if it
-    // has no value, read its environment variable directly.
+    // Loads the saved connection settings that --context selects. The parser has not checked that option yet, and might not have
+    // computed its default, so read its word or its environment variable directly.
     private static SavedContext LoadSavedContext(CommandContext context, SymbolResult result) =>
         SavedContexts.Load(context.Environment).Find(
-            result.GetValue<string>("--context") is { Length: > 0 } name
+            result.GetResult("--context")?.Tokens is [.., { Value: { Length: > 0 } name }]
                 ? name
                 : GetEnvironmentVariable(context, SavedContexts.ContextEnvVar, ""),
             context.Environment);

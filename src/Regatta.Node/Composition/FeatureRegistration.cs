@@ -38,9 +38,12 @@ internal static class FeatureRegistration
             .AddReleases()
             .AddSingleton<IFeatureService, ReleaseService>()
             // Checks never use the proxy, because its failure would count against the release.
-            .AddWithHttp<ExternalCheckRunner>(() => environment.NewHttpHandler(null, options.ReleaseHostFilter()))
-            .AddWithHttp<WebhookClient>(() => environment.NewHttpHandler(HttpsProxy.FromEnvironment, options.ReleaseHostFilter()))
+            .AddWithHttp<ExternalCheckRunner>(() => CreatePlanHandler(proxy: null))
+            .AddWithHttp<WebhookClient>(() => CreatePlanHandler(HttpsProxy.FromEnvironment))
             .AddSingleton(environment.SchemaEvaluator);
         return services;
+
+        PlanHttpHandler CreatePlanHandler(HttpsProxy? proxy) =>
+            new(options.ReleaseHostFilter(), filter => environment.NewHttpHandler(proxy, filter));
     }
 }

@@ -91,8 +91,8 @@ public static partial class OptionCatalog
         Option("audit.writes", OptionKinds.Flag, o => o.AuditWrites, (o, v) => o with { AuditWrites = v },
             "Also record puts, deletes and transactions in the audit log."),
         Option("releases.allowed-hosts", OptionKinds.List, o => o.ReleasesAllowedHosts, (o, v) => o with { ReleasesAllowedHosts = v },
-            "Hosts that the checks and webhooks of release plans may call: names, *.DOMAIN, IP addresses and CIDR ranges. If empty, "
-                + "all but link-local addresses."),
+            "Hosts that the checks and webhooks of release plans may call: names, *.DOMAIN, IP addresses, CIDR ranges, or * for "
+                + "all but link-local addresses. If not set, only public addresses."),
         Option("webhook.secrets-dir", OptionKinds.Text, o => o.WebhookSecretsDir, (o, v) => o with { WebhookSecretsDir = v },
             "Directory with the secrets that sign the webhooks of release plans: one file per table, named after it. "
                 + "Changes to the files need no restart."),

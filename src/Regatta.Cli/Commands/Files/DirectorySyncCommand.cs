@@ -24,7 +24,8 @@ internal static class DirectorySyncCommand
         Flag once = new("--once", "Update the directory once and exit. Fail instead of retrying, or of waiting for the first key.");
         ValueOption<string[]> modes = new("--mode", "[PATTERN=]MODE",
             "Octal permissions of all files, or of those that match a pattern as in .gitignore, such as '*.key=600'. "
-                + "Can be repeated; the last matching pattern wins. Default: 640, or 644 in a directory that 1.0.0-rc.3 or earlier has filled.");
+                + "Can be repeated; the last matching pattern wins. "
+                + "Default: 640, or 644 in a directory that 1.0.0-rc.3 or earlier has filled.");
         Command command = new("sync",
             "Keep a directory equal to the keys under a prefix, until Ctrl-C. All files switch in one step and never go back to an "
                 + "older revision. They stay as they are while no node answers.") { directory, check, exec, timeout, splay, once, modes };

@@ -179,7 +179,9 @@ internal sealed class ReleaseOperations(
             plan.Guards.LenientJson = false;
         await _schemaGuard.ThrowIfInvalidAsync(plan, deadline.Token);
         await admission.AdmitPlanAsync(table.Name, plan, deadline);
-        await checks.ThrowIfUnusableAsync(table.Name, plan, staged.GetDecision(table)?.Stable ?? 0, deadline.Token);
+        Decision preview = staged.GetDecision(table)?.Clone() ?? new Decision();
+        PlanUrls.ReplacePlan(preview, table.Name, plan);
+        await checks.ThrowIfUnusableAsync(preview, deadline.Token);
         // The command that turns on staged releases must choose its revision in advance, and fails if concurrent writes reach that revision
         // first. Each retry therefore chooses a revision further ahead.
         long headroom = 0;

@@ -79,7 +79,7 @@ internal sealed class ReleaseStarter(
     }
 
     private Task ProbeAsync(Decision decision, CancellationToken cancellationToken) =>
-        checks.ThrowIfUnusableAsync(decision.Table, decision.Plan, decision.Stable, cancellationToken);
+        checks.ThrowIfUnusableAsync(decision, cancellationToken);
 
     /// <summary>Takes no token, because one caller's short deadline must not fail the others. Each check has its own timeout.</summary>
     private Task ShareProbeAsync(ServedTable table, Decision decision)

@@ -1,9 +1,9 @@
-using System.Globalization;
 using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Security;
 using Regatta.Security.Connections;
+using Regatta.Server.Features.Releases.Records;
 
 namespace Regatta.Server.Features.Releases.Judging;
 
@@ -23,11 +23,10 @@ internal sealed class ExternalCheckRunner(HttpClient http, TimeProvider time)
 
     /// <summary>Runs each check for every ring. An unhealthy or empty result is not an error.</summary>
     /// <exception cref="ServerException">A check cannot be reached, or its answer cannot be used.</exception>
-    public async Task ThrowIfUnusableAsync(string table, ReleasePlan plan, long release, CancellationToken cancellationToken)
+    public async Task ThrowIfUnusableAsync(Decision decision, CancellationToken cancellationToken)
     {
-        ReleaseCheck[] checks =
-            [.. plan.Checks.SelectMany(_ => plan.Rings, (check, ring) => ExpandVariables(check, table, ring.Name, release)).Distinct()];
-        ExternalCheckResult[] results = await Task.WhenAll(checks.Select(check => RunCheckAsync(check, cancellationToken)));
+        ReleaseCheck[] checks = PlanUrls.ExpandChecks(decision);
+        ExternalCheckResult[] results = await Task.WhenAll(checks.Select(check => RunCheckAsync(decision, check, cancellationToken)));
         if (checks.Zip(results).FirstOrDefault(static pair => pair.Second.Remedy is not null) is ({ } broken, { } result))
             throw ServerError.FailedPrecondition($"a check in the release plan does not work: {Describe(broken, result)}; {result.Remedy}")
                 .AtLine(broken.Line).ToException();
@@ -45,22 +44,11 @@ internal sealed class ExternalCheckRunner(HttpClient http, TimeProvider time)
 
         async Task<(int, Evidence)> RunOneAsync(string ring, int index)
         {
-            ReleaseCheck check = ExpandVariables(decision.Plan.Checks[index], decision.Table, ring, decision.Release);
-            ExternalCheckResult result = await RunCheckAsync(check, cancellationToken);
+            ReleaseCheck check = PlanUrls.ExpandVariables(decision.Plan.Checks[index], decision.Table, ring, decision.Release);
+            ExternalCheckResult result = await RunCheckAsync(decision, check, cancellationToken);
             string detail = Describe(check, result);
             return (index, new Evidence { Kind = Evidence.Types.Kind.Check, Ring = ring, Verdict = result.Verdict, Detail = detail });
         }
-    }
-
-    private static ReleaseCheck ExpandVariables(ReleaseCheck check, string table, string ring, long release)
-    {
-        if (check.HasHttp)
-            return new ReleaseCheck(check) { Http = Substitute(check.Http) };
-        return new ReleaseCheck(check) { Prometheus = Substitute(check.Prometheus), Query = Substitute(check.Query) };
-
-        string Substitute(string text) =>
-            text.Replace("$table", table, StringComparison.Ordinal).Replace("$ring", ring, StringComparison.Ordinal)
-                .Replace("$release", release.ToString(CultureInfo.InvariantCulture), StringComparison.Ordinal);
     }
 
     private static string Describe(ReleaseCheck check, ExternalCheckResult result)
@@ -69,12 +57,12 @@ internal sealed class ExternalCheckRunner(HttpClient http, TimeProvider time)
         return $"{UntrustedText.SanitizeLine(name, MaxNameLength)} {result.Detail}";
     }
 
-    private async Task<ExternalCheckResult> RunCheckAsync(ReleaseCheck check, CancellationToken cancellationToken)
+    private async Task<ExternalCheckResult> RunCheckAsync(Decision decision, ReleaseCheck check, CancellationToken cancellationToken)
     {
         string url = check.HasHttp ? check.Http : $"{check.Prometheus.TrimEnd('/')}/api/v1/query?query={Uri.EscapeDataString(check.Query)}";
         if (!Uri.TryCreate(url, UriKind.Absolute, out Uri? uri) || uri.Scheme is not ("http" or "https"))
             return ExternalCheckResult.Unusable("has no valid URL", "use one like https://host:port/path");
-        using HttpRequestMessage request = new(HttpMethod.Get, uri) { Headers = { Authorization = UrlCredentials.ToBasicAuth(uri) } };
+        using HttpRequestMessage request = PlanHttpHandler.CreateRequest(decision, HttpMethod.Get, uri);
         using TimeLimit limit = new(RequestTimeout, time, cancellationToken);
         try
         {

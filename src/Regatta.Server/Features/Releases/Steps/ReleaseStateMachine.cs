@@ -59,7 +59,7 @@ internal sealed partial class ReleaseStateMachine
         RingTarget[] oldRings = [.. Decision.Rings];
         Queue<int> freeSlots =
             new(Enumerable.Range(1, (StagedRevisionScheme.RevisionStride / 2) - 1).Except(oldRings.Select(static ring => ring.Slot)));
-        (Decision.Table, Decision.Plan) = (table, plan);
+        PlanUrls.ReplacePlan(Decision, table, plan);
         Decision.Rings.Clear();
         Decision.Rings.AddRange(plan.Rings.Select(ring => oldRings.FirstOrDefault(old => old.Name == ring.Name)
             ?? new RingTarget { Name = ring.Name, Slot = freeSlots.Dequeue(), Release = Decision.Stable }));

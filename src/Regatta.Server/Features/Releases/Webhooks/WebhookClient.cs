@@ -44,10 +44,8 @@ internal sealed partial class WebhookClient(HttpClient http, ServerOptions optio
         {
             byte[][] secrets = await WebhookSecrets.ReadAsync(options, decision.Table, limit.Token);
             long now = time.GetUtcNow().ToUnixTimeSeconds();
-            Uri url = new(decision.Plan.Webhook.Url);
-            using HttpRequestMessage request = new(HttpMethod.Post, url);
+            using HttpRequestMessage request = PlanHttpHandler.CreateRequest(decision, HttpMethod.Post, new Uri(decision.Plan.Webhook.Url));
             request.Content = new StringContent(message.Body, new MediaTypeHeaderValue("application/json"));
-            request.Headers.Authorization = UrlCredentials.ToBasicAuth(url);
             request.Headers.Add("webhook-id", message.Id);
             request.Headers.Add("webhook-timestamp", now.ToString(CultureInfo.InvariantCulture));
             request.Headers.Add("webhook-signature", message.Sign(secrets, now));

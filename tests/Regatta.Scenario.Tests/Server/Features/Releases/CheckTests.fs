@@ -123,7 +123,7 @@ let private realPrometheus =
             let! results = checks.RunAsync(decision, CheckFailureStreaks(), TimeSpan.Zero, CancellationToken.None)
             Expect.equal [ for result in results -> result.Evidence.Verdict ] [ unknown; unknown; pass; pass; fail ] $"%A{results}"
 
-            let! node = fleet.Leader(named "lab")
+            let! node = fleet.Leader(named "lab" @ [ "--releases.allowed-hosts"; "127.0.0.1" ])
             let oneBad = check """vector(0) or label_replace(vector(0.9), "instance", "$ring-2", "", "")"""
             let plan = (decisionWith [ ReleaseCheck(oneBad, AllowedFailures = 3u) ]).Plan
             plan.Rings[0].BakeMs <- 1UL

@@ -232,7 +232,7 @@ let private serve (listener: HttpListener) (status: int ref) : Task =
 let private checks =
     onRealNodes "an HTTP check that does not work is refused at the start and unknown later, and one that fails aborts" (fun fleet ->
         task {
-            let! node = fleet.Leader(named "lab")
+            let! node = fleet.Leader(named "lab" @ [ "--releases.allowed-hosts"; "127.0.0.1" ])
             use ports = Ports.Take()
             let url, plan, status = $"http://127.0.0.1:{ports.Base}/", withApproval (), ref 200
             plan.Checks.Add(ReleaseCheck(Http = url.Replace("//", "//me:s%40fe@") + "$ring", Line = 7u))

@@ -138,7 +138,7 @@ let private outages =
     onRealNodes "a good release reaches all rings; a doubled value, a blank field and a late crash stop in the first" (fun fleet ->
         task {
             List.iter (Machine.needsCommand "the outages") [ "etcdctl"; "prometheus"; "python3" ]
-            let! leader = fleet.Leader(named "us")
+            let! leader = fleet.Leader(named "us" @ [ "--releases.allowed-hosts"; "127.0.0.1" ])
             let! revision = leader.Put("policy", first)
             let! followers = Task.WhenAll [| for name in [ "lab"; "eu-west"; "eu-north" ] -> fleet.Follower(leader, named name) |]
             use lab = new Applications(followers[0], "canary", fleet.Path "lab", revision)

@@ -7,6 +7,8 @@ open Expecto
 open Regatta.Protocol.V1Ext
 open Regatta.Security.Connections
 open Regatta.Server.Features.Releases.Guards
+open Regatta.Server.Features.Releases.Judging
+open Regatta.Server.Features.Releases.Records
 open Regatta.Testing
 open Regatta.Testing.Sites
 
@@ -61,11 +63,18 @@ let private onNode =
         })
 
 let private hosts =
-    [ [], "prometheus", "10.0.0.1", true
-      [], "localhost", "127.0.0.1", true
-      [], "169.254.169.254", "169.254.169.254", false
-      [], "rebound.example", "::ffff:169.254.169.254", false
-      [], "rebound.example", "fe80::1", false
+    [ for address in [ "203.0.113.1"; "172.32.0.1"; "2001:db8::1"; "64:ff9b::203.0.113.1" ] do
+          [], "hooks.example", address, true
+
+      for address in "10.0.0.1 127.0.0.1 0.0.0.0 100.64.0.1 172.31.0.1 192.168.0.1 ::1 :: fd00::1 64:ff9b::10.0.0.1".Split ' ' do
+          [], "rebound.example", address, false
+
+      [], "rebound.example", "::ffff:10.0.0.1", false
+      [ "*" ], "prometheus", "10.0.0.1", true
+      [ "*" ], "127.0.0.1", "127.0.0.1", true
+      [ "*" ], "169.254.169.254", "169.254.169.254", false
+      [ "*" ], "rebound.example", "::ffff:169.254.169.254", false
+      [ "*" ], "rebound.example", "fe80::1", false
       [ "a.example" ], "A.example", "10.0.0.1", true
       [ "a.example" ], "a.example", "169.254.169.254", false
       [ "a.example" ], "b.a.example", "10.0.0.1", false
@@ -85,7 +94,46 @@ let private proxied =
             [ "a.example"; "b.example"; "10.0.0.1"; "169.254.169.254"; "[fe80::1]" ]
             |> List.filter (OutboundHostFilter("list", entries).AllowsThroughProxy)
 
-        Expect.equal (allowed []) [ "a.example"; "b.example"; "10.0.0.1" ] "without a list"
+        Expect.equal (allowed []) [ "a.example"; "b.example" ] "without a list"
+        Expect.equal (allowed [ "*" ]) [ "a.example"; "b.example"; "10.0.0.1" ] "with every host"
         Expect.equal (allowed [ "a.example"; "10.0.0.0/8" ]) [ "a.example"; "10.0.0.1" ] "with a list")
 
-let tests = testList "untrusted plans" (proxied :: hosts @ List.map Tier.medium (onNode :: many :: costly))
+let private planCalling (urls: string list) =
+    let plan = twoRings ()
+    plan.Checks.AddRange [ for url in urls -> ReleaseCheck(Http = url) ]
+    plan
+
+/// As a version without the limit has stored it.
+let private earlierDecision (urls: string list) = Regatta.Protocol.Peer.Decision(Table = "default", Plan = planCalling urls)
+
+let private keptHosts =
+    testCase "a new plan keeps only the exempt hosts that all its predecessors called" (fun () ->
+        let decision = earlierDecision [ "http://$ring.shop/health"; "http://prometheus:9090" ]
+        let exempt () = [ "canary.shop"; "prometheus"; "vault" ] |> List.filter (fun host -> PlanUrls.IsExempt(decision, host))
+        PlanUrls.ReplacePlan(decision, "default", planCalling [ "http://$ring.shop/ready"; "http://vault" ])
+        Expect.equal (exempt ()) [ "canary.shop" ] "after the first change"
+        PlanUrls.ReplacePlan(decision, "default", planCalling [ "http://canary.shop"; "http://vault"; "http://prometheus:9090" ])
+        Expect.equal (exempt ()) [ "canary.shop" ] "after the second")
+
+let private withoutList =
+    onRealNodes "without a list, a new plan cannot call an internal host, even after an existing plan has connected to it" (fun fleet ->
+        task {
+            let! node = fleet.Leader(named "lab")
+            let urls = [ node.Rest + "/healthz" ]
+            do! expectRefused "add the host to releases.allowed-hosts" (node.Init(planCalling urls))
+
+            use handler = new PlanHttpHandler(OutboundHostFilter("list", []), (fun filter -> HttpHandlers.Create(null, filter)))
+            use client = new Http.HttpClient(handler)
+            let checks, existing = ExternalCheckRunner(client, System.TimeProvider.System), earlierDecision urls
+            do! checks.ThrowIfUnusableAsync(existing, CancellationToken.None)
+            let fresh = Regatta.Protocol.Peer.Decision()
+            PlanUrls.ReplacePlan(fresh, "other", planCalling urls)
+
+            try
+                do! checks.ThrowIfUnusableAsync(fresh, CancellationToken.None)
+                failtest "the new plan has reached the host"
+            with :? Regatta.Server.ServerException as e ->
+                Expect.stringContains e.Message "its address is internal" "the refusal"
+        })
+
+let tests = testList "untrusted plans" (keptHosts :: withoutList :: proxied :: hosts @ List.map Tier.medium (onNode :: many :: costly))

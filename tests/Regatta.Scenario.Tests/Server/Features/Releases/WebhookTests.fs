@@ -70,7 +70,10 @@ type private Receiver() =
 let private writeSecrets (fleet: Fleet) (secrets: string list) =
     File.WriteAllLines(fleet.Path "default", [ for key in secrets -> "whsec_" + key ])
 
-let private options (fleet: Fleet) (site: string) = named site @ [ "--webhook.secrets-dir"; fleet.Path "." ]
+let private allowing (hosts: string) (fleet: Fleet) (site: string) =
+    named site @ [ "--webhook.secrets-dir"; fleet.Path "."; "--releases.allowed-hosts"; hosts ]
+
+let private options = allowing "127.0.0.1"
 
 let private waitForProblem (problem: string) (node: Node) = untilStatus node problem (fun status -> status.Webhook.Problem.Contains problem)
 
@@ -199,7 +202,7 @@ let private otherHost =
         task {
             use receiver = new Receiver()
             writeSecrets fleet [ secret ]
-            let! node = fleet.Leader(options fleet "lab" @ [ "--releases.allowed-hosts"; "hooks.example" ])
+            let! node = fleet.Leader(allowing "hooks.example" fleet "lab")
             do! node.Init(planWith receiver.Url)
 
             do!
