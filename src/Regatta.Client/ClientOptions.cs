@@ -33,7 +33,10 @@ public sealed record ClientOptions
     /// </summary>
     public CertificateFiles? Certificates { get; init; }
 
-    /// <summary>Bearer token that identifies the client, sent with every call; empty for none.</summary>
+    /// <summary>
+    /// Bearer token that identifies the client, sent with every call; empty for none. Each endpoint must then use TLS, be a loopback
+    /// address, or be written with <c>http://</c>.
+    /// </summary>
     public string Token { get; init; } = "";
 
     /// <summary>
@@ -134,6 +137,14 @@ public sealed record ClientOptions
             throw new ArgumentException($"The options of the Regatta client are invalid: {string.Join("; ", problems)}.");
     }
 
+    /// <summary>Returns an endpoint on another machine that has no TLS although the user has not chosen that, or null.</summary>
+    internal Endpoint? FindExposedEndpoint()
+    {
+        if (Certificates is not null)
+            return null;
+        return Endpoints?.FirstOrDefault(static endpoint => endpoint is { UsesTls: null, IsLoopback: false });
+    }
+
     /// <summary>Returns a message for each invalid option.</summary>
     internal IEnumerable<string> FindProblems()
     {
@@ -153,6 +164,10 @@ public sealed record ClientOptions
             yield return "MaxReceiveBytes must be more than zero";
         if (Token.AsSpan().ContainsAnyExceptInRange(' ', '~'))
             yield return "Token has a line break or another character that is not printable ASCII";
+        bool hasToken = TokenSource is not null || !string.IsNullOrEmpty(Token);
+        if (hasToken && FindExposedEndpoint() is not null)
+            yield return "Endpoints has an entry that would get the token without TLS; write https:// before it or set Certificates, "
+                + "or write http:// if nobody else is on that network";
         if (Token is null || WriteMessage is null || Application is null)
             yield return "Token, WriteMessage and Application must not be null; leave them empty instead";
     }

@@ -18,6 +18,10 @@ public sealed record Endpoint(string Host, int Port)
     /// <summary>Whether to use TLS. If null, TLS is used when <see cref="ClientOptions.Certificates"/> is set.</summary>
     public bool? UsesTls { get; init; }
 
+    internal bool IsLoopback => IPAddress.TryParse(Host, out IPAddress? address)
+        ? IPAddress.IsLoopback(address)
+        : string.Equals(Host, "localhost", StringComparison.OrdinalIgnoreCase);
+
     public override string ToString() => Host.Contains(':', StringComparison.Ordinal) ? $"[{Host}]:{Port}" : $"{Host}:{Port}";
 
     /// <param name="text">HOST:PORT, http://HOST:PORT or https://HOST:PORT.</param>

@@ -34,9 +34,6 @@ internal static class SiteWitnessesCommand
         {
             using RegattaClient client = LongRunningCall.CreateClient(run, MinCallTimeout);
             WitnessesRequest request = new() { Sites = { CommaList.Split(run.Get(sites) ?? "") }, Off = run.Get(off) };
-            if (run.Get(sites) is not null && request.Sites.Count == 0)
-                throw CommandException.UsageError(
-                    "the SITES argument is empty", "name three or five sites, or use --off to turn witnesses off");
             if (request.Off || request.Sites.Count > 0)
             {
                 WitnessesResponse dryRun = await client.Site.WitnessesAsync(new(request) { DryRun = true }, token);

@@ -63,7 +63,6 @@ internal static class DevCommand
             ?? DevManifest.GetDefaultDirectory(context.Environment)) switch
         {
             null => throw CommandException.UsageError("cannot find your home directory to store the data in", "pass --data-dir"),
-            "" => throw CommandException.UsageError("--data-dir must not be an empty string", "name a directory, or leave the option out"),
             string root => Path.GetFullPath(root),
         };
     }
@@ -158,6 +157,7 @@ internal static class DevCommand
                 new("data-dir", Path.Combine(root, $"site-{site}", $"node-{node}")),
                 new("log-level", logLevel),
                 new("node-name", name),
+                new("releases.allowed-hosts", "*"),
                 new("api.address", ports.ClientUrl(site, node)),
                 new("replication.address", ports.ReplicationUrl(site, node)),
                 new("rest.address", ports.RestUrl(site, node)),

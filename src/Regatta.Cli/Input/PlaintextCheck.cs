@@ -3,7 +3,7 @@ using Regatta.Client;
 
 namespace Regatta.Cli.Input;
 
-/// <summary>Keeps a secret from crossing a network without TLS, unless the user has written <c>http://</c>.</summary>
+/// <summary>Refuses to send a secret to an <see cref="ClientOptions.FindExposedEndpoint">exposed endpoint</see>.</summary>
 internal static class PlaintextCheck
 {
     /// <param name="secret">What would be sent, such as "token".</param>
@@ -12,7 +12,7 @@ internal static class PlaintextCheck
     /// <exception cref="CommandException">An endpoint is on another machine, and has neither TLS nor a scheme.</exception>
     public static void ThrowIfExposed(ClientOptions connection, string secret, string endpointsOption, string caOption)
     {
-        if (connection.Certificates is not null || connection.Endpoints.FirstOrDefault(IsExposed) is not { } exposed)
+        if (connection.FindExposedEndpoint() is not { } exposed)
             return;
         throw CommandException.UsageError(
             $"the {secret} was not sent: {exposed} would be called without TLS, so others on the network could read it",
@@ -21,6 +21,4 @@ internal static class PlaintextCheck
 
         string WithScheme(string scheme) => string.Join(',', connection.Endpoints.Select(endpoint => $"{scheme}://{endpoint}"));
     }
-
-    private static bool IsExposed(Endpoint endpoint) => endpoint.UsesTls is null && !endpoint.ToUri(hasCertificates: false).IsLoopback;
 }

@@ -193,6 +193,7 @@ let private emptyElsewhere =
     testCaseTask "An empty variable, list element or --flag= is refused, and nothing is sent" (fun () ->
         task {
             use! site = FakeSite.start ()
+            do! expectUsage site "--context needs a value" [ "kv"; "get"; "a"; "--context" ]
             do! expectUsage site "--yes is empty" [ "kv"; "del"; "--prefix"; "a"; "--yes=" ]
             do! expectUsage site "has an empty element" [ "kv"; "put"; "a"; "1"; "--wait-for"; "eu," ]
             do! expectUsage site "has an empty element" [ "status"; "--sites"; " " ]

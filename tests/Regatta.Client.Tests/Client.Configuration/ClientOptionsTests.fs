@@ -50,6 +50,7 @@ let private mistakes =
             "a mistyped name", ":Tokne=secret", "Regatta:Tokne: there is no such option"
             "a timeout without a unit", ":Timeout=5", "Regatta:Timeout: must be a duration"
             "a timeout of zero", ":Timeout=0s", "Timeout must be more than zero"
+            "a token for another machine without TLS", ":Token=secret", "would get the token without TLS"
             "a token with a line break", ":Token=secret\n", "Token has a line break"
             "a key instead of its path", ":Certificates:Key=-----BEGIN secret", "the path of a file" ] ->
           testCase $"options with {mistake} are refused without quoting a secret" (fun () ->

@@ -53,7 +53,7 @@ type CacheApplication(fleet: Fleet, checks: CacheChecks, plan: CachePlan, random
     let endpoints =
         [ for site in plan.Sites do
               yield! Seq.randomShuffleWith random site.Nodes ]
-        |> List.map _.Endpoint
+        |> List.map (fun node -> $"http://{node.Endpoint}")
         |> String.concat ","
 
     let client =

@@ -102,7 +102,8 @@ type Probes(fleet: Fleet, oracle: Oracle) =
     /// Each has its own client, so that none profits from the failover of another.
     let ofSite (site: Site) =
         let connect name =
-            let nodes = [| for node in Seq.randomShuffleWith random site.Nodes -> Endpoint(node.Machine.Address, Node.ApiPort) |]
+            let urls = [ for node in Seq.randomShuffleWith random site.Nodes -> $"http://{node.Endpoint}" ]
+            let nodes = ClientOptions.Of(String.concat "," urls).Endpoints
             site.NewClient($"%s{name} at {site.Name}").Connect(ClientOptions(Endpoints = nodes, Token = fleet.Tokens.Admin)).Kv
 
         let reads consistency (kv: KeyValueCalls) = reader consistency (fun request -> kv.RangeAsync(request, stop.Token))

@@ -112,6 +112,8 @@ let private text =
         let diffWith setup = (wait (Run.withSetup setup (shell.Words "diff ~/in"))).Output
         Expect.stringContains (diffWith terminal) "\027[31m- 6\027[0m" "a terminal"
         Expect.equal (diffWith { terminal with Environment = ("NO_COLOR", "1") :: terminal.Environment }) expected "NO_COLOR"
+        let plan = wait (Run.withSetup terminal (shell.Words "apply ~/in --dry-run"))
+        Expect.stringContains plan.Output "\027[31m- 6\027[0m" "a plan in a terminal"
         shell.ExpectFailure(ExitCode.Usage, "diff ~/in -t typo", "table not found")
         shell.ExpectFailure(ExitCode.NotFound, "diff --prefix typo/ --from-revision 1", "has no keys to compare")
         shell.Write [ "ignored/.env", "1" ]
