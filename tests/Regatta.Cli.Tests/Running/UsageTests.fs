@@ -247,4 +247,5 @@ let private passwords =
             Expect.isNull (problem "s3://bucket/me@home") "an @ in the prefix"
         })
 
-let all = testList "usage" [ wrong; plaintext; passwords; emptyValues; emptyElsewhere; helpCommand; dashes; version; completion ]
+let all =
+    testList "usage" [ wrong; plaintext; passwords; emptyValues; emptyElsewhere; helpCommand; dashes; version; completion ]

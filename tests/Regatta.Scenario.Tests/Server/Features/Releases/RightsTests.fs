@@ -49,7 +49,9 @@ type User(node: Node, token: string) =
 /// Stages a table with a schema and a check, adds rules, and returns the users of a follower site by name.
 let private users (fleet: Fleet) =
     task {
-        let! leader = fleet.Leader(named "lab" @ [ "--audit.file"; fleet.Path "leader.log"; "--releases.allowed-hosts"; "127.0.0.1" ])
+        let! leader =
+            fleet.Leader(named "lab" @ [ "--audit.file"; fleet.Path "leader.log"; "--releases.allowed-hosts"; "127.0.0.1" ])
+
         let plan = PlanRuleTests.withSchema """{"additionalProperties": false}"""
         plan.Checks.Add(ReleaseCheck(Http = $"http://user:secret@127.0.0.1:{leader.Ports.Rest}/metrics?key=secret"))
         do! leader.Init plan

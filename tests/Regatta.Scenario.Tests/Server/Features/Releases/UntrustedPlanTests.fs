@@ -136,4 +136,5 @@ let private withoutList =
                 Expect.stringContains e.Message "its address is internal" "the refusal"
         })
 
-let tests = testList "untrusted plans" (keptHosts :: withoutList :: proxied :: hosts @ List.map Tier.medium (onNode :: many :: costly))
+let tests =
+    testList "untrusted plans" (keptHosts :: withoutList :: proxied :: hosts @ List.map Tier.medium (onNode :: many :: costly))
