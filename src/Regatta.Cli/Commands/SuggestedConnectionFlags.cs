@@ -1,5 +1,4 @@
 using System.CommandLine;
-using Regatta.Cli.Input;
 using Regatta.Cli.Settings;
 using Regatta.Protocol.V1Ext;
 using static Regatta.Security.UntrustedText;
