@@ -1,6 +1,5 @@
 using System.CommandLine;
 using Regatta.Cli.Input;
-using Regatta.Cli.Running;
 using Regatta.Client;
 using Regatta.Protocol.V1Ext;
 
