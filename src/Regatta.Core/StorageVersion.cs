@@ -22,7 +22,7 @@ public static class StorageVersion
         + "quotas, release plans, or authors and messages of the history";
 
     private const string DumpAdvice =
-        "and for each table pipe that build's `regatta kv dump -t TABLE` into `regatta import - -t TABLE` at a new site. That copies keys "
+        "and for each table pipe that build's `kv dump -t TABLE` into `regatta import - -t TABLE` at a new site. That copies keys "
         + "and values, but no revisions or history";
 
     public static bool IsReadable(int version) => version is >= Oldest and <= Current;

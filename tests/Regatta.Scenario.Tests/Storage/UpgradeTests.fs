@@ -19,7 +19,7 @@ let private currentVersion = Regatta.Core.WireVersion.Current
 let private otherVersions = [ currentVersion - 1, "older"; currentVersion + 1, "newer" ]
 let private newer = Regatta.Core.StorageVersion.Current + 1, "newer storage version .*or a later one"
 let private migrated = "older storage version .*regatta migrate start .* but no access rules"
-let private dumped = "older storage version .*regatta kv dump .*regatta import .* but no revisions"
+let private dumped = "older storage version .*kv dump .*regatta import .* but no revisions"
 let private hash (content: byte array) = Convert.ToHexStringLower(XxHash128.Hash content)
 
 let private contents (directory: string) =
