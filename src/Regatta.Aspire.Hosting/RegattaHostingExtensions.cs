@@ -7,6 +7,11 @@ namespace Aspire.Hosting;
 public static class RegattaHostingExtensions
 {
     private const string DataDirectoryVariable = "REGATTA_DATA_DIR";
+    private const string ContainerDataDirectory = "/var/lib/regatta";
+
+    // What `regatta site init` writes. A local run takes that step itself, like `regatta dev`; a deployment does not.
+    private const string InitFileName = "init";
+    private const string InitWithoutAdministrator = "\n";
 
     /// <summary>
     /// Adds a single-node leader site with a table named <c>default</c>. Its data is deleted when the application stops, unless you call
@@ -17,16 +22,25 @@ public static class RegattaHostingExtensions
         this IDistributedApplicationBuilder builder, [ResourceName] string name, string command = "regatta")
     {
         ArgumentNullException.ThrowIfNull(builder);
-        return builder.AddNode(name, command).AsLeaderSite();
+        IResourceBuilder<IRegattaSite> site = builder.AddNode(name, command).AsLeaderSite();
+        // Added last, so that it sees the directory that the application has chosen.
+        builder.Eventing.Subscribe<BeforeStartEvent>((_, _) => Task.FromResult(site.WithEnvironment(RequestSiteAsync)));
+        return site;
     }
 
-    /// <summary>Runs a leader site like <see cref="AddRegatta"/>, but in a container.</summary>
+    /// <summary>
+    /// Runs a leader site like <see cref="AddRegatta"/>, but in a container. After a deployment, run <c>regatta site init</c> in it once.
+    /// </summary>
     /// <param name="image">The container image, including its tag and any registry.</param>
     public static IResourceBuilder<IRegattaSite> AddRegattaContainer(
         this IDistributedApplicationBuilder builder, [ResourceName] string name, string image)
     {
         ArgumentNullException.ThrowIfNull(builder);
-        return builder.AddContainerNode(name).WithImage(image).AsLeaderSite();
+        IResourceBuilder<RegattaContainer> site = builder.AddContainerNode(name).WithImage(image);
+        ContainerFile request = new() { Name = InitFileName, Contents = InitWithoutAdministrator };
+        if (builder.ExecutionContext.IsRunMode)
+            site.WithContainerFiles(ContainerDataDirectory, [request]);
+        return site.AsLeaderSite();
     }
 
     /// <summary>
@@ -50,7 +64,18 @@ public static class RegattaHostingExtensions
     public static IResourceBuilder<IRegattaSite> WithDataVolume(this IResourceBuilder<IRegattaSite> site, string? volume = null)
     {
         ArgumentNullException.ThrowIfNull(site);
-        return site.WithVolume(volume ?? $"{site.Resource.Name}-data", "/var/lib/regatta", DataDirectoryVariable);
+        return site.WithVolume(volume ?? $"{site.Resource.Name}-data", ContainerDataDirectory, DataDirectoryVariable);
+    }
+
+    private static async Task RequestSiteAsync(EnvironmentCallbackContext context)
+    {
+        if (!context.ExecutionContext.IsRunMode)
+            return;
+        object value = context.EnvironmentVariables[DataDirectoryVariable];
+        string? path = value is IValueProvider provider ? await provider.GetValueAsync(context.CancellationToken) : value.ToString();
+        string directory = Path.GetFullPath(path!, ((ExecutableResource)context.Resource).WorkingDirectory);
+        Directory.CreateDirectory(directory);
+        await File.WriteAllTextAsync(Path.Combine(directory, InitFileName), InitWithoutAdministrator, context.CancellationToken);
     }
 
     private static IResourceBuilder<IRegattaSite> AsLeaderSite(this IResourceBuilder<IRegattaSite> site) =>

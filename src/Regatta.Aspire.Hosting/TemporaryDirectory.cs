@@ -1,6 +1,6 @@
 namespace Aspire.Hosting;
 
-/// <summary>A node's temporary data directory. The node creates it; it is deleted when the Aspire application host stops.</summary>
+/// <summary>A node's temporary data directory. It is deleted when the Aspire application host stops.</summary>
 internal sealed class TemporaryDirectory : IDisposable
 {
     public string Path { get; } = System.IO.Path.Combine(System.IO.Path.GetTempPath(), $"regatta-{Guid.NewGuid():N}");

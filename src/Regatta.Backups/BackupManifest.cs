@@ -181,6 +181,10 @@ public sealed record BackedUpTable(
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public ulong PurgedThrough { get; init; }
 
+    /// <summary>Whether the table's site is known to have had no access rules.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public bool WasOpen { get; init; }
+
     /// <summary>Whether the node had checked every block. Only then do matching hashes prove that the files are intact.</summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public bool IsChecked { get; init; }
@@ -199,6 +203,7 @@ public sealed record BackedUpTable(
         [.. files.Files.Select(file => new BackedUpFile(file.Name, (long)file.Bytes, ToHex(file.Hash), getStoredName(ToHex(file.Hash))))])
     {
         StalenessMs = files.HasStalenessMs ? files.StalenessMs : null,
+        WasOpen = files.WasOpen,
         Epoch = files.Epoch,
         PurgedThrough = files.PurgedThrough,
         IsChecked = files.IsChecked,

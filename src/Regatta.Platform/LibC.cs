@@ -79,6 +79,9 @@ internal static partial class LibC
     [LibraryImport("libc", EntryPoint = "rename", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
     internal static partial int Rename(string source, string target);
 
+    [LibraryImport("libc", EntryPoint = "lchown", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
+    internal static partial int SetOwnerOfLink(string path, uint user, uint group);
+
     [LibraryImport("libc", EntryPoint = "getrlimit", SetLastError = true)]
     internal static partial int GetLimit(int resource, out ResourceLimit limit);
 
@@ -134,10 +137,13 @@ internal static partial class LibC
     internal readonly struct FileStatus
     {
         public const uint TypeMask = 0x1;
+        public const uint OwnerMask = 0x8 | 0x10;
         public const uint InodeMask = 0x100;
         public const uint BirthTimeMask = 0x800;
 
         [FieldOffset(0)] public readonly uint Mask;
+        [FieldOffset(20)] public readonly uint User;
+        [FieldOffset(24)] public readonly uint Group;
         [FieldOffset(28)] public readonly ushort Mode;
         [FieldOffset(32)] public readonly ulong Inode;
         [FieldOffset(80)] public readonly long BirthSeconds;

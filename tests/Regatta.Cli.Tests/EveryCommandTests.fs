@@ -27,6 +27,7 @@ type private Target =
 let private steps =
     [ "leader", Nowhere, "--print-config --data-dir {dir}/unused"
       "follower", Nowhere, "--print-config --data-dir {dir}/unused --replication.leader-address http://127.0.0.1:1"
+      "site init", Nowhere, "--data-dir {dir}/new --admin root --with-token"
       "completion", Nowhere, "bash"
       "certs create", Nowhere, "--dir {dir}/certs --clients one"
       "context set", Nowhere, "saved --table default"

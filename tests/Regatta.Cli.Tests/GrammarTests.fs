@@ -27,8 +27,8 @@ let private commandsWithOption name = runnableCommands () |> List.filter (hasOpt
 let private outputOf line = Launched.outputOf (Run.regatta (words line))
 
 let private count =
-    testCase "there are at most 75 commands, and none is hidden" (fun () ->
-        Expect.isLessThanOrEqual (runnableCommands ()).Length 75 "commands"
+    testCase "there are at most 76 commands, and none is hidden" (fun () ->
+        Expect.isLessThanOrEqual (runnableCommands ()).Length 76 "commands"
         Expect.isEmpty (commands () |> List.filter _.Hidden) "hidden commands")
 
 let private tables =

@@ -43,6 +43,7 @@ let private tests =
       RenewalTests.tests
       PlacementTests.tests
       PurgeTests.tests
+      SiteInitTests.tests
       JoinTests.all
       JoinAttackTests.all
       ExpiringTokenTests.tests

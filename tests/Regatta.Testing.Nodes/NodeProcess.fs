@@ -109,8 +109,11 @@ type NodeProcess private (proc: Process, rest: Uri, tail: Tail, internalErrors: 
     member node.Fail(message: string) : 'a =
         failtest $"{message} (seed {Seed.current}){Environment.NewLine}--- the node printed last:{Environment.NewLine}{node.Output}"
 
-    /// Starts the process and returns at once.
+    /// Starts the process and returns at once. A leader node with an empty directory may create its site.
     static member Start(start: NodeStartInfo) =
+        if List.tryHead start.Arguments = Some "leader" && (start.Regatta = Build.regatta || FirstStart.isNeededBy start.Regatta) then
+            FirstStart.valueOf "--data-dir" start.Arguments |> Option.iter (FirstStart.request "")
+
         let command = start.Prefix @ [ start.Regatta ] @ start.Arguments
         Machine.needsLinuxFor command.Head
 

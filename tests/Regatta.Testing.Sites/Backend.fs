@@ -31,6 +31,8 @@ type Link() =
 /// The machine of one node.
 type internal IMachine =
     abstract Data: string
+    /// Lets the node create a leader site without access rules, if its directory is empty.
+    abstract PrepareFirstStart: options: string list -> unit
     /// Runs `regatta leader` or `regatta follower` with these options until it is interrupted. Returns the exit code.
     abstract Run: options: string list * clockSkew: TimeSpan * log: TextWriter * CancellationToken -> Task<int>
     /// Returns a function that puts the copy back.

@@ -43,6 +43,9 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
     /// For `OwnProcesses`: the path of `regatta`. Applies from the next start.
     member val Program = Build.regatta with get, set
 
+    /// For real nodes in this process. If false, a leader node with an empty directory waits for `regatta site init`.
+    member val CreatesSite = true with get, set
+
     /// The process of the latest start.
     member _.Process: NodeProcess =
         child |> Option.defaultWith (fun () -> failtest "the node has no process: start it with `OwnProcesses`")
@@ -174,6 +177,8 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
                   yield! [ "--replication.address"; $"http://127.0.0.1:{ports.Replication}" ]
                   yield! byDefault "--replication.advertise-address" node.ReplicationAddress
               yield! allOptions ]
+
+        if command = "leader" && node.CreatesSite && node.Program = Build.regatta then machine.PrepareFirstStart arguments
 
         match hosting with
         | InProcess ->

@@ -57,11 +57,24 @@ let private openGroups (directory: NodeDirectory) (options: GroupHostOptions) =
         return host :> IGroupHost
     }
 
-let private machine (command: string) (id: int) (data: string) =
+let private prepareFirstStart (site: string list) (options: string list) =
+    let data = (FirstStart.valueOf "--data-dir" options).Value
+    let hasTls = options |> List.exists (fun option -> option.StartsWith "--tls.cert" || option.Contains ".cert-filename")
+    let directories = if site.Length = 1 then [ data ] else site
+
+    if not hasTls then
+        FirstStart.request "" data
+    elif List.forall FirstStart.isEmpty directories && not (options |> List.exists _.StartsWith("--raft.join")) then
+        OpenSite.create directories
+
+/// `site` has the data directories of all nodes of the site.
+let private machine (command: string) (site: string list) (id: int) =
+    let data = site[id - 1]
     let directory = lazy (NodeDirectory.OpenOrCreate(data, NodeRole.Leader, int64 id))
 
     { new IMachine with
         member _.Data = data
+        member _.PrepareFirstStart options = prepareFirstStart site options
         member _.Run(options, skew, log, interrupted) = run (skewed skew) (command :: options) Stream.Null log interrupted
         member _.Recover() = recover data
         member _.Simulated = invalidOp "a real node cannot have this fault: use `onlySimulated`"
@@ -112,7 +125,8 @@ let create () =
         member _.TakePorts() = Ports.Take()
 
         member _.NewSite(command, size, directory) =
-            [ for id in 1..size -> machine command id (Path.Combine(directory, $"data-{Guid.NewGuid():N}")) ]
+            let site = [ for _ in 1..size -> Path.Combine(directory, $"data-{Guid.NewGuid():N}") ]
+            [ for id in 1..size -> machine command site id ]
 
         member _.NewLink register =
             let relay = new Relay()

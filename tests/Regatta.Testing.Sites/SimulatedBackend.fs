@@ -21,6 +21,8 @@ let private run (node: Node) (options: string list) (log: TextWriter) (interrupt
 let private machine (node: Node) =
     { new IMachine with
         member _.Data = node.Data
+        // The disks of a simulated leader site belong to it from the beginning.
+        member _.PrepareFirstStart _ = ()
         member _.OpenGroups(options, _) = Task.FromResult(node.OpenGroups options)
         member _.Simulated = node
 

@@ -84,6 +84,8 @@ class Run(contextlib.ExitStack):
                    "--rest.address", f"http://127.0.0.1:{8003 + 10 * node}"]
         if is_slow:
             command = ["sh", "-c", 'echo $$ >"$0" && exec "$@"', self.mount_slow_disk(directory), *command]
+        if role == "leader" and node == members[0]:
+            subprocess.run([self.program, "site", "init", "--data-dir", directory / "data"], check=True, capture_output=True)
         process = subprocess.Popen(command, stdout=self.enter_context(open(f"{directory}.log", "w")), stderr=subprocess.STDOUT)
         self.callback(process.wait)
         self.callback(process.kill)

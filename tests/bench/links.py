@@ -72,6 +72,8 @@ class Run(contextlib.ExitStack):
 
     def start_site(self, command, role, size, more):
         members = ",".join(f"{node}=127.0.0.1:80{node}2" for node in range(1, size + 1))
+        if role == "leader":
+            subprocess.run(command + ["site", "init", "--data-dir", f"{self.work}/{role}1"], capture_output=True)
         for node in range(1, size + 1):
             self.start(f"{role}{node}", command + f"""{role} --insecure --site-name {role} --data-dir {self.work}/{role}{node}
                 --raft.node-id {node} --raft.initial-members {members} --raft.address 127.0.0.1:80{node}2

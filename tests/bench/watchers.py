@@ -172,6 +172,8 @@ with tempfile.TemporaryDirectory() as work:
         for kind, protocol in (Client, "h2"), (HttpClient, "http/1.1"):
             tls[kind] = ssl.create_default_context(cafile=f"{work}/cert")
             tls[kind].set_alpn_protocols([protocol])
+    init = [args.regatta, "site", "init", "--data-dir", f"{work}/data", *(["--admin", "root", "--with-token"] if args.tls else [])]
+    token = subprocess.run(init, check=True, capture_output=True, text=True).stdout.strip()
     node = subprocess.Popen(
         [args.regatta, "leader", "--data-dir", f"{work}/data", "--tables.names", "default", "--api.address", f"{scheme}://127.0.0.1:{api}",
          "--etcd.listen", f"{etcd}=default", "--rest.address", f"{scheme}://127.0.0.1:{rest}", "--replication.enabled=false",
@@ -181,6 +183,9 @@ with tempfile.TemporaryDirectory() as work:
         while node.poll() is None:
             try:
                 get("/readyz")
+                if args.tls:
+                    subprocess.run([args.regatta, "access", "grant", "*", "*", "admin", "--token", token, "--endpoints", f"127.0.0.1:{api}", *trust],
+                                   check=True, capture_output=True)
                 sys.exit(0 if asyncio.run(measure()) else 1)
             except urllib.error.URLError:
                 time.sleep(0.2)

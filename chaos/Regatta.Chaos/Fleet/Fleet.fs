@@ -209,9 +209,23 @@ type Fleet
     /// Waits until every node accepts writes; false, and a finding, if one does not. All faults must have ended.
     member _.WaitForReady() : Task<bool> =
         task {
+            // With TLS, a new leader site is closed. A run has no access rules of its own, so it then allows everything.
+            let first = hosts.Head
+            let isClosed = certificates.IsSome && FirstStart.isEmpty first.DataDirectory && FirstStart.isNeededBy options.Regatta
+            if isClosed then FirstStart.request "client" first.DataDirectory
+
             for host in hosts do
                 host.Resume()
                 host.Start()
+
+            if isClosed then
+                let! _ = first.WaitForReady()
+                let files = certificates.Value.ClientFiles
+                let tls = [ "--cacert"; files.Authorities; "--cert"; files.Certificate; "--key"; files.Key ]
+                let grant = [ "access"; "grant"; "*"; "*"; "admin,follow,forward,promote" ]
+
+                Machine.runOrFail options.Regatta (grant @ tls @ [ "--endpoints"; $"127.0.0.1:{ports[first.NodeId].Clients}" ])
+                |> ignore
 
             let! all = hosts |> List.map _.WaitForReady() |> Task.WhenAll
             return Array.forall id all

@@ -46,6 +46,7 @@ finish() {
 }
 
 mkdir /tmp/regatta || return
+regatta site init --config docs/examples/three-nodes/node-1.yaml
 start 1; start 2; start 3
 ready 1 2 3
 regatta kv put color blue

@@ -28,8 +28,8 @@ internal static class BackupRestoreCommand
         Command command = new(
             "restore",
             "Restore tables from a backup to the leader site, which replicates them to its follower sites. If the site has no access "
-                + "rules, the latest rules from any backup are restored first. Existing rules are never changed. Sessions and watches "
-                + "treat a restored table as a new table.")
+                + "rules, or only those of `regatta site init`, the latest rules from any backup are restored first. Other rules are "
+                + "never changed. Sessions and watches treat a restored table as a new table.")
         {
             id, tables, name, replace, withoutAccess, bump,
         };
@@ -68,6 +68,8 @@ internal static class BackupRestoreCommand
             RestoreAccessResponse access =
                 await RestoreAccessAsync(run, run.Get(withoutAccess) ? null : backupList.WithNewestAccessRules, isDryRun: true, token);
             StoredBackup? rulesBackup = access.Installed ? backupList.WithNewestAccessRules : null;
+            if (!run.Get(withoutAccess) && rulesBackup?.Manifest.AnyCatalogue?.Rules is not [_, ..])
+                await ThrowIfTablesWouldBeOpenAsync(run, backup, selectedTables, token);
             string[] warnings = [.. GetWarnings(backupList, backup, selectedTables, restoresAll: names.Length == 0), .. access.Notes];
             if (run.Get(replace) || confirmation.IsDryRun(run))
             {
@@ -106,6 +108,33 @@ internal static class BackupRestoreCommand
         ?? throw new CommandException(
             ExitCode.Failed, names.Length == 0 ? "there is no complete backup" : $"no backup has {string.Join(" and ", names)}",
             "run `regatta backup list` to see what each backup contains, then choose with --tables or --backup");
+
+    /// <summary>A backup of single tables lacks the rules that protected them. Call this if the restore installs no rules.</summary>
+    private static async Task ThrowIfTablesWouldBeOpenAsync(
+        CommandInvocation run, StoredBackup backup, ImmutableArray<BackedUpTable> selectedTables, CancellationToken token)
+    {
+        if (backup.Manifest.AnyCatalogue is not null || selectedTables.All(static table => table.WasOpen))
+            return;
+        if (await HasRulesAsync(run, token))
+            return;
+        throw new CommandException(
+            ExitCode.Failed,
+            $"backup {backup.Id} lacks its site's access rules, and this site has none, so everybody could read the tables; "
+                + "nothing was changed",
+            "first run `regatta access grant YOU '*' admin`, or repeat the command with --without-access-rules");
+    }
+
+    private static async Task<bool> HasRulesAsync(CommandInvocation run, CancellationToken token)
+    {
+        try
+        {
+            return (await run.Client.Access.ListAsync(token)).Rules.Count > 0;
+        }
+        catch (RegattaException e) when (e.Status is StatusCode.PermissionDenied or StatusCode.Unauthenticated)
+        {
+            return true;
+        }
+    }
 
     private static bool HasDraftOrRingTable(HashSet<string> tables, string name) =>
         tables.Any(other => other.StartsWith(name + '@', StringComparison.Ordinal));
@@ -191,7 +220,7 @@ internal static class BackupRestoreCommand
             .. warnings,
         ];
         if (rulesBackup is not null)
-            plan.Add($"first install {DescribeAccess(rulesBackup)}: this site has no rules");
+            plan.Add($"first install {DescribeAccess(rulesBackup)}: this site has no rules of its own");
         foreach (PlannedTableRestore step in steps)
             plan.Add(await DescribeStepAsync(run, step, token));
         if (steps.Any(static step => step.ReplacesExisting))

@@ -151,7 +151,7 @@ internal static class DevCommand
             ? new("tables.names", DefaultTable)
             : new("replication.leader-address", leaders);
         OptionsOutcome outcome = OptionCatalog.Apply(
-            new NodeOptions { Role = site == 0 ? NodeRole.Leader : NodeRole.Follower },
+            new NodeOptions { Role = site == 0 ? NodeRole.Leader : NodeRole.Follower, IsDevelopmentSite = true },
             [
                 new("site-name", topology.SiteNames[site]),
                 new("data-dir", Path.Combine(root, $"site-{site}", $"node-{node}")),

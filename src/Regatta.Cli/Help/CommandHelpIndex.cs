@@ -69,7 +69,8 @@ internal static class CommandHelpIndex
         [
             new("status", "Check that all sites are healthy", "", "--wait 1m", "--bundle report.zip"),
             new("top", "Show the busiest tables and keys", "--once"),
-            new("site", "Add, list, promote and recover sites"),
+            new("site", "Create, list, promote and recover sites"),
+            new("site init", "Create a new leader site", "--data-dir data", "--config node.yaml --admin root"),
             new("site list", "List sites and how far they lag", "--problems"),
             new("site invite", "Print join tokens for a new site", "asia --nodes asia.example.com", "asia --admit"),
             new("site promote", "Make this site the leader site", "--context us", "--context us --force --dry-run"),

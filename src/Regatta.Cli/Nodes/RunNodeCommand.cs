@@ -18,7 +18,8 @@ internal static class RunNodeCommand
 
     /// <summary>Avoids the slow load of the server assembly, which is needed to build the command's options.</summary>
     public static Command CreateWithoutOptions(string name) => new(name, name == LeaderCommandName
-        ? "Run a node of the leader site in the foreground until it receives Ctrl-C or SIGTERM. " + PrecedenceHelp
+        ? "Run a node of the leader site in the foreground until it receives Ctrl-C or SIGTERM. A new site needs `regatta site init` "
+            + "once. " + PrecedenceHelp
         : "Run a node of a follower site in the foreground until it receives Ctrl-C or SIGTERM. The node replicates from the leader site "
             + "at replication.leader-address. " + PrecedenceHelp);
 
@@ -52,7 +53,7 @@ internal static class RunNodeCommand
         return command;
     }
 
-    private static SettingsLayer ReadConfigFile(string? flag, CommandContext context) =>
+    public static SettingsLayer ReadConfigFile(string? flag, CommandContext context) =>
         (flag ?? context.Environment.GetValueOrDefault("REGATTA_CONFIG")) switch
         {
             null => GoRegattaConfigFile.Find(GoRegattaConfigFile.GetDirectories(context.Environment)),

@@ -127,7 +127,10 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
                 Progress = _startupProgress,
                 RecordUpstreamCatchUpNeeded = initialSync.MarkGroupsNeedResync,
             };
-        IGroupHost groups = await environment.OpenGroups(directory, hostOptions, loggers, time, cancellationToken);
+        Task<IGroupHost> opening = environment.OpenGroups(directory, hostOptions, loggers, time, cancellationToken);
+        if (environment.ServesHttp)
+            await new WaitingClientPort(options, _portFactory, certificates, DescribeStart, time, loggers).ServeAsync(directory, opening);
+        IGroupHost groups = await opening;
         _closeActions.Push(_ => groups.DisposeAsync().AsTask());
         _diskFailure = groups.FatalFailure;
         long[] groupsOnDisk = [.. groups.GroupsOnDisk];
@@ -156,12 +159,13 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             GroupHostFactory.GetNewHistoryIdAsync(options, certificates, _startupProgress, loggers, time, environment.OpenChannel, token);
     }
 
+    private string DescribeStart() => "the node is starting: " + _startupProgress.Status;
+
     private async Task<ListenAddress> StartRestAsync(NodeCertificates certificates, CancellationToken cancellationToken)
     {
         WebServer rest = RestServer.Build(
             options.RestAddress, _portFactory.CreateTls("rest.address", certificates.HttpPortTls), _allowedHosts, options.RestReadTimeout,
-            () => _restHandlers,
-            () => "the node is starting: " + _startupProgress.Status, MapRoutes, _portFactory.HttpConnections, loggers);
+            () => _restHandlers, DescribeStart, MapRoutes, _portFactory.HttpConnections, loggers);
         _closeActions.Push(_ => _portFactory.CloseAsync(rest));
         await _portFactory.StartAsync(rest, "rest.address", cancellationToken);
         return rest.Address;

@@ -75,6 +75,14 @@ public sealed record NodeOptions : ServerOptions
     /// <summary>If true, a node with an empty data directory joins an existing site and never bootstraps a new one.</summary>
     public bool RaftJoin { get; init; }
 
+    /// <summary>
+    /// Whether an empty directory becomes a leader site without access rules by itself, as in <c>regatta dev</c>. No option sets this,
+    /// so that no configuration can create a site twice.
+    /// </summary>
+    public bool IsDevelopmentSite { get; init; }
+
+    internal bool NeedsSiteInit => Role == NodeRole.Leader && !IsDevelopmentSite;
+
     /// <summary>Whether the site is configured with more than one node.</summary>
     internal bool HasOtherNodes => RaftInitialMembers.Count > 1;
 

@@ -63,6 +63,7 @@ internal static class GroupHostFactory
                 ListenAddress = options.RaftAddress,
                 Certificates = certificates.PeerCertificates,
                 GetHistoryId = options.RaftJoin ? null : newHistory,
+                CheckInitRequest = options.NeedsSiteInit ? request => SiteInit.FindObstacle(options, request) : null,
             },
             SnapshotBytesPerSecond = options.RaftSnapshotBytesPerSecond,
             Storage = options.Storage with { OpenFiles = options.OpenFiles },

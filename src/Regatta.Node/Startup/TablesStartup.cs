@@ -3,9 +3,11 @@ using Regatta.Core;
 using Regatta.Node.Options;
 using Regatta.RaftLog;
 using Regatta.Server;
+using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
 using Regatta.Server.Lifecycle;
+using Regatta.Server.Membership;
 using Regatta.Server.Promotions;
 using Regatta.Server.Promotions.Gossip;
 using Regatta.Storage.DataDirectory;
@@ -22,8 +24,8 @@ namespace Regatta.Node.Startup;
 internal sealed partial class TablesStartup(
     NodeDirectory directory, IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, ReconciledTables reconciled,
     ServedTables served, SiteLeadership leadership, GossipScheduler gossip, PrefilledTableCreator creator, NodeOptions options,
-    StartupStatus progress, StartupCheck check, WriteGate gate, StartupLeadershipTransfer transfer, TimeProvider time,
-    ILogger<TablesStartup> logger)
+    StartupStatus progress, StartupCheck check, WriteGate gate, StartupLeadershipTransfer transfer, FirstAccessRules firstRules,
+    TimeProvider time, ILogger<TablesStartup> logger)
 {
     // `regatta release init` creates the draft tables of staged releases (NAME@draft).
     private IEnumerable<string> ConfiguredTables => options.TablesNames.Union(
@@ -39,7 +41,7 @@ internal sealed partial class TablesStartup(
         progress.Report(DescribeQuorumWait);
         while (!await TryBarrierAsync(catalogue.Group, cancellationToken))
         {
-            if (directory.MayLackWrites || !await reconciler.TryServeLocalAsync(cancellationToken))
+            if (directory.MayLackWrites || directory.HasPendingAdministrator || !await reconciler.TryServeLocalAsync(cancellationToken))
                 continue;
             served.IsServingBeforeQuorum = true;
             LogNoMajority();
@@ -47,6 +49,7 @@ internal sealed partial class TablesStartup(
             return;
         }
 
+        await WriteFirstRulesAsync(cancellationToken);
         await transfer.RunDuringAsync(RunQuorumStepsAsync(cancellationToken));
     }
 
@@ -70,6 +73,23 @@ internal sealed partial class TablesStartup(
         {
             reconciled.FailWaiters();
         }
+    }
+
+    /// <summary>Runs before the node opens its ports, so a site with a first administrator is never open.</summary>
+    private async Task WriteFirstRulesAsync(CancellationToken cancellationToken)
+    {
+        if (directory.ReadPendingAdministrator() is not { } request)
+            return;
+        while (catalogue.Read(AccessRecords.Read).IsUnrestricted)
+        {
+            ProposalOutcome outcome = await catalogue.Group.ProposeAsync(firstRules.CreateCommand(request), cancellationToken);
+            cancellationToken.ThrowIfCancellationRequested();
+            if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
+                throw new IOException($"the first access rule could not be written: {outcome.Reason}");
+            await BarrierAsync(catalogue.Group, cancellationToken);
+        }
+
+        directory.SetPendingAdministrator(null);
     }
 
     /// <summary>Runs the startup steps that need a quorum. Call it after a read barrier has brought the catalogue up to date.</summary>

@@ -1,4 +1,6 @@
+using System.Buffers.Text;
 using System.Globalization;
+using System.Security.Cryptography;
 using Regatta.Server.Calls;
 
 namespace Regatta.Server.Access;
@@ -9,8 +11,12 @@ namespace Regatta.Server.Access;
 internal sealed record StoredToken(string Id, string Hash, Caller Owner)
 {
     private const char ExpirySeparator = '@';
+    private const int TokenBytes = 32;
 
     public DateTimeOffset? ExpiresAt => Owner.ExpiresAt;
+
+    /// <summary>Returns a new token itself, of which only the hash may be stored.</summary>
+    public static string Generate() => Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(TokenBytes));
 
     public static string FormatId(string hash, DateTimeOffset? expiresAt) =>
         expiresAt is { } end ? string.Create(CultureInfo.InvariantCulture, $"{hash}{ExpirySeparator}{end.ToUnixTimeMilliseconds()}") : hash;

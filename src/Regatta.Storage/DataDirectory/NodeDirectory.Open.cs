@@ -126,7 +126,8 @@ public sealed partial class NodeDirectory
             return new NodeDirectory(root, newIdentity, isNew: false, directoryLock) { IdentityLoss = loss };
         if (ReadIdentity(root) is { } stored)
             return new NodeDirectory(root, stored, isNew: false, directoryLock) { MustHaveLog = stored.State != NodeState.New };
-        Initialize(root, newIdentity);
+        ThrowUnlessEmpty(root);
+        MirroredFile.Write(IdentityPath(root), NodeIdentityFile.Encode(newIdentity));
         return new NodeDirectory(root, newIdentity, isNew: true, directoryLock);
     }
 
@@ -147,22 +148,21 @@ public sealed partial class NodeDirectory
         }
     }
 
-    private static void Initialize(string root, NodeIdentity identity)
+    private static void ThrowUnlessEmpty(string root)
     {
-        // The directory must be empty, except for lost+found, the key of a joined node, and the files that a crashed first start can leave.
+        // Allow lost+found, the key of a joined node, a request to create a site, and the files that a crashed first start can leave.
         string?[] names = [.. Directory.EnumerateFileSystemEntries(root).Select(Path.GetFileName)];
         string? unexpectedName =
             names.FirstOrDefault(name => name is not ("lock" or "node.json.tmp" or "node.json.mirror.tmp" or "lost+found" or "join"
-                or "reserve"));
+                or "reserve" or InitRequestFileName or InitRequestFileName + ".tmp"));
         if (names.Any(static name => name is "log" or "tables"))
             throw new StorageCorruptionException(
                 $"{IdentityPath(root)} is missing, but {root} holds a node's data: restore node.json from a copy, "
-                    + "or give the node an empty data directory. The only node of a leader site would then begin a new history, so "
+                    + "or give the node an empty data directory. If it is the only node of a leader site, "
                     + "promote another site or restore a backup instead.");
         if (unexpectedName is not null)
             throw new StorageRefusedException(
                 $"{root} is not a data directory and not empty (it holds {unexpectedName}): choose an empty directory.");
-        MirroredFile.Write(IdentityPath(root), NodeIdentityFile.Encode(identity));
     }
 
     private static void VerifyIdentity(string root, NodeIdentity stored, NodeRole role, long nodeId, Guid? historyId)

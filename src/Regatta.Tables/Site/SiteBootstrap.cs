@@ -14,14 +14,12 @@ namespace Regatta.Tables.Site;
 /// <remarks>
 /// The nodes that take part in creating the site are its founders, and the ids of their data directories are recorded. A node that joins
 /// with any other directory must fetch all tables. If there is no site yet and too few nodes answer, the node keeps waiting.
+/// A leader site also needs an operator's request. Every member has the request's administrator on its disk, or has joined after that
+/// rule was committed, so no node serves the site without it.
 /// </remarks>
-/// <param name="getHistoryId">
-/// Returns a new site's history id, a random id that a leader site shares with its follower sites. The call can be slow. If null, this node
-/// can join a site but cannot create one.
-/// </param>
 internal sealed partial class SiteBootstrap(
-    NodeDirectory directory, SiteMembers members, Func<CancellationToken, Task<Guid>>? getHistoryId, StartupStatus progress,
-    TimeProvider time, ILogger<SiteBootstrap> logger)
+    NodeDirectory directory, SiteMembers members, SiteOptions options, StartupStatus progress, TimeProvider time,
+    ILogger<SiteBootstrap> logger)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
     private static readonly TimeSpan ResponseTimeout = TimeSpan.FromSeconds(2);
@@ -34,43 +32,33 @@ internal sealed partial class SiteBootstrap(
     /// </summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
-        if (directory.Identity.State == NodeState.New && members.IsSingleNode && getHistoryId is not null)
-            directory.BootstrapSingleNodeSite(await getHistoryId(cancellationToken).ConfigureAwait(false));
         long startedAt = time.GetTimestamp();
-        int peerCount = members.Ids.Length - 1;
-        bool hasWarned = false;
+        string? loggedObstacle = null;
         Guid? history = null;
         while (directory.Identity.State == NodeState.New)
         {
             NodeSiteInfo[] replies = await QueryPeersAsync(cancellationToken).ConfigureAwait(false);
+            SiteInitRequest? request = options.CheckInitRequest is null ? null : directory.ReadInitRequest();
             if (replies.FirstOrDefault(reply => reply.HistoryId != Guid.Empty) is { } site)
                 Join(site);
-            else if (getHistoryId is not null && directory.Identity.NodeId == members.Ids[0] && replies.Length >= Majority(peerCount))
+            else if (FindObstacle(request, replies.Length) is { } obstacle)
             {
-                // Creating the site takes two passes of this loop. The first calls getHistoryId, which can be slow. The second asks the
-                // peers again, because their answers might have changed meanwhile.
-                if (history is { } historyId)
-                    await CreateSiteAsync(historyId, replies, cancellationToken).ConfigureAwait(false);
-                else
-                    history = await getHistoryId(cancellationToken).ConfigureAwait(false);
-            }
-            else
-            {
-                progress.Report(getHistoryId is null
-                    ? $"waiting for the site's nodes to connect: run `regatta node add {directory.Identity.NodeId}=HOST:PORT` at that site"
-                    : $"waiting for other nodes to create the site: its disk is empty, and no other node belongs to a site yet. "
-                        + $"Start the other nodes; node {members.Ids[0]} creates the site when {Majority(peerCount)} of {peerCount} others "
-                        + $"answer it ({replies.Length} of {peerCount} answer this node)");
+                progress.Report(obstacle);
                 // Delay the warning, because nodes that are started together need a moment to find each other.
-                if (!hasWarned && getHistoryId is not null && time.GetElapsedTime(startedAt) >= WarningDelay)
-                {
-                    LogWaits(members.Ids[0], replies.Length, peerCount);
-                    hasWarned = true;
-                }
-
+                bool isOverdue = members.IsSingleNode || time.GetElapsedTime(startedAt) >= WarningDelay;
+                if (isOverdue && options.GetHistoryId is not null && obstacle != loggedObstacle)
+                    LogWaits(loggedObstacle = obstacle);
                 await Task.Delay(RetryDelay, time, cancellationToken).ConfigureAwait(false);
             }
+            // Creating the site takes two passes of this loop. The first calls GetHistoryId, which can be slow. The second asks the
+            // peers again, because their answers might have changed meanwhile.
+            else if (history is { } historyId)
+                await CreateSiteAsync(historyId, request, replies, cancellationToken).ConfigureAwait(false);
+            else
+                history = await options.GetHistoryId!(cancellationToken).ConfigureAwait(false);
         }
+
+        directory.DeleteInitRequest();
     }
 
     /// <summary>
@@ -102,7 +90,9 @@ internal sealed partial class SiteBootstrap(
         ThrowIfIdentityIsLost();
         NodeIdentity identity = directory.Identity;
         bool hasAllData = identity.State == NodeState.Member && !directory.IsCopy && directory.LogDamage is null;
-        return new NodeSiteInfo(identity.HistoryId, identity.StoreId, identity.AllFounders, hasAllData).Encode();
+        NodeSiteInfo info = new(identity.HistoryId, identity.StoreId, identity.AllFounders, hasAllData);
+        // Read after the identity, because Join writes it before.
+        return (info with { PendingAdministrator = directory.ReadPendingAdministrator() }).Encode();
     }
 
     public ReadOnlyMemory<byte> OnSiteCreated(ReadOnlyMemory<byte> message)
@@ -119,6 +109,24 @@ internal sealed partial class SiteBootstrap(
     {
         if (directory.IdentityLoss is not null)
             throw new IOException("the node has lost its file node.json");
+    }
+
+    /// <returns>Why this node cannot create the site now, or null if it can.</returns>
+    private string? FindObstacle(SiteInitRequest? request, int answerCount)
+    {
+        if (options.GetHistoryId is null)
+            return $"waiting for the site's nodes to connect: run `regatta node add {directory.Identity.NodeId}=HOST:PORT` at that site";
+        string? refusal = options.CheckInitRequest?.Invoke(request);
+        if (members.IsSingleNode)
+            return refusal;
+        int peerCount = members.Ids.Length - 1;
+        string peers = $"{answerCount} of {peerCount} other nodes answer, and none of them belongs to a site";
+        if (refusal is not null)
+            return $"{refusal} ({peers})";
+        if (directory.Identity.NodeId == members.Ids[0] && answerCount >= Majority(peerCount))
+            return null;
+        return $"waiting for other nodes to create the site: its disk is empty, {peers}. "
+            + $"Start the other nodes; node {members.Ids[0]} creates the site when {Majority(peerCount)} others answer it";
     }
 
     private bool IsOwnHistory(Guid historyId)
@@ -152,6 +160,7 @@ internal sealed partial class SiteBootstrap(
         {
             if (directory.Identity.State != NodeState.New)
                 return;
+            directory.SetPendingAdministrator(site.PendingAdministrator);
             directory.Join(site.HistoryId, site.Founders);
         }
 
@@ -161,10 +170,18 @@ internal sealed partial class SiteBootstrap(
             LogRecovers(site.HistoryId);
     }
 
-    private async Task CreateSiteAsync(Guid history, NodeSiteInfo[] replies, CancellationToken cancellationToken)
+    private async Task CreateSiteAsync(Guid history, SiteInitRequest? request, NodeSiteInfo[] replies, CancellationToken cancellationToken)
     {
+        SiteInitRequest? administrator = request is { Admin.Length: > 0 } ? request : null;
+        if (members.IsSingleNode)
+        {
+            directory.SetPendingAdministrator(administrator);
+            directory.BootstrapSingleNodeSite(history);
+            return;
+        }
+
         ImmutableArray<Guid> founders = [directory.Identity.StoreId, .. replies.Select(reply => reply.StoreId)];
-        NodeSiteInfo site = new(history, directory.Identity.StoreId, founders, HasAllData: true);
+        NodeSiteInfo site = new(history, directory.Identity.StoreId, founders, HasAllData: true) { PendingAdministrator = administrator };
         // Save the new site's identity to disk before announcing it, so that this node remembers the site after a crash.
         Join(site);
         LogFounded(site.HistoryId, founders.Length);
@@ -210,8 +227,6 @@ internal sealed partial class SiteBootstrap(
             + "It votes for a table's leader only after it has fetched the table")]
     private partial void LogRecovers(Guid history);
 
-    [LoggerMessage(LogLevel.Warning,
-        "Node is waiting for other nodes to create the site: {Answers} of {Others} answer. "
-            + "Node {First} creates it when a majority of the others answers")]
-    private partial void LogWaits(long first, int answers, int others);
+    [LoggerMessage(LogLevel.Warning, "Node is waiting for its site: {Reason}")]
+    private partial void LogWaits(string reason);
 }

@@ -68,7 +68,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
             InitialMembership = new Membership(NodeSet.Of(identity.InitialNodeIds.Select(static id => (int)id))),
             MayAskForVote = id => id == identity.NodeId || _rollbackCheck?.HasPassed(id) == true,
         };
-        _bootstrap = new SiteBootstrap(directory, Members, options.GetHistoryId, progress, time, loggers.CreateLogger<SiteBootstrap>());
+        _bootstrap = new SiteBootstrap(directory, Members, options, progress, time, loggers.CreateLogger<SiteBootstrap>());
         PeerPositions = new PositionFile(directory.PeerPositionsPath);
         _peerDisks = new PeerDiskMemory(PeerPositions);
     }

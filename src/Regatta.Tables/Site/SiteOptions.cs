@@ -1,4 +1,5 @@
 using Regatta.Security;
+using Regatta.Storage.DataDirectory;
 using Regatta.Transport;
 
 namespace Regatta.Tables.Site;
@@ -26,6 +27,12 @@ public sealed record SiteOptions
     /// and a follower site takes the leader site's. If this property is null, a node with an empty disk can only join an existing site.
     /// </summary>
     public Func<CancellationToken, Task<Guid>>? GetHistoryId { get; init; } = static _ => Task.FromResult(Guid.NewGuid());
+
+    /// <summary>
+    /// Gets the request in the data directory, if there is one, and returns why this node must not create a site, or null if it may. If
+    /// this property is null, a site needs no request, as a follower site does.
+    /// </summary>
+    public Func<SiteInitRequest?, string?>? CheckInitRequest { get; init; }
 
     /// <summary>The maximum number of snapshots that this node fetches concurrently. At least 1.</summary>
     public int MaxSnapshotFetches { get; init; } = 2;

@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using System.Diagnostics;
 using System.Globalization;
 using System.Net;
 using Google.Protobuf;
@@ -48,6 +49,8 @@ internal sealed class RegattaSite : Site
     public RegattaSite(string program, SiteSpec spec) : base(program, spec.Nodes, spec.Tls)
     {
         (_spec, _peers) = (spec, [.. FreeEndpoints(spec.Nodes)]);
+        if (spec is { Upstream: null, IsGo: false })
+            InitSite();
         for (int node = 0; node < spec.Nodes; node++)
             StartNode(node);
     }
@@ -63,13 +66,14 @@ internal sealed class RegattaSite : Site
 
     public override async Task<LoadOptions> PrepareLeaderLoadAsync()
     {
-        await EnsureTableAsync(DefaultTable);
         if (_spec.Upstream is null)
         {
+            await CallWithRetryAsync(Endpoints[0], static channel => new Cluster.ClusterClient(channel).StatusAsync(new()));
             await EnsureRulesAsync(
                 Program, $"access grant {Root} * admin", $"access grant {Node} * follow,forward", $"access grant {User} * read,write");
         }
 
+        await EnsureTableAsync(DefaultTable);
         StatusResponse status =
             await CallWithRetryAsync(Endpoints[0], static channel => new Cluster.ClusterClient(channel).StatusAsync(new()));
         int leader = int.Parse(status.Tables[DefaultTable].Leader, CultureInfo.InvariantCulture) - 1;
@@ -143,6 +147,15 @@ internal sealed class RegattaSite : Site
         };
         foreach (IPEndPoint node in Endpoints)
             await CallWithRetryAsync(node, channel => new KV.KVClient(channel).RangeAsync(read, deadline: LoadBenchmark.Deadline()));
+    }
+
+    // The result is ignored, because an older baseline has no such command, and needs none.
+    private void InitSite()
+    {
+        string[] admin = Tls is null ? [] : ["--admin", Root];
+        ProcessStartInfo start = new(Program, ["site", "init", "--data-dir", $"{Directory}/0", .. admin]) { RedirectStandardError = true };
+        using Process init = Process.Start(start)!;
+        init.WaitForExit();
     }
 
     private void StartNode(int node, params string[] options)

@@ -33,8 +33,8 @@ let private smallNode name (body: Shell -> RegattaClient -> unit) =
               yield "site-name", "lab"
               yield! [ "data-dir", fleet.Path "data"; "tables.names", "default,empty"; "disk.low-water-bytes", "0" ] ]
 
-        let options =
-            OptionCatalog.Apply(NodeOptions(HeapBytes = (4L <<< 20), MaxKeysToEnableStaging = 5001L), dict settings).Options
+        let defaults = NodeOptions(HeapBytes = (4L <<< 20), MaxKeysToEnableStaging = 5001L, IsDevelopmentSite = true)
+        let options = OptionCatalog.Apply(defaults, dict settings).Options
 
         let reloadable = Startup.ReloadableSettings LogLevel.None
 

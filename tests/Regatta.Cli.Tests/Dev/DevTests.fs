@@ -119,6 +119,7 @@ let private independentNodesAt apiPort (directory: string) =
            NodeOptions(
                DataDirectory = Path.Combine(directory, string id),
                RaftNodeId = id,
+               IsDevelopmentSite = true,
                ApiAddress = ListenAddress(IPAddress.Loopback, apiPort id),
                RestAddress = ListenAddress(IPAddress.Loopback, 0),
                ReplicationAddress = ListenAddress(IPAddress.Loopback, 0),

@@ -75,6 +75,8 @@ let private leader =
                 )
 
                 let data = Path.Combine(directory, "data")
+                let! init = Run.regatta [ "site"; "init"; "--config"; file; "--data-dir"; data ]
+                Expect.equal init.Code ExitCode.Ok init.Errors
                 let! node = launch [ "REGATTA_LOG_LEVEL", "ERROR" ] [ "leader"; "--config"; file; "--data-dir"; data ]
                 let! tables = Run.at node.Site [ "table"; "list"; "-o"; "jsonl" ]
                 Expect.equal tables.Code ExitCode.Ok tables.Errors
@@ -103,6 +105,8 @@ let private leader =
                 Expect.stringContains second.Errors "in use" "why"
                 // So is its port.
                 let elsewhere = Path.Combine(directory, "elsewhere")
+                let! init = Run.regatta [ "site"; "init"; "--data-dir"; elsewhere ]
+                Expect.equal init.Code ExitCode.Ok init.Errors
 
                 let! third =
                     Run.regatta

@@ -79,6 +79,11 @@ let private reported =
                 File.WriteAllText(Path.Combine(directory, "file"), "")
                 Directory.CreateDirectory(Path.Combine(directory, "full", "something")) |> ignore
 
+                // These ports open only once the node has its site.
+                for option in [ "--api.address"; "--replication.address" ] do
+                    let! init = Run.regatta [ "site"; "init"; "--data-dir"; Path.Combine(directory, "node" + option) ]
+                    Expect.equal init.Code ExitCode.Ok init.Errors
+
                 for arguments, code, part in mistakes directory do
                     let! result = Run.regatta arguments
                     let description = $"%A{arguments}: %s{result.Errors}"

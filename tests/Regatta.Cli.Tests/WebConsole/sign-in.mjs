@@ -102,9 +102,10 @@ const steps = {
   async 'the guide works, and neither the name root nor a declined code gives a right'() {
     writeFileSync('node.yaml', settings)
     await Promise.all([startIssuer(), start('root', 'regatta certs create --dir . --nodes 127.0.0.1 --site trial --clients root').succeeds()])
+    await start('node', `regatta site init --data-dir ${eu.name} --admin root`).succeeds()
     await startNode(eu, 'leader --tables.names default')
     await start('root', `regatta context set root ${eu.flags} --cert root.crt --key root.key
-      regatta access grant root '*' admin; regatta access grant group:trial '*' follow,forward,promote; ${grant}`).succeeds()
+      regatta access grant group:trial '*' follow,forward,promote; ${grant}`).succeeds()
     await Promise.all([
       startNode(us, follow),
       confirm(start('alice', signIn), 'alice').then(run => run.succeeds(/oidc:alice.*oidc:ops.*revision 1/s)),
@@ -206,13 +207,14 @@ const steps = {
     await asRoot(us, "access grant oidc:alice '*' admin").succeeds()
     await asRoot(us, 'backup create backups').succeeds()
     await us.node.kill()
+    await start('node', 'regatta site init --data-dir rebuilt --admin oidc:alice').succeeds()
     await startNode({ ...eu, name: 'rebuilt' }, 'leader')
-    await Promise.all([['carol', 'alice'], ['dave', 'dave']].map(([user, name]) => confirm(regatta(user, eu, 'login'), name).then(run => run.succeeds())))
-    await regatta('dave', eu, 'backup restore backups --yes').fails(/you are not an administrator/)
+    await confirm(regatta('carol', eu, 'login'), 'alice').then(run => run.succeeds())
+    await confirm(regatta('dave', eu, 'login'), 'dave').then(run => run.fails(/no access rule names you/))
     await regatta('carol', eu, 'backup restore backups --yes').succeeds()
     await regatta('carol', eu, 'kv get promoted').succeeds(/yes/)
     await regatta('carol', eu, 'access token create carol --ttl 30d').fails(/would outlive your own token/)
-    await regatta('dave', eu, 'table list').fails(/no access rule names you/)
+    await confirm(regatta('dave', eu, 'login'), 'dave').then(run => run.fails(/no access rule names you/))
   },
 }
 

@@ -20,7 +20,7 @@ let private lagCheckScript =
 
 let private oneMachine (scratch: TempDirectory) =
     let page = commands "Two sites on one machine"
-    Expect.isLessThanOrEqual page.Length 15 "commands from an empty machine to dashboards"
+    Expect.isLessThanOrEqual page.Length 17 "commands from an empty machine to dashboards"
 
     Page.run
         scratch

@@ -220,6 +220,7 @@ let private foreignTools =
             issued.Issue("ca", "client", [])
             issued.Issue("stranger-ca", "stranger", [])
             use ports = Ports.Take()
+            Regatta.Testing.Sites.OpenSite.create [ scratch.PathOf "data" ]
             use! _ = Rounds.startReady (Launch.leader (scratch.PathOf "data") ports (tls (issued.Files(Some "node", "ca"))))
 
             for name, call, isAccepted in tools do

@@ -162,7 +162,8 @@ type RunningNode(node: RegattaNode, host: FaultyHost, loggers: RecordingLoggers)
 
 module Nodes =
     let outcomeAs role (settings: (string * string) list) =
-        OptionCatalog.Apply(NodeOptions(Role = role), settings |> List.map (fun (name, text) -> KeyValuePair(name, text)))
+        let defaults = NodeOptions(Role = role, IsDevelopmentSite = true)
+        OptionCatalog.Apply(defaults, settings |> List.map (fun (name, text) -> KeyValuePair(name, text)))
 
     let outcome settings = outcomeAs NodeRole.Leader settings
 

@@ -81,6 +81,9 @@ type SecuredFleet(fleet: Fleet) =
             return nodes.Head
         }
 
+    /// The loosest rules under which a site can be invited.
+    member this.AllowEverything(leader: Node) = this.Run(leader, "access grant * * admin,follow,forward,promote") |> succeeds
+
     member this.Invite(leader: Node, arguments: string) = this.Run(leader, $"site invite {arguments}") |> output
 
     /// The nodes of a site without any options, not started yet.

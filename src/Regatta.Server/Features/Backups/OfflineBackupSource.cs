@@ -41,6 +41,7 @@ public sealed class OfflineBackupSource : IBackupSource
         (string directory, SnapshotManifest manifest) = _node.CheckpointTable(table, cancellationToken);
         TableFiles files = SnapshotManifestMessages.ToMessage(manifest, diskTable.Epoch);
         files.StalenessMs = BackedUpTable.UnknownStaleness;
+        files.WasOpen = _catalogue.Access.Rules.Count == 0;
         return Task.FromResult<IBackupSnapshot?>(new CheckpointFileSource(directory, files));
     }
 

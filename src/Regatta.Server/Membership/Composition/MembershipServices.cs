@@ -8,6 +8,7 @@ internal static class MembershipServices
 {
     public static IServiceCollection AddMembership(this IServiceCollection services) => services
         .Add<RevocationRequestHandler>()
+        .Add<FirstAccessRules>()
         .Add<SiteAdmin>()
         .Add<SiteInviter>()
         .Add<JoinTokenRedemption>();

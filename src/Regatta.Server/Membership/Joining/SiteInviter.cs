@@ -33,6 +33,10 @@ internal sealed class SiteInviter(
 
     public static readonly TimeSpan MaxTokenTtl = TimeSpan.FromDays(1);
 
+    private static readonly ServerError NoRulesError = ServerError.FailedPrecondition(
+        "cannot invite a site while there are no access rules, because it could write all tables and become the leader site: "
+            + "first run `regatta access grant YOU '*' admin`, and give your applications their rights");
+
     /// <summary>Works only at the leader site.</summary>
     /// <returns>One join token for each node listed in the request.</returns>
     public async Task<string[]> InviteAsync(Call call, InviteRequest request)
@@ -73,6 +77,8 @@ internal sealed class SiteInviter(
                 throw error.ToException();
             if (request.Add)
                 return [.. CreateInvitationOps(request, upstream, tokens)];
+            if (policy.IsUnrestricted && authority.UsesTls)
+                throw NoRulesError.ToException();
             return [.. CreateSiteOps(request, policy), .. CreateInvitationOps(request, upstream, tokens)];
         }
     }
@@ -169,9 +175,8 @@ internal sealed class SiteInviter(
             yield return AccessRecords.PutOp(new Placement(request.Site, former));
         else if (policy.IsSiteForgotten(request.Site))
             yield return TableCatalogue.Delete(AccessRecords.PlacementKey(request.Site));
-        // Skip the site's access rule in two cases. If there are no rules yet, adding the first would lock everybody else out. Without TLS,
-        // the site has no identity for a rule to name.
-        if (policy.IsUnrestricted || !authority.UsesTls)
+        // Without TLS, the site has no identity for a rule to name.
+        if (!authority.UsesTls)
             yield break;
         AccessRule rule = new(
             AccessRule.GroupPrefix + request.Site, AccessRule.AllTables, ByteString.Empty,

@@ -1,5 +1,3 @@
-using System.Buffers.Text;
-using System.Security.Cryptography;
 using Regatta.Core;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
@@ -11,8 +9,6 @@ namespace Regatta.Server.Operations.Admin;
 // Creates and deletes tokens, and revokes the keys of certificates. See docs/design/decisions/0084.
 internal sealed partial class AccessAdmin
 {
-    private const int TokenBytes = 32;
-
     // How many of an owner's expired tokens stay. They are not all deleted, because a wrong clock makes valid tokens look expired.
     private const int MaxExpiredTokensKept = 16;
 
@@ -42,7 +38,7 @@ internal sealed partial class AccessAdmin
         DateTimeOffset? expires = ttlMs == 0 ? null : now.AddMilliseconds(ttlMs);
         access.ThrowIfOutlivesCaller(call, expires, expires is null ? "a token without --ttl" : "a token with this --ttl");
         call.AuditDetail = expires is null ? null : $"expires at {expires:u}";
-        string token = Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(TokenBytes));
+        string token = StoredToken.Generate();
         byte[] key = AccessRecords.TokenKey(StoredToken.FormatId(AccessRecords.HashToken(token), expires));
         await writer.ChangeAsync(
             policy =>

@@ -25,8 +25,7 @@ singleCluster: false
 replicas: 3
 # Node IDs, in pod order. Defaults to 1, 2, 3 and so on. You can't reuse the ID of a removed node.
 nodeIds: []
-# Set to true if the site already exists, so that pods with empty volumes join it. If false and all volumes are empty, the nodes
-# create a new site.
+# Set to true to add nodes to an existing site. While it is true, `regatta site init` cannot create a site.
 join: false
 
 # Node options, such as changelog.max-age: 3d. See docs/reference/options.md for the full list.

@@ -36,6 +36,8 @@ spec:
                 fieldRef:
                   fieldPath: metadata.name
             # For commands that run in the pod.
+            - name: REGATTA_CONFIG
+              value: /etc/regatta/config/$(POD_NAME).yaml
             - name: REGATTA_ENDPOINTS
               value: localhost:8443
             {{- if $certificate }}

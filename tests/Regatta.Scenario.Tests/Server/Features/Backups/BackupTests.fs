@@ -94,6 +94,7 @@ let private backUp (location: string) (key: string) (minutesAgo: int) (names: st
                                 HistoryId = bytes (String('h', 16)),
                                 ChainHash = bytes (String('c', 16)),
                                 IsChecked = true,
+                                WasOpen = site.Rules.IsEmpty,
                                 Epoch = uint64 site.Epoch,
                                 Revision = uint64 revision,
                                 StalenessMs = uint64 staleness * 60_000UL

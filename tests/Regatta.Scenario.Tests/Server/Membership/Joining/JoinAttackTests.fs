@@ -49,6 +49,7 @@ let private strangers =
                 let! refusal = fullStatusOf (invitations.RedeemAsync(large, withTestTimeout ()).ResponseAsync)
                 Expect.stringContains refusal.Detail "need a certificate" "a large request to redeem a token"
 
+                do! tls.AllowEverything home
                 let! edge = tls.Join(home, "edge")
 
                 for node in [ home; edge ] do
@@ -128,11 +129,12 @@ let private forgetting =
         })
 
 let private stolenKey =
-    onRealNodes "without access rules, site forget shuts out a stolen key and token, and the site returns with a new key" (fun fleet ->
+    onRealNodes "with all rights for all, site forget shuts out a stolen key and token, and the site returns with a new key" (fun fleet ->
         task {
             let tls = SecuredFleet fleet
             let! nodes = tls.Bootstrap(1, [ "--tables.names"; "default" ])
             let home, shop = nodes.Head, tls.Site(1).Head
+            do! tls.AllowEverything home
             let! stolenToken = tls.Invite(home, "shop")
             do! shop.Start [ "--join"; stolenToken ]
             let stolen = joinedFiles shop

@@ -89,6 +89,7 @@ let private race =
         task {
             let tls = SecuredFleet fleet
             let! home = tls.Bootstrap(3, [])
+            do! tls.AllowEverything home.Head
             let! token = tls.Invite(home.Head, "contested")
             let! statuses = Task.WhenAll [ for node in home @ home @ home -> tls.Redeem(node, token) ]
             let counts = statuses |> Seq.countBy _.StatusCode |> Map

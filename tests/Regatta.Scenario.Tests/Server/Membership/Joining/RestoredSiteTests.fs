@@ -79,26 +79,27 @@ let private returns =
         })
 
 let private openWindow =
-    onRealNodes "sites that connect or are invited before the rules are restored get no rights, and a forgotten one stays so" (fun fleet ->
-        task {
-            let tls = SecuredFleet fleet
-            let! home = tls.Leader []
-            let run line = tls.Run(home, line)
-            let! stolen = tls.Join(home, "stolen --tables default")
-            do! stolen.Stop()
-            do! runAll run [ "access grant group:standby * follow,promote"; backupCommand fleet ]
-            do! startEmpty home
+    onRealNodes
+        "before the rules are restored, no site is invited, one that connects gets no rights, and a forgotten one stays so"
+        (fun fleet ->
+            task {
+                let tls = SecuredFleet fleet
+                let! home = tls.Leader []
+                let run line = tls.Run(home, line)
+                let! stolen = tls.Join(home, "stolen --tables default")
+                do! stolen.Stop()
+                do! runAll run [ "access grant group:standby * follow,promote"; backupCommand fleet ]
+                do! startEmpty home
 
-            let revoked = JoinAttackTests.issue tls "ca" "revoked"
-            let files = [ "--tls.cert"; revoked.Certificate; "--tls.key"; revoked.Key; "--tls.ca"; revoked.Authorities ]
-            let! _ = fleet.Follower(home, named "revoked" @ files)
-            let! impostor = tls.Join(home, "standby")
-            do! waitForOutput "do not let group:revoked follow" (fun () -> run $"{restoreCommand fleet} --dry-run")
-            do! runAll run [ "site forget stolen --force --yes"; restoreCommand fleet; "site invite * --admit --yes" ]
-            do! expectRefused "lacks the right 'follow'" home revoked
-            do! expectRefused "was revoked" home (joinedFiles impostor)
-            do! expectRefused "was forgotten" home (joinedFiles stolen)
-        })
+                let revoked = JoinAttackTests.issue tls "ca" "revoked"
+                let files = [ "--tls.cert"; revoked.Certificate; "--tls.key"; revoked.Key; "--tls.ca"; revoked.Authorities ]
+                let! _ = fleet.Follower(home, named "revoked" @ files)
+                do! run "site invite standby" |> expectFailure "first run `regatta access grant YOU '*' admin`"
+                do! waitForOutput "do not let group:revoked follow" (fun () -> run $"{restoreCommand fleet} --dry-run")
+                do! runAll run [ "site forget stolen --force --yes"; restoreCommand fleet; "site invite * --admit --yes" ]
+                do! expectRefused "lacks the right 'follow'" home revoked
+                do! expectRefused "was forgotten" home (joinedFiles stolen)
+            })
 
 let private expectLimit (expected: string) (run: string -> System.Threading.Tasks.Task<Outcome>) =
     task {
