@@ -105,6 +105,13 @@ internal sealed class ReadSourceSelector(
 
         if (query is Query.Paged paged)
             RequestValidation.ThrowIfMalformed(table, paged.Range);
+        // The pipeline checks revisions against the replacement, which does not know the breaks of the old table.
+        foreach (long revision in (long[])[requirement.MinRevision, (query as Query.Paged)?.Revision ?? 0])
+        {
+            if (revision > 0)
+                sessions.ThrowIfDiscarded(call, table, replaced, revision);
+        }
+
         if (redirect?.Target is not null)
             return new ReadSource(redirect, remaining.Value);
         return new ReadSource(redirect, remaining.Value with { ReplacedGroupId = replaced.Group.GroupId });

@@ -48,7 +48,8 @@ internal sealed class WatchStartCheck(
 
     /// <remarks>A watch with a chain hash needs no such check, because the hash identifies its history.</remarks>
     private bool IsFromEarlierEpoch(WatchCommand.Create request) =>
-        request.Start.Chain is null && tables.Find(request.Table) is { IsInitialSyncDone: true } table
+        request.Start.Chain is null
+        && (tables.FindReplaced(request.Table) ?? tables.Find(request.Table)) is { IsInitialSyncDone: true } table
         && request.Epoch < sources.GetReadSource(table).ForcedEpoch;
 
     /// <summary>A watch that resumes has seen its position. Any other may ask for a revision in the near future.</summary>

@@ -305,7 +305,8 @@ internal sealed class SessionConsistency(
         }
     }
 
-    private void ThrowIfDiscarded(Call call, ByteString name, ServedTable table, long revision)
+    /// <summary>Checks a revision against the history of the given table, which can be one that a restore has replaced.</summary>
+    public void ThrowIfDiscarded(Call call, ByteString name, ServedTable table, long revision)
     {
         ReadRedirect? redirect = sources.FindRedirect(table);
         // The target of a redirect has its own revisions, so the check below needs the target's data. Skip it if this node lacks that data,

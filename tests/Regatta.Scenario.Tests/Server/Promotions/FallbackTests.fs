@@ -240,6 +240,22 @@ let private planned =
             do! waitForValue "meanwhile" (eu :: asia :: us)
         })
 
+let private discardedRevision =
+    onlySimulated "a node that still serves the old table refuses a revision that this table has discarded" (fun fleet ->
+        task {
+            let! eu, us, asia = startSites fleet 1
+            let! kept = eu.Put("key", "kept")
+            do! waitForValue "kept" (asia :: us)
+            do! loseLeader eu []
+            do! us.Head.Run force |> succeeds
+            let! _ = us.Head.Put("key", "promoted")
+            do! waitForValue "promoted" [ asia ]
+            do! replaceWithout [ [ asia ] ] (fun () -> us.Head.Run(replaceWith fleet "today"))
+            do! asia.Run $"kv get key --min-revision {kept + 1L}" |> Inviting.expectFailure "may have been discarded"
+            let! value = asia.Run $"kv get key --min-revision {kept}" |> output
+            Expect.equal (value.TrimEnd()) "promoted" "a read after a revision that the promotion has kept"
+        })
+
 let tests =
     testList
         "promotion during a replacement"
@@ -252,6 +268,7 @@ let tests =
           crashed 3
           crashedInPromotion
           arrivesLate
+          discardedRevision
           stagedTable
           missingRings
           planned ]
