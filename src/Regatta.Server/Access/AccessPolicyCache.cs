@@ -49,8 +49,13 @@ internal sealed partial class AccessPolicyCache(
         return certificateIdentity;
     }
 
-    public SignInInfo GetSignInInfo(Caller caller) =>
-        new(issuers?.GetSignInInfo() ?? new()) { Name = caller.Name, Groups = { caller.Groups }, Problem = caller.RefusalReason ?? "" };
+    public SignInInfo GetSignInInfo(Caller caller) => new(issuers?.GetSignInInfo() ?? new())
+    {
+        Name = caller.Name,
+        Groups = { caller.Groups },
+        Problem = caller.RefusalReason ?? "",
+        RightsTag = RightsTag.Of(Policy, caller),
+    };
 
     /// <summary>
     /// Returns why the given site is not allowed to become the leader site, or null if it is allowed. Always returns null at a new follower

@@ -23,10 +23,20 @@ type NodeHealth = Awaited<ReturnType<typeof import('../wwwroot/health.js').check
 type KeyRecord = mvcc.v1.KeyValue
 type KeyChange = Omit<v1ext.KeyChange, 'kv'> & { record: KeyRecord | null }
 
+/** What the user has typed and not saved. It is all that outlives a change of their rights. */
+interface UnsavedEdit {
+  value: Bytes
+  /** The name of a new key. */
+  name?: string
+  /** The revision of the key when the edit began. Absent if the key did not exist. */
+  baseRevision?: Int64
+}
+
 interface Pane {
   content: Content[]
   refresh?(signal: AbortSignal): unknown
   isDirty?(): boolean
+  unsavedEdit?(): UnsavedEdit | undefined
   close?(): void
 }
 
@@ -34,7 +44,7 @@ interface Page extends Pane {
   /** Milliseconds between refreshes. */
   interval: number
   refresh(signal: AbortSignal): Promise<unknown>
-  navigate?(route: Route): void
+  navigate?(route: Route, editToResume?: UnsavedEdit): void
 }
 
 interface DiffView {

@@ -1,10 +1,11 @@
-// Chooses the page by the address, and keeps it fresh.
+// Chooses the page by the address, and keeps it fresh. A page belongs to one identity with one set of rights, and ends with them.
 
 import { access } from './access.js'
 import { call } from './api.js'
 import { backups } from './backups.js'
 import { printable } from './bytes.js'
-import { refreshHeader, showTitle } from './header.js'
+import { refreshHeader, showTitle, showUser } from './header.js'
+import { describeChange, fetchIdentity, hasSameRights } from './identity.js'
 import { keys } from './keys.js'
 import { log } from './log.js'
 import { nodes } from './nodes.js'
@@ -20,10 +21,23 @@ const failedSignIn = await finishSignIn().catch(error => error)
 const main = document.querySelector('main')
 const account = document.getElementById('account')
 const problem = notice('bad')
+const identityChange = notice('late')
 const refreshTimeout = 10_000
-/** @type {Page} */ let page
+const identityInterval = 2000
+/** @type {Page} */ const blankPage = { content: [], refresh: async () => {}, interval: refreshTimeout }
+let page = blankPage
 /** @type {string} */ let pageName
 /** @type {AbortController} */ let polling
+/** @type {import('./identity.js').Identity} */ let identity
+let identityChecks = 0
+
+// An edit whose page was discarded. It stays out of sight until its author is back. Without an author, it was made before signing in.
+/** @type {{ author: string, edit: UnsavedEdit }} */ let unsaved
+
+const isDirty = () => !!unsaved || !!page.isDirty?.()
+
+// Signing out reloads the tab, so an author whose token has ended needs another way back to their edit.
+const offersSignOut = () => hasToken() && !unsaved
 
 /** @param {Route} route @returns {[string, (table: string) => Page]} */
 function pageFor({ section, table }) {
@@ -44,12 +58,12 @@ function show() {
   const [title, create] = pageFor(route)
   if (pageName !== `${route.section}/${route.table}`) {
     pageName = `${route.section}/${route.table}`
-    if (page) main.focus({ preventScroll: true })
-    page?.close?.()
+    if (page !== blankPage) main.focus({ preventScroll: true })
+    page.close?.()
     page = create(route.table)
-    main.replaceChildren(problem.node, ...page.content)
+    main.replaceChildren(identityChange.node, problem.node, ...page.content)
   }
-  page.navigate?.(route)
+  page.navigate?.(route, takeUnsavedEdit())
   showTitle(printable(route.path), title)
   const current = route.table ? '#/tables' : `#/${route.section}`
   for (const link of document.querySelectorAll('nav a'))
@@ -57,10 +71,58 @@ function show() {
   poll()
 }
 
+function takeUnsavedEdit() {
+  if (!unsaved || !identity || identity.problem) return
+  const { author, edit } = unsaved
+  unsaved = undefined
+  return !author || author === identity.name ? edit : undefined
+}
+
+/** Removes the page with all that it has fetched, and its dialogs. */
+function discardPage() {
+  const edit = page.unsavedEdit?.()
+  if (edit) unsaved = { author: identity?.name ?? '', edit }
+  polling?.abort()
+  page.close?.()
+  page = blankPage
+  pageName = undefined
+  for (const dialog of document.querySelectorAll('dialog')) {
+    if (dialog.querySelector('#token')) continue
+    dialog.close()
+    dialog.remove()
+  }
+  problem.show()
+  main.replaceChildren()
+  showUser('')
+}
+
+/** Builds the page if there is none, and builds it again if the user or their rights have changed. */
+async function checkIdentity() {
+  const check = ++identityChecks
+  const next = await fetchIdentity()
+  if (check !== identityChecks) return
+  const hasChanged = next && !(identity && hasSameRights(identity, next))
+  if (hasChanged) {
+    discardPage()
+    identityChange.show(identity && describeChange(identity, next))
+    showUser(next.name)
+  }
+  if (next) identity = next
+  if (page === blankPage) show()
+}
+
+// This also runs while the tab is hidden, and while the page has stopped asking for data.
+async function watchIdentity() {
+  while (true) {
+    await checkIdentity()
+    await new Promise(resolve => setTimeout(resolve, identityInterval))
+  }
+}
+
 async function poll() {
   polling?.abort()
   const { signal } = polling = new AbortController()
-  setText(account, hasToken() ? 'Sign out' : 'Sign in')
+  setText(account, offersSignOut() ? 'Sign out' : 'Sign in')
   while (!signal.aborted && !document.hidden) {
     const error = await page.refresh(AbortSignal.any([signal, AbortSignal.timeout(refreshTimeout)])).then(() => {}, failure => failure)
     if (signal.aborted) return
@@ -68,6 +130,7 @@ async function poll() {
     if (error?.code !== 'unauthenticated') refreshHeader()
     // What the page shows may no longer be true. Unsaved edits must stay within reach, though.
     main.classList.toggle('failed', !!error && !page.isDirty?.())
+    if (error?.code === 'unauthenticated' || error?.code === 'permission_denied') checkIdentity()
     if (error?.code === 'unauthenticated') return signIn(hasToken() && error.message)
     // Each refused call is a line in the audit log.
     if (error?.code === 'permission_denied') return
@@ -84,8 +147,9 @@ function signIn(reason) {
     useToken(token.value.trim())
     dialog.close()
     dialog.remove()
-    refreshHeader(true)
-    poll()
+    discardPage()
+    identity = undefined
+    checkIdentity()
   }
   const provider = element('div', { class: 'bar' })
   call('regatta.v1ext.Access/GetSignIn').then(site => {
@@ -103,14 +167,19 @@ function signIn(reason) {
     element('div', { class: 'bar end' }, button('Cancel', () => dialog.close()), element('button', { class: 'primary' }, 'Continue')))
 }
 
-account.addEventListener('click', () => hasToken() ? signOut() : signIn())
+account.addEventListener('click', () => offersSignOut() ? signOut() : signIn())
 addEventListener('hashchange', event => {
-  if (page.isDirty?.() && !confirm('Discard your unsaved changes?')) return history.pushState(null, '', event.oldURL)
+  if (isDirty() && !confirm('Discard your unsaved changes?')) return history.pushState(null, '', event.oldURL)
+  unsaved = undefined
+  identityChange.show()
   document.querySelector('dialog')?.close()
   show()
 })
-addEventListener('beforeunload', event => page.isDirty?.() && event.preventDefault())
-document.addEventListener('visibilitychange', poll)
+addEventListener('beforeunload', event => isDirty() && event.preventDefault())
+document.addEventListener('visibilitychange', () => {
+  checkIdentity()
+  poll()
+})
 addEventListener('keydown', event => {
   const target = (event.ctrlKey || event.metaKey) && document.getElementById({ k: 'filter', s: 'save' }[event.key])
   if (!target || event.defaultPrevented) return
@@ -124,4 +193,4 @@ document.querySelector('.skip').addEventListener('click', event => {
   main.focus()
 })
 if (failedSignIn) signIn(failedSignIn.message)
-show()
+watchIdentity()

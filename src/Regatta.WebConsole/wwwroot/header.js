@@ -16,15 +16,20 @@ export function showTitle(...parts) {
 }
 
 /**
- * Call it after each refresh: a site with access rules tells its name only to a user who has signed in.
- * @param {boolean} [isNewUser]
+ * Also forgets the site's name: a site with access rules tells it only to a user who has signed in.
+ * @param {string} name
  */
-export async function refreshHeader(isNewUser) {
-  if ((site && !isNewUser) || isFetching) return
+export function showUser(name) {
+  setText(document.getElementById('user'), name)
+  site = undefined
+  showTitle(...titles)
+}
+
+/** Call it after each refresh. */
+export async function refreshHeader() {
+  if (site || isFetching) return
   isFetching = true
-  const user = call('regatta.v1ext.Access/GetSignIn', {}, AbortSignal.timeout(10_000)).then(reply => reply.name ?? '', () => '')
   site = await call('regatta.v1.Cluster/MemberList', {}, AbortSignal.timeout(10_000)).then(reply => reply.cluster, () => '')
-  setText(document.getElementById('user'), await user)
   isFetching = false
   showTitle(...titles)
 }

@@ -23,9 +23,10 @@ const describe = record => record
  * @param {TableClient} table
  * @param {Bytes} key
  * @param {boolean} isReleased The key is in a staged table or a ring, so it is edited in the draft.
+ * @param {UnsavedEdit} [editToResume] It is shown only once the user has read the key.
  * @returns {Promise<Pane>}
  */
-export async function keyPane(table, key, isReleased) {
+export async function keyPane(table, key, isReleased, editToResume) {
   const field = await valueField(() => key, () => setDirty(true))
   const history = keyHistory(table, key, !isReleased && revert)
   const sites = rollout(table)
@@ -70,6 +71,15 @@ export async function keyPane(table, key, isReleased) {
     body.hidden = false
   }
 
+  function resumeEdit() {
+    field.show(editToResume.value)
+    setDirty(true)
+    if (editToResume.baseRevision !== latest?.modRevision) warnOfConflict()
+    editToResume = undefined
+  }
+
+  const warnOfConflict = () => warningNotice.show(`This key was ${latest ? 'changed' : 'deleted'} while you were editing it.`)
+
   /** @param {Omit<PendingWrite, 'key'>} request */
   async function change(request) {
     const record = await review(table, { key, ...request })
@@ -93,9 +103,10 @@ export async function keyPane(table, key, isReleased) {
     // If a save has finished during the read, its record is the newer one.
     if (record !== known && latest === known) {
       latest = record
-      if (isDirty) warningNotice.show(`This key was ${record ? 'changed' : 'deleted'} while you were editing it.`)
+      if (isDirty) warnOfConflict()
       else edit(record)
     }
+    if (editToResume) resumeEdit()
     if (value.hidden) await history.refresh(signal)
     else if (base) await sites.refresh(base.modRevision, signal)
   }
@@ -106,19 +117,21 @@ export async function keyPane(table, key, isReleased) {
     content: [
       element('div', { class: 'title' }, element('div', {}, element('h2', { class: 'mono' }, printable(key)), metadata), action), body],
     refresh,
-    isDirty: () => isDirty,
+    isDirty: () => isDirty || !!editToResume,
+    unsavedEdit: () => isDirty ? { value: field.bytes(), baseRevision: base?.modRevision } : editToResume,
     close: () => [field, history].forEach(part => part.close()),
   }
 }
 
-/** @param {TableClient} table @param {Bytes} folder @returns {Promise<Pane>} */
-export async function newKeyPane(table, folder) {
-  const name = element('input', { class: 'mono', required: true, autofocus: true, spellcheck: 'false', value: decode(folder) ?? '' })
-  let isDirty = false
+/** @param {TableClient} table @param {Bytes} folder @param {UnsavedEdit} [editToResume] @returns {Promise<Pane>} */
+export async function newKeyPane(table, folder, editToResume) {
+  const name = element('input',
+    { class: 'mono', required: true, autofocus: true, spellcheck: 'false', value: editToResume?.name ?? decode(folder) ?? '' })
+  let isDirty = !!editToResume
   const field = await valueField(() => encode(name.value), () => isDirty = true)
   name.addEventListener('change', field.guessLanguage)
   name.selectionStart = name.value.length
-  field.show('')
+  field.show(editToResume?.value ?? '')
 
   async function create() {
     const key = encode(name.value)
@@ -132,6 +145,7 @@ export async function newKeyPane(table, folder) {
     content: [element('h2', {}, 'New key'), element('label', {}, 'Name (use / for folders)', name), field.node,
       element('div', { class: 'bar end' }, saveButton(create))],
     isDirty: () => isDirty,
+    unsavedEdit: () => isDirty ? { name: name.value, value: field.bytes() } : undefined,
     close: field.close,
   }
 }

@@ -32,6 +32,7 @@ export function keys(name) {
     element('a', { href: linkToReleases(tableOf(name)) }, 'View releases'))
   /** @type {Promise<Pane>} */ let opening
   /** @type {Pane} */ let pane
+  /** @type {UnsavedEdit} */ let editToResume
 
   // The table that takes the edits. If the user cannot list tables, the error of a refused save names the draft.
   const editing = allTables(AbortSignal.timeout(3000)).catch(/** @returns {[]} */ () => []).then(tables => {
@@ -39,8 +40,9 @@ export function keys(name) {
     return staging.hidden ? table : openTable(draftOf(name))
   })
 
-  /** @param {Route} route */
-  function navigate({ view, path }) {
+  /** @param {Route} route @param {UnsavedEdit} [edit] */
+  function navigate({ view, path }, edit) {
+    editToResume = edit
     const key = view === 'key' && path ? path : undefined
     const folder = key ? folderOf(key) : path
     headline.replaceChildren(...breadcrumbs(name, folder))
@@ -52,7 +54,8 @@ export function keys(name) {
     details.replaceChildren()
     opening = editing.then(target => {
       create.href = linkTo(target.name, 'new', folder)
-      return key ? keyPane(table, key, target.name !== name) : view === 'new' ? newKeyPane(target, folder) : folderPane(table, folder)
+      if (key) return keyPane(table, key, target.name !== name, edit)
+      return view === 'new' ? newKeyPane(target, folder, edit) : folderPane(table, folder)
     })
   }
 
@@ -74,7 +77,8 @@ export function keys(name) {
     navigate,
     refresh: signal => Promise.all([entries.refresh(signal), refreshPane(signal)]),
     interval: 1500,
-    isDirty: () => pane?.isDirty?.(),
+    isDirty: () => pane ? pane.isDirty?.() : !!editToResume,
+    unsavedEdit: () => pane ? pane.unsavedEdit?.() : editToResume,
     close: () => [entries, pane].forEach(part => part?.close()),
   }
 }

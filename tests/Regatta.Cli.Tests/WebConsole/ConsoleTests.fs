@@ -55,6 +55,10 @@ let all =
                       uses [ "alone"; "promoted" ] follower.Rest
                       do! follower.Stop()
 
+                      let! revoking = fleet.Leader()
+                      uses [ "firstRule"; "lostRights"; "nextUser"; "unsavedEdit" ] revoking.Rest
+                      do! revoking.Stop()
+
                       // Only node 1 makes backups. Node 3 fails while it leads a table.
                       let west = fleet.LeaderSite(3, named "west")
                       let backups = [ "--backup.storage"; fleet.Path "backups" ]

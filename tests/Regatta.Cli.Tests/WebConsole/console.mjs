@@ -6,6 +6,7 @@ import {
   accessible, api, append, becomeRoot, browser, chosen, click, confirm, dialog, editor, errors, holds, link, listed, open, page, put,
   record, rootToken, row, save, see, table, url,
 } from './browser.mjs'
+import { lostRightSteps } from './lost-rights.mjs'
 import { releaseSteps } from './releases.mjs'
 
 const steps = {
@@ -317,6 +318,7 @@ const steps = {
   },
 
   ...releaseSteps,
+  ...lostRightSteps,
 
   async rules() {
     await becomeRoot()
