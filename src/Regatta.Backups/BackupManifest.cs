@@ -189,6 +189,10 @@ public sealed record BackedUpTable(
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public bool IsChecked { get; init; }
 
+    /// <summary>See <see cref="TableFiles.RestoredFrom"/>. In hexadecimal, and null if there are none.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public IReadOnlyList<string>? RestoredFrom { get; init; }
+
     [JsonIgnore]
     public long Bytes => Files.Sum(static file => file.Bytes);
 
@@ -207,6 +211,7 @@ public sealed record BackedUpTable(
         Epoch = files.Epoch,
         PurgedThrough = files.PurgedThrough,
         IsChecked = files.IsChecked,
+        RestoredFrom = files.RestoredFrom.Count > 0 ? [.. files.RestoredFrom.Select(ToHex)] : null,
     };
 
     internal TableFiles ToProto()
@@ -220,6 +225,7 @@ public sealed record BackedUpTable(
             LogIndex = LogIndex,
             LogTerm = LogTerm,
             FormatVersion = StorageVersion.Current,
+            RestoredFrom = { RestoredFrom?.Select(FromHex) ?? [] },
         };
         message.Files.AddRange(
             Files.Select(static file => new TableFile { Name = file.Name, Bytes = (ulong)file.Bytes, Hash = FromHex(file.Hash) }));

@@ -283,13 +283,24 @@ internal sealed partial class FailoverCallRunner(ClientOptions options) : IDispo
         if (attempt.Session is { OnTokenRejected: { } onRejected } && IsSessionRejected(attempt, e))
             onRejected();
         else
-            RecordTrailers(attempt, e.Trailers);
+            RecordTrailers(attempt, e.Trailers, e);
     }
 
-    private void RecordTrailers(in CallAttempt attempt, Metadata trailers)
+    /// <exception cref="RegattaException">The session is pinned to another deployment than the node's.</exception>
+    private void RecordTrailers(in CallAttempt attempt, Metadata trailers, RpcException? failure = null)
     {
         if (attempt.Session is { } session && trailers.GetValue(SessionToken.MetadataName) is { } token)
+        {
+            if (session.FollowDeployment(token, failure) is { } error)
+            {
+                // Another endpoint may still belong to the session's deployment.
+                _channels.Leave(attempt.Node);
+                throw error;
+            }
+
             session.Update(token, attempt.SentSessionToken);
+        }
+
         if ((options.Answered is not null || ClientTelemetry.ReadStaleness.Enabled) && Provenance.FromTrailers(trailers) is { } provenance)
         {
             options.Answered?.Invoke(provenance);

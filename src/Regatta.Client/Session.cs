@@ -1,4 +1,5 @@
 using Google.Protobuf;
+using Grpc.Core;
 using Regatta.Protocol.Sessions;
 
 namespace Regatta.Client;
@@ -17,6 +18,9 @@ public sealed class Session
     private readonly Action<string>? _onTokenChanged;
     private SessionToken _parsedToken;
     private string _encodedToken;
+
+    // While it is set, the token has at most one deployment for the pin's table.
+    private volatile DeploymentPin? _pin;
 
     private Session(SessionToken state, Action<string>? changed) =>
         (_parsedToken, _encodedToken, _onTokenChanged) = (state, state.ToString(), changed);
@@ -78,13 +82,44 @@ public sealed class Session
         }
     }
 
+    /// <summary>Keeps the session in the deployment that it has seen, or else in the next one that it sees.</summary>
+    internal void Pin(DeploymentPin pin)
+    {
+        lock (_gate)
+        {
+            if (_pin is null && _parsedToken.Find(pin.Table.Span) is null)
+                SetState(SessionToken.Empty);
+            _pin = pin;
+        }
+    }
+
+    /// <summary>Moves a pinned session to the deployment of a response's token, if the pin allows that. Call it before Update.</summary>
+    /// <param name="failure">Null if the call has succeeded.</param>
+    /// <returns>The error for a response of another deployment. The caller must then use neither the response nor its token.</returns>
+    internal RegattaException? FollowDeployment(string text, RpcException? failure)
+    {
+        if (_pin is not { } pin || !SessionToken.TryParse(text, out SessionToken? received, out _))
+            return null;
+        lock (_gate)
+        {
+            if (FindPinnedDeployment() is not { } own || received.OtherHistory(own, pin.Table.Span) is not { } other)
+                return null;
+            bool hasLeftOwn = received.OtherHistory(other, pin.Table.Span) is null;
+            if (failure is null || !hasLeftOwn || !pin.AllowsMove(own, other, failure))
+                return pin.CreateError(own, other);
+            SetState(received);
+            return null;
+        }
+    }
+
     /// <summary>Advances the session to a revision that a watch has delivered.</summary>
     /// <param name="watchedAfter">The revision after which the watch began. No history break lies between it and the entry.</param>
     internal void Advance(ByteString table, in SeenTable entry, long watchedAfter)
     {
         lock (_gate)
         {
-            if (!_parsedToken.HasRoomFor(entry.History, table.Span))
+            bool isFromOtherDeployment = (FindPinnedDeployment() ?? entry.History) != entry.History;
+            if (isFromOtherDeployment || !_parsedToken.HasRoomFor(entry.History, table.Span))
                 return;
             // Join keeps the session's revision, so that a node checks at the next call whether a break has discarded it.
             bool maySkipBreak = _parsedToken.Find(entry.History, table.Span) is { } seen
@@ -109,22 +144,36 @@ public sealed class Session
             return _parsedToken.Find(table.Span);
     }
 
-    /// <summary>Adds what an earlier run of this session has seen, without reporting a change. Ignores an invalid token.</summary>
+    /// <summary>
+    /// Adds what an earlier run of this session has seen, without reporting a change. That run's deployment replaces any other. Ignores an
+    /// invalid token.
+    /// </summary>
     internal void Restore(ByteString table, string token)
     {
+        if (!SessionToken.TryParse(token, out SessionToken? earlier, out _))
+            return;
         lock (_gate)
         {
-            _parsedToken = GetJoined(table, token);
+            bool hasOtherDeployment =
+                earlier.Find(table.Span) is { } seen && _parsedToken.OtherHistory(seen.History, table.Span) is not null;
+            _parsedToken = hasOtherDeployment ? earlier : GetJoined(table, token);
             _encodedToken = _parsedToken.ToString();
         }
     }
 
-    /// <summary>Forgets everything that the session has seen.</summary>
+    /// <summary>Forgets everything that the session has seen, except for a pinned deployment.</summary>
     internal void Reset()
     {
         lock (_gate)
-            SetState(SessionToken.Empty);
+        {
+            if (FindPinnedDeployment() is { } own)
+                SetState(SessionToken.Empty.With(_pin!.Table.Span, new SeenTable(own, SeenTable.NoIncarnation, 0)));
+            else
+                SetState(SessionToken.Empty);
+        }
     }
+
+    private Guid? FindPinnedDeployment() => _pin is { } pin ? _parsedToken.OtherHistory(Guid.Empty, pin.Table.Span) : null;
 
     private void Join(ByteString table, string token)
     {

@@ -131,4 +131,7 @@ internal enum ErrorKind
 
     /// <summary>The client has seen a forced promotion or another recovery that this node's leader site does not know of.</summary>
     UnknownHistory = 132,
+
+    /// <summary>The session has seen the table in another deployment, and this table was not restored from a backup of that one.</summary>
+    OtherDeployment = 133,
 }

@@ -45,6 +45,7 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
         ErrorKind.IdentityMissing or ErrorKind.IdentityRefused or ErrorKind.WrongPassword => ErrorKind.Unauthenticated,
         ErrorKind.RightMissing => ErrorKind.PermissionDenied,
         ErrorKind.TableStaged or ErrorKind.TableNotStaged or ErrorKind.DraftExists or ErrorKind.KeyLeased => ErrorKind.FailedPrecondition,
+        ErrorKind.OtherDeployment => ErrorKind.FailedPrecondition,
         ErrorKind.TablesTokenRefused => ErrorKind.Unauthenticated,
         ErrorKind.UnknownMethod => ErrorKind.Unimplemented,
         _ => Kind,

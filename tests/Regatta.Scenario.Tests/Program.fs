@@ -12,6 +12,7 @@ let private tests =
       SessionTests.tests
       OtherHistoryTests.tests
       CacheTests.tests
+      OtherDeploymentTests.tests
       CallCostTests.tests
       ArrivalTests.tests
       ForcedPromotionTests.tests

@@ -262,6 +262,9 @@ func (m *mirror) call(method, node, route string, query url.Values, session stri
 	}
 	defer response.Body.Close()
 	problem, _ := io.ReadAll(response.Body)
+	if bytes.Contains(problem, []byte(`"OTHER_DEPLOYMENT"`)) {
+		return nil, fmt.Errorf("it belongs to another deployment; to use its data, stop, delete %s, and start again", m.file)
+	}
 	if response.StatusCode == http.StatusBadRequest || response.StatusCode == http.StatusConflict {
 		return nil, fmt.Errorf("%w: %s", errRefused, bytes.TrimSpace(problem))
 	}

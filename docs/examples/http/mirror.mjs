@@ -110,6 +110,8 @@ export class Mirror {
     try {
       return await this.readPages(node, { min_revision: this.good.revision }, this.good.session)
     } catch (error) {
+      if (error.message.includes('"OTHER_DEPLOYMENT"'))
+        throw new Error(`it belongs to another deployment; to use its data, stop, delete ${this.file}, and start again`)
       if (error.status !== 400 && error.status !== 409) throw error
       // The copy is damaged, or from another history, as after a restore. Only a node that is up to date may replace it.
       return this.readPages(node, { max_staleness: '1ms' }, '')

@@ -125,6 +125,8 @@ class Mirror:
         try:
             return self.read_pages(node, {"min_revision": self.good["revision"]}, self.good["session"])
         except StatusError as error:
+            if '"OTHER_DEPLOYMENT"' in str(error):
+                raise ValueError(f"it belongs to another deployment; to use its data, stop, delete {self.file}, and start again") from None
             if error.status not in (400, 409):
                 raise
         # The copy is damaged, or from another history, as after a restore. Only a node that is up to date may replace it.

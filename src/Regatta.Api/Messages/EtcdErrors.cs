@@ -50,6 +50,7 @@ internal static class EtcdErrors
         [ErrorKind.KeyLeased] = null,
         [ErrorKind.NodeCutOff] = null,
         [ErrorKind.UnknownHistory] = null,
+        [ErrorKind.OtherDeployment] = null,
     }.ToFrozenDictionary();
 
     /// <summary>

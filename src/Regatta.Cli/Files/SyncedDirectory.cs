@@ -105,6 +105,9 @@ internal sealed class SyncedDirectory : IDisposable
         _ = LoadState();
     }
 
+    /// <summary>An operator creates this file to let a deployment replace the files of an unrelated one.</summary>
+    public string GetAcceptanceFile(Guid deployment) => Path.Join(StateDirectory, $"accept-{deployment:N}");
+
     public SyncState? LoadState() => CurrentSnapshotName is { } snapshot ? SyncState.Load(Path.Join(StateDirectory, snapshot), Root) : null;
 
     public void SaveState(SyncState state) => state.Save(Path.Join(StateDirectory, CurrentSnapshotName));

@@ -9,8 +9,13 @@ namespace Regatta.Client.Caching;
 /// A cache's own client. Its session keeps the cache from going back to an older revision at another node, and tells it of a history
 /// break. Thread-safe.
 /// </summary>
-internal sealed class CacheConnection(ClientOptions options, string table, string prefix) : IDisposable
+/// <param name="snapshotFile">The full path of the cache's file, or null.</param>
+internal sealed class CacheConnection(ClientOptions options, string table, string prefix, string? snapshotFile) : IDisposable
 {
+    private readonly DeploymentPin _pin = new(
+        ByteString.CopyFromUtf8(table),
+        _ => snapshotFile is null ? "restart the application" : $"stop the application, delete {snapshotFile}, and start it again");
+
     private readonly Lock _gate = new();
     private readonly ByteString _tableName = ByteString.CopyFromUtf8(table);
     private RegattaClient? _client;
@@ -90,7 +95,14 @@ internal sealed class CacheConnection(ClientOptions options, string table, strin
     }
 
     /// <summary>Continues the session of an earlier run.</summary>
-    public void RestoreSession(string token) => Session.Restore(_tableName, token);
+    public void RestoreSession(string token)
+    {
+        Session.Restore(_tableName, token);
+        PinDeployment();
+    }
+
+    /// <summary>Call it once the cache has a snapshot. From then on, calls fail at an unrelated deployment.</summary>
+    public void PinDeployment() => Session.Pin(_pin);
 
     public void Dispose()
     {

@@ -16,6 +16,7 @@ internal enum CacheStep
     AnswerRelease,
     Validate,
     CheckSize,
+    CheckDeployment,
 }
 
 /// <summary>Tracks how stale a cache is and what is wrong with it, and reports changes. Thread-safe.</summary>
@@ -97,6 +98,7 @@ internal sealed class CacheMonitor(string table, string prefix, TimeSpan maxStal
         {
             _errors.Remove(CacheStep.ListOrWatch);
             _errors.Remove(CacheStep.CheckSize);
+            _errors.Remove(CacheStep.CheckDeployment);
             _isFollowing = position.Rejection is null;
             if (_isFollowing)
                 RecordSnapshot(position.Revision);
@@ -148,7 +150,9 @@ internal sealed class CacheMonitor(string table, string prefix, TimeSpan maxStal
 
     private (CacheState State, string? Problem) Diagnose(TimeSpan? staleness)
     {
-        if (_errors.TryGetValue(CacheStep.CheckSize, out string? error))
+        if (_errors.TryGetValue(CacheStep.CheckDeployment, out string? error))
+            return (CacheState.OtherDeployment, error);
+        if (_errors.TryGetValue(CacheStep.CheckSize, out error))
             return (CacheState.TooLarge, error + DescribeUnsentAnswer());
         string? connectionError = _errors.GetValueOrDefault(CacheStep.ListOrWatch) ?? _errors.GetValueOrDefault(CacheStep.Probe);
         if (_errors.TryGetValue(CacheStep.Validate, out error))

@@ -23,6 +23,11 @@ public enum CacheState
 
     /// <summary>The latest revision exceeds the limit on the cache's size.</summary>
     TooLarge,
+
+    /// <summary>
+    /// The node belongs to another deployment than the snapshot, and has not restored the table from a backup of the snapshot's deployment.
+    /// </summary>
+    OtherDeployment,
 }
 
 /// <summary>The status of a cache at one moment.</summary>

@@ -1,4 +1,5 @@
 using Grpc.Core;
+using Regatta.Protocol.Channels;
 using Regatta.Protocol.V1;
 using Regatta.Security.Connections;
 
@@ -84,8 +85,16 @@ internal sealed class CacheSyncLoop<T>(
             answers.Answer(e.Revision, e.Message);
             _wasRejected = true;
             RecordFailure(CacheStep.CheckSize, e);
+            monitor.Record(CacheStep.CheckDeployment, error: null);
             _firstResult.TrySetResult();
             return _tooLargeBackoff.Next();
+        }
+        // A cache without a snapshot has no pin, and starts over like after any break.
+        catch (RegattaException e) when (e.Reason == ErrorReasons.OtherDeployment && publisher.State.Snapshot is not null)
+        {
+            ForgetPosition();
+            monitor.Record(CacheStep.CheckDeployment, $"{e.Message}; {e.Hint}");
+            _firstAttempt.TrySetResult();
         }
         catch (Exception e) when (!token.IsCancellationRequested)
         {
@@ -207,6 +216,7 @@ internal sealed class CacheSyncLoop<T>(
         _wasRejected = !isAccepted;
         if (isAccepted)
         {
+            connection.PinDeployment();
             onPublished(snapshot!);
             _firstResult.TrySetResult();
         }

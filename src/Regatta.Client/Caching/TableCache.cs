@@ -51,12 +51,13 @@ public sealed partial class TableCache<T> : IDisposable, IAsyncDisposable
             ?? $"{AppDomain.CurrentDomain.FriendlyName}@{Environment.MachineName} {prefix} ({typeof(T).Name})";
         // A forwarded list would be ahead of the site, and a staged release must see the cache in its own site's ring.
         ClientOptions connection = client with { Session = session, Application = application, ForwardReads = false, Answered = null };
-        _connection = new CacheConnection(connection, table, prefix);
+        string? path = options.SnapshotFile is null ? null : Path.GetFullPath(options.SnapshotFile);
+        _connection = new CacheConnection(connection, table, prefix, path);
         _publisher = new CachePublisher<T>(prefix, parse, options);
         _monitor = new CacheMonitor(table, prefix, options.MaxStaleness, options.StatusChanged, _time);
         _answers = new ReleaseAnswerLoop(_connection, _monitor, options.ApplicationStarted);
         _sync = new CacheSyncLoop<T>(_connection, _publisher, _monitor, _answers, options.MaxBytes, OfferToFile);
-        if (options.SnapshotFile is { } path)
+        if (path is not null)
         {
             _file = new SnapshotFile(path, table, prefix);
             _fileLoop = new SnapshotFileLoop<T>(_file, _monitor, options.ApplicationStarted, _time);

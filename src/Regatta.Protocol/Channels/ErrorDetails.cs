@@ -14,6 +14,9 @@ public static class ErrorDetails
     /// <summary>The key in an error's metadata for the name of the table that was not found.</summary>
     internal const string TableKey = "table";
 
+    /// <summary>The key for the refused session's deployment, if the table was restored from a backup of it.</summary>
+    internal const string RestoredFromKey = "restored_from";
+
     private const string Domain = "regatta";
 
     /// <summary>Creates the gRPC trailer that carries an error's status, reason code and metadata to the client.</summary>

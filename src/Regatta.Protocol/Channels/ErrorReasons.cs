@@ -5,6 +5,7 @@ public static class ErrorReasons
 {
     public const string DraftExists = "DRAFT_EXISTS";
     public const string NoHistory = "NO_HISTORY";
+    public const string OtherDeployment = "OTHER_DEPLOYMENT";
     public const string RequestTooLarge = "REQUEST_TOO_LARGE";
     public const string TableNotFound = "TABLE_NOT_FOUND";
     public const string TableNotStaged = "TABLE_NOT_STAGED";

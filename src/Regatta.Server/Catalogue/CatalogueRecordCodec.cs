@@ -25,7 +25,11 @@ internal sealed record TableRecord(
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long First = 0,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long GoShard = 0,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] TableImport? Import = null,
-    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Fallback = 0) : ICatalogueRecord;
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Fallback = 0) : ICatalogueRecord
+{
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public TableLineage? Lineage { get; init; }
+}
 
 /// <summary>Where an imported table comes from, and whether its import is finished.</summary>
 /// <param name="Source">Identifies the store that the table is imported from.</param>
@@ -109,11 +113,15 @@ internal sealed record TombstoneRecord(
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public TableImport? Import { get; init; }
 
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public TableLineage? Lineage { get; init; }
+
     [JsonIgnore]
     public CatalogueTable Table => new(Name, CatalogueKeys.ToIncarnationNumber(GroupId), ModRevision: 0, Created ?? Deleted)
     {
         FirstRevision = First,
         Import = Import,
+        Lineage = Lineage,
     };
 }
 

@@ -31,6 +31,9 @@ internal sealed record CatalogueTable(string Name, long IncarnationNumber, long 
     /// </summary>
     public long FallbackGroupId { get; init; }
 
+    /// <summary>Null unless the table descends from a backup of another deployment.</summary>
+    public TableLineage? Lineage { get; init; }
+
     public bool IsImporting => Import is { Finished: 0 };
 
     public long GroupId => CatalogueKeys.ToGroupId(IncarnationNumber);
@@ -50,12 +53,19 @@ internal sealed record CatalogueTable(string Name, long IncarnationNumber, long 
         return new CatalogueTable(
             name, record.Incarnation > 0 ? record.Incarnation : CatalogueKeys.IncarnationNumber(record.Epoch, header.CreateRevision),
             header.ModRevision, record.Created)
-        { FirstRevision = record.First, GoShardId = record.GoShard, Import = record.Import, FallbackGroupId = record.Fallback };
+        {
+            FirstRevision = record.First,
+            GoShardId = record.GoShard,
+            Import = record.Import,
+            FallbackGroupId = record.Fallback,
+            Lineage = record.Lineage,
+        };
     }
 
     public byte[] Encode() => CatalogueRecordCodec.Encode(new TableRecord(
         CatalogueRecordCodec.CurrentFormat, Name, CreatedAt, IncarnationNumber, First: FirstRevision, GoShard: GoShardId, Import: Import,
-        Fallback: FallbackGroupId));
+        Fallback: FallbackGroupId)
+    { Lineage = Lineage });
 }
 
 /// <summary>A table that is being restored from a backup. It already has a Raft group, but clients cannot use it yet.</summary>

@@ -282,13 +282,14 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     /// </summary>
     /// <param name="replaced">The existing table of that name, which will be deleted, or null if there is none.</param>
     public ValueTask<ProposalOutcome> CompleteRestoreAsync(
-        PendingRestore restore, CatalogueTable? replaced, CancellationToken cancellationToken)
+        PendingRestore restore, TableLineage? lineage, CatalogueTable? replaced, CancellationToken cancellationToken)
     {
         byte[] key = CatalogueKeys.TableKey(restore.Name);
         byte[] restoreKey = CatalogueKeys.RestoreKey(restore.Name);
         byte[] record = CatalogueRecordCodec.Encode(new TableRecord(
             CatalogueRecordCodec.CurrentFormat, restore.Name, time.GetUtcNow(), restore.IncarnationNumber, First: restore.FirstRevision,
-            Import: restore.Import));
+            Import: restore.Import)
+        { Lineage = TableLineage.Combine(lineage, replaced?.Lineage) });
         ImmutableArray<TxnOp> changes = [Delete(restoreKey), new TxnOp.Put(key, record, WantPrevious: false)];
         return Group.ProposeAsync(
             new TxnCommand(
@@ -451,7 +452,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
         TombstoneRecord record =
             new(CatalogueRecordCodec.CurrentFormat, table.Name, table.GroupId, time.GetUtcNow(), replacedBy, table.FirstRevision);
         if (replacedBy > 0)
-            record = record with { Created = table.CreatedAt, Import = table.Import };
+            record = record with { Created = table.CreatedAt, Import = table.Import, Lineage = table.Lineage };
         return new TxnOp.Put(CatalogueKeys.TombstoneKey(table.GroupId), CatalogueRecordCodec.Encode(record), WantPrevious: false);
     }
 

@@ -279,7 +279,7 @@ internal sealed partial class PrefilledTableCreator(
                 if (table.IsDryRun)
                     return;
                 unknownAttempts++;
-                ProposalOutcome outcome = await catalogue.CompleteRestoreAsync(restore, existing, cancellationToken);
+                ProposalOutcome outcome = await catalogue.CompleteRestoreAsync(restore, table.Lineage, existing, cancellationToken);
                 if (outcome.Result is TxnResult { Succeeded: true })
                     return;
                 if (outcome.Failure != GroupFailure.Unknown)

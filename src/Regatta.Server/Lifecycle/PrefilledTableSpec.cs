@@ -17,4 +17,8 @@ namespace Regatta.Server.Lifecycle;
 /// <param name="IsDryRun">Whether to delete the table again after filling and checking it.</param>
 internal sealed record PrefilledTableSpec(
     string Name, long FirstRevision, TableImport? Import, Func<PendingRestore, ITableGroup, Task> FillAsync,
-    Func<CatalogueTable?, Task<ServerError?>> ValidateAsync, bool IsDryRun = false);
+    Func<CatalogueTable?, Task<ServerError?>> ValidateAsync, bool IsDryRun = false)
+{
+    /// <inheritdoc cref="CatalogueTable.Lineage"/>
+    public TableLineage? Lineage { get; init; }
+}

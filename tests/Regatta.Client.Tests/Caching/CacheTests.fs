@@ -259,11 +259,11 @@ let private replacedSite =
             let optionsFor (node: Node) timeout =
                 ClientOptions(Endpoints = [| Endpoint("127.0.0.1", node.Ports.Clients) |], Session = session, Timeout = timeout)
 
-            use atNext = new CacheConnection(optionsFor next testTimeout, "default", "")
+            use atNext = new CacheConnection(optionsFor next testTimeout, "default", "", null)
             let! _ = atNext.ProbeAsync Threading.CancellationToken.None
             do! atNext.ConfirmRevisionAsync(kept, Threading.CancellationToken.None)
 
-            use atFormer = new CacheConnection(optionsFor former (TimeSpan.FromSeconds 2.), "default", "")
+            use atFormer = new CacheConnection(optionsFor former (TimeSpan.FromSeconds 2.), "default", "", null)
 
             try
                 do! atFormer.ConfirmRevisionAsync(lost, Threading.CancellationToken.None)

@@ -215,7 +215,7 @@ let private damagedSession =
         mirrors.ExpectNext [ "a", "1" ])
 
 let private restore =
-    case "continue after a compaction, a restore, and a site that was built again" InProcess (fun fleet ->
+    case "continue after a compaction, a restore, and a site that was rebuilt, but only once that has the backup" InProcess (fun fleet ->
         let node = await (fleet.Leader(site "eu" @ [ "--changelog.max-count"; "1" ]))
         let link, backups = linkTo fleet node, fleet.Path "backups"
         List.iter (run node) [ "kv put a 1"; $"backup create {backups}" ]
@@ -233,7 +233,11 @@ let private restore =
         run rebuilt "kv put c 3"
         link.ForwardTo(Some rebuilt.Ports.Rest)
         link.ResetConnections()
-        mirrors.ExpectNext [ "c", "3" ])
+        mirrors.ExpectLog "another deployment.*delete .*last-good.json"
+        link.Close()
+        List.iter (run rebuilt) [ $"backup restore {backups} --replace --yes"; "kv put d 4" ]
+        link.ForwardTo(Some rebuilt.Ports.Rest)
+        mirrors.ExpectNext [ "a", "1"; "d", "4" ])
 
 let private promotion =
     case "drop a write that a forced promotion has lost, and refuse the old leader site afterwards" InProcess (fun fleet ->

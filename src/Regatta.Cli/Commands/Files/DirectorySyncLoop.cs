@@ -6,6 +6,7 @@ using Regatta.Cli.Running;
 using Regatta.Client;
 using Regatta.Platform;
 using Regatta.Protocol.V1;
+using Regatta.Security;
 using Regatta.Security.Connections;
 using Regatta.Storage;
 
@@ -26,6 +27,7 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
     private readonly SyncedDirectory _directory;
     private readonly SyncOptions _options;
     private readonly Session _consistencySession;
+    private readonly DeploymentPin _pin;
     private readonly RegattaClient _client;
     private readonly SyncReleaseAcknowledger _acknowledger;
     private readonly DirectorySyncWatch _watch;
@@ -58,6 +60,12 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
         // Clean up after any earlier crash before connecting, so that leftover files are removed even if no node answers.
         directory.RemoveOldSnapshotsAndLinks();
         _consistencySession = Session.Resume(state?.Session ?? "");
+        _pin = new DeploymentPin(folder.Table, other => $"run `touch {UntrustedText.ShellQuote(directory.GetAcceptanceFile(other))}`")
+        {
+            IsAccepted = other => File.Exists(directory.GetAcceptanceFile(other)),
+        };
+        if (state is not null)
+            _consistencySession.Pin(_pin);
         string application = options.AnswersReleases ? $"sync@{Environment.MachineName}:{directory.Root}" : "";
         _client = new RegattaClient(run.ConnectionOptions with { Session = _consistencySession, Application = application });
         _acknowledger = new SyncReleaseAcknowledger(_client, run.Table, application);
@@ -187,6 +195,10 @@ internal sealed class DirectorySyncLoop : IAsyncDisposable
             _directory.SaveState(state with { ExecPending = isPending, AwaitsFirstExec = isPending && state.AwaitsFirstExec });
         }
 
+        _consistencySession.Pin(_pin);
+        // An acceptance counts once, so that it cannot bring the files back to this deployment after they have moved on.
+        if (_consistencySession.Find(_folder.Table) is { } seen)
+            File.Delete(_directory.GetAcceptanceFile(seen.History));
         foreach (ByteString key in snapshot.Pairs.Keys.Where(key => !layout.ContainsKey(key)))
             _invocation.Warn($"skipping key {_folder.FormatKey(key)}: it is too long for a path");
         if (!hasSwitched && _isStatusPrinted)

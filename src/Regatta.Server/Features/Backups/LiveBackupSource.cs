@@ -69,7 +69,7 @@ internal sealed class LiveBackupSource(
             throw new IOException($"table '{table.Name}' was erased here, because this site is no longer allowed to store it");
         long purgedThrough = groups.Purges.GetPurgedRevision(table.Group.GroupId) ?? 0;
         ISnapshotFileSet copy = await groups.CheckpointTableAsync(table.Group.GroupId, revision, cancellationToken);
-        TableFiles files = SnapshotManifestMessages.ToMessage(copy.Manifest, epoch);
+        TableFiles files = SnapshotManifestMessages.ToMessage(copy.Manifest, epoch, TableLineage.Find(catalogue, table));
         // PurgedThrough promises that the copy contains no history up to that revision, so use the lower of the values from before and
         // after copying. In between, a purge might have finished, or installing a snapshot might have brought purged history back.
         files.PurgedThrough = (ulong)Math.Min(purgedThrough, groups.Purges.GetPurgedRevision(table.Group.GroupId) ?? 0);

@@ -1,5 +1,6 @@
 using Regatta.Backups;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
 using Regatta.Server.Operations.Recovery;
 using Regatta.Tables.Snapshots;
 
@@ -39,7 +40,8 @@ public sealed class OfflineBackupSource : IBackupSource
         if (diskTable.Problem is { } problem)
             throw new IOException($"table '{table}' is missing on this disk: {problem.TrimEnd('.')}. Name the others with --tables");
         (string directory, SnapshotManifest manifest) = _node.CheckpointTable(table, cancellationToken);
-        TableFiles files = SnapshotManifestMessages.ToMessage(manifest, diskTable.Epoch);
+        TableLineage? lineage = _node.ReadCatalogue((state, _, _) => state.Tables.First(entry => entry.Name == table).Lineage);
+        TableFiles files = SnapshotManifestMessages.ToMessage(manifest, diskTable.Epoch, lineage);
         files.StalenessMs = BackedUpTable.UnknownStaleness;
         files.WasOpen = _catalogue.Access.Rules.Count == 0;
         return Task.FromResult<IBackupSnapshot?>(new CheckpointFileSource(directory, files));

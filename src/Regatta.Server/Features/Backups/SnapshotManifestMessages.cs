@@ -16,7 +16,7 @@ internal static class SnapshotManifestMessages
     /// <param name="epoch">
     /// A lower bound on the table's epoch number when the snapshot was taken. The manifest does not record the epoch.
     /// </param>
-    public static TableFiles ToMessage(SnapshotManifest manifest, long epoch)
+    public static TableFiles ToMessage(SnapshotManifest manifest, long epoch, TableLineage? lineage)
     {
         AppliedState state = manifest.Applied;
         TableFiles message = new()
@@ -31,6 +31,7 @@ internal static class SnapshotManifestMessages
             FormatVersion = StorageVersion.Current,
             // Running and stopped nodes check all blocks when they take a snapshot.
             IsChecked = true,
+            RestoredFrom = { lineage?.ToMessage() ?? [] },
         };
         message.Files.AddRange(manifest.Files.Select(
             static file => new TableFile { Name = file.Name, Bytes = (ulong)file.Bytes, Hash = WireBytes.EncodeHash(file.Hash) }));
@@ -50,6 +51,16 @@ internal static class SnapshotManifestMessages
             new Incarnation(history, ToInt64(message.Incarnation)), new ChainHash(ReadHash(message.ChainHash)));
         return new SnapshotManifest(Guid.Empty, state, state.Term, [.. message.Files.Select(
             static file => new SnapshotFile(file.Name, ReadSize(file.Bytes), ReadHash(file.Hash)))]);
+    }
+
+    /// <summary>Returns the deployment that has made the backup, and then those of the table's lineage.</summary>
+    /// <exception cref="InvalidDataException">An id is invalid.</exception>
+    public static Guid[] ReadDeployments(TableFiles message)
+    {
+        ByteString[] ids = [message.HistoryId, .. message.RestoredFrom];
+        if (ids.Any(static id => id.Length != HashBytes))
+            throw new InvalidDataException("each history id in the backup must have 16 bytes");
+        return [.. ids.Select(static id => new Guid(id.Span, bigEndian: true))];
     }
 
     private static UInt128 ReadHash(ByteString bytes)

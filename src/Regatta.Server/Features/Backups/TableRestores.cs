@@ -40,8 +40,9 @@ internal sealed class TableRestores(
         if (table.Files is null)
             throw ServerError.Invalid("the restore request does not list the backup's files; set the field 'files'").ToException();
         SnapshotManifest manifest = SnapshotManifestMessages.ToManifest(table.Files);
+        TableLineage? lineage = GetLineage(table);
         await using ClientBackupFiles files = new(manifest, ReadAsync);
-        return await InstallAsync(table, files, reauthorize, cancellationToken);
+        return await installer.InstallAsync(table, files, reauthorize, plan => plan with { Lineage = lineage }, cancellationToken);
 
         Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken token)
         {
@@ -70,7 +71,8 @@ internal sealed class TableRestores(
         await using ISnapshotFileSet files = await groups.BuildSnapshotAsync(
             catalogue.Incarnation, revision, epoch: default, historyBreak: default,
             backup.ReadPages(revision, cancellationToken).ToAsyncEnumerable(), cancellationToken);
-        await InstallAsync(new RestoreTable { Name = name, Replace = true }, files, reauthorize, cancellationToken);
+        RestoreTable table = new() { Name = name, Replace = true };
+        await installer.InstallAsync(table, files, reauthorize, static plan => plan, cancellationToken);
     }
 
     /// <returns>A check that throws once the caller has lost its right. The client decides how long a restore takes.</returns>
@@ -96,8 +98,13 @@ internal sealed class TableRestores(
         return reauthorize;
     }
 
-    private Task<long> InstallAsync(RestoreTable table, ISnapshotFileSet files, Action reauthorize, CancellationToken cancellationToken) =>
-        installer.InstallAsync(table, files, reauthorize, static plan => plan, cancellationToken);
+    /// <returns>Null under another name, because the clients of that name have copied another table.</returns>
+    private TableLineage? GetLineage(RestoreTable table)
+    {
+        if (table.NameInBackup.Length > 0 && table.NameInBackup != table.Name)
+            return null;
+        return TableLineage.Of(SnapshotManifestMessages.ReadDeployments(table.Files).Where(id => id != catalogue.HistoryId));
+    }
 
     private sealed record ClientBackupFiles(
         SnapshotManifest Manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> ReadChunk)

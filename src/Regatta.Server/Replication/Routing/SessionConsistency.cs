@@ -1,6 +1,7 @@
 using System.Text;
 using Google.Protobuf;
 using Regatta.Core;
+using Regatta.Protocol.Channels;
 using Regatta.Protocol.Sessions;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
@@ -159,14 +160,22 @@ internal sealed class SessionConsistency(
         }
 
         if (entry is null && session.OtherHistory(_historyId, name.Span) is { } other && tables.Find(name) is { } local)
-        {
-            throw ResetAndRefuse(
-                call, name, local,
-                "the session token is from another deployment, or the leader site was created again "
-                + $"(the token has deployment id {other:N}, but this site has {_historyId:N})");
-        }
-
+            throw RefuseOtherDeployment(call, name, local, other);
         return entry?.Revision ?? 0;
+    }
+
+    /// <summary>The error tells a client that keeps a copy of the table whether this table descends from that copy's source.</summary>
+    private ServerException RefuseOtherDeployment(Call call, ByteString name, ServedTable table, Guid other)
+    {
+        bool isRestored = TableLineage.Find(catalogue, table)?.Deployments.Contains(other) == true;
+        string cause = isRestored
+            ? "the table was restored from a backup of the deployment that the session has seen"
+            : "the session token is from another deployment, or the leader site was created again";
+        ServerError error =
+            ResetAndRefuse(call, name, table, $"{cause} (the token has deployment id {other:N}, but this site has {_historyId:N})").Error;
+        if (isRestored)
+            return error.With(ErrorDetails.RestoredFromKey, other.ToString("N")).ToException();
+        return (error with { Kind = ErrorKind.OtherDeployment }).ToException();
     }
 
     /// <summary>

@@ -184,8 +184,8 @@ let private otherDeployment =
             link.ForwardTo(Some second.Ports.Clients)
             let! overwrite = table.TryPutAsync("a", "mine", listing.Entries[0])
             Expect.isFalse overwrite.Succeeded "a conditional write with the same revision"
-            let! snapshot = cache.WaitForRevisionAsync 1L
-            Expect.equal snapshot["a"] "second" "a wait for a revision that both have"
+            let! unreached = failureOf (cache.WaitForRevisionAsync 1L)
+            Expect.stringContains unreached.Message "another deployment" "a wait for a revision that both have"
 
             do! runAll second.Run [ "kv put b second"; "kv put c second" ]
             use watch = table.WatchAsync("", listing.Position).GetAsyncEnumerator()
