@@ -3,7 +3,9 @@ namespace Regatta.Server;
 /// <summary>Lists names in a message, which must stay short in a fleet of any size.</summary>
 internal static class NameList
 {
-    public static string FormatNames(string[] names) => Format(names, maxListed: 10);
+    public const int MaxListed = 10;
+
+    public static string FormatNames(string[] names) => Format(names, MaxListed);
 
     /// <summary>Formats a shorter list, such as "a, b, c, d, e and 4 more".</summary>
     public static string FormatBriefly(string[] names) => Format(names, maxListed: 5);

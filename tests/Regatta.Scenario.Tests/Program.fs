@@ -16,6 +16,7 @@ let private tests =
       CallCostTests.tests
       ArrivalTests.tests
       ForcedPromotionTests.tests
+      ConsentTests.tests
       FallbackTests.tests
       BackupTests.tests
       ClockTests.tests

@@ -163,7 +163,11 @@ type Client(port: int, table: string, timeout: TimeSpan, ?certificates: Certific
     member _.Adopt() = Site.SiteClient(invoker).AdoptAsync(AdoptRequest(Table = name), options ()).ResponseAsync
 
     /// Makes the node's site the leader site.
-    member _.Promote(force: bool) = Site.SiteClient(invoker).PromoteAsync(PromoteRequest(Force = force), options ()).ResponseAsync
+    member _.Promote(force: bool) =
+        Site
+            .SiteClient(invoker)
+            .PromoteAsync(PromoteRequest(Force = force, OldLeaderStopped = force, AcceptLoss = force), options ())
+            .ResponseAsync
 
     /// The keys of writes to the table that the node's site has given up, with their revisions.
     member _.Surplus() =

@@ -58,7 +58,7 @@ let http =
 let start arguments (output: Stream) (errors: TextWriter) interrupted = backend.Run(arguments, output, errors, interrupted)
 
 /// Runs a command line whose arguments contain no spaces.
-let regatta (line: string) =
+let regattaAsTyped (line: string) =
     task {
         use output = new MemoryStream()
         use errors = new OutputBuffer()
@@ -71,6 +71,13 @@ let regatta (line: string) =
               Output = Encoding.UTF8.GetString(output.ToArray())
               Errors = errors.ToString() }
     }
+
+/// The same, as an operator who takes every risk of `site promote --force --yes`: most tests are about what happens then. A line with
+/// `--old-leader-stopped` runs as typed.
+let regatta (line: string) =
+    let isConfirmed = [ "site promote "; " --force"; " --yes" ] |> List.forall line.Contains
+    let addsConsent = isConfirmed && not (line.Contains " --old-leader-stopped")
+    regattaAsTyped (if addsConsent then $"{line} --old-leader-stopped --accept-loss" else line)
 
 /// The output of a command that must succeed.
 let output (running: Task<Outcome>) =

@@ -144,7 +144,9 @@ type Operator(sites: Deployment, tokens: Tokens, backupLocation: string, history
     let promote isAlone site isForced =
         task {
             recordPromotion site isForced
-            let! command = run site (if isForced then "site promote --force --yes" else "site promote")
+            // The sequences also force a promotion while the leader site runs.
+            let forced = "site promote --force --old-leader-stopped --accept-loss --yes"
+            let! command = run site (if isForced then forced else "site promote")
             do! verify isAlone command (observeLeadership site)
         }
 

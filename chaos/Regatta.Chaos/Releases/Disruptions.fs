@@ -12,7 +12,7 @@ let private siteApi (sites: RingSites) (node: NodeId) = V1Ext.Site.SiteClient(si
 /// Makes a site the leader site. A forced promotion gives up a draft or ring that has not arrived.
 let promote (sites: RingSites) (site: int) (isForced: bool) =
     task {
-        let request = V1Ext.PromoteRequest(Force = isForced)
+        let request = V1Ext.PromoteRequest(Force = isForced, OldLeaderStopped = isForced, AcceptLoss = isForced)
         let api = siteApi sites (sites.NodesOf site).Head
 
         if isForced then

@@ -152,6 +152,9 @@ internal sealed partial class GrpcRemoteSites(
         static bool WasReset(LeaderSiteException e) => e.InnerException is RpcException failure && BrokenCall.WasReset(failure);
     }
 
+    public Task<InventoryPushResponse> PushInventoryAsync(Uri node, InventoryPush push, CancellationToken cancellationToken) =>
+        CallNodeAsync(() => GossipClient(node).PushInventoryAsync(push, cancellationToken: cancellationToken), cancellationToken);
+
     public IRemoteSiteClient GetClientFor(Uri node) => GetOrCreateSourceClient(node);
 
     public async Task<ReadOnlyMemory<byte>> FetchSnapshotFilesAsync(FilesRequest request, CancellationToken cancellationToken)

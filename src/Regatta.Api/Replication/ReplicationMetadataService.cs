@@ -20,7 +20,7 @@ namespace Regatta.Api.Replication;
 internal sealed class ReplicationMetadataService(
     TableRequestHandler tables, RelayRequestHandler relays, GossipRequestHandler gossip, DownstreamReportHandler reports,
     InventoryRequestHandler inventory, RevocationRequestHandler revocations, PromotionRequestHandler promotions,
-    HistoryBreakRequestHandler breaks, LeaseHandover leases)
+    HistoryBreakRequestHandler breaks, LeaseHandover leases, InventoryPushHandler pushes)
     : Protocol.Replication.Metadata.MetadataBase
 {
     public override Task<MetadataResponse> Get(MetadataRequest request, ServerCallContext context) =>
@@ -46,6 +46,9 @@ internal sealed class ReplicationMetadataService(
 
     public override Task<InventoryResponse> Inventory(InventoryRequest request, ServerCallContext context) =>
         inventory.HandleAsync(IncomingGrpcCall.Of(context), request);
+
+    public override Task<InventoryPushResponse> PushInventory(InventoryPush request, ServerCallContext context) =>
+        pushes.HandleAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<RevokeResponse> Revoke(RevokeRequest request, ServerCallContext context) =>
         revocations.HandleAsync(IncomingGrpcCall.Of(context), request);

@@ -2,6 +2,7 @@ using System.CommandLine;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Client;
+using Regatta.Protocol.Channels;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
@@ -19,6 +20,12 @@ internal static class SitePromoteCommand
             "Promote this site when the leader site is lost. Prints a plan, asks for confirmation, and catches up from all reachable "
                 + "sites. Writes that none of them received are discarded. If the old leader site comes back, `regatta site surplus` lists "
                 + "them there.");
+        Flag oldLeaderStopped = new("--old-leader-stopped",
+            "With --force, confirm that no other site leads: the old leader site is stopped, and stays so until it can reach this site. "
+                + "Required if there are no witnesses. If there are, it does not replace their votes.");
+        Flag acceptLoss = new("--accept-loss",
+            "With --force, give up the writes of all sites that the plan lists as a loss: standbys that do not answer, and trusted sites "
+                + "that are ahead but cannot be fetched from. It does not override a site that refuses this one.");
         Flag fromGo = new("--from-go-regatta",
             "Take over from a leader site that runs Go Regatta. Compares all keys and values, prints a plan, asks for confirmation, and "
                 + "checks that no one else is writing there. With --dry-run, only runs the comparison.");
@@ -29,8 +36,8 @@ internal static class SitePromoteCommand
             defaultValue: "");
         ValueOption<string> skipSites = new(
             "--skip-sites", "NAMES",
-            "With --force, a comma-separated list of sites not to catch up from. Use the names shown in the plan. Without --force, the "
-                + "follower sites that need not reach this site.",
+            "With --force, a comma-separated list of sites not to catch up from. Use the names shown in the plan, or '*' for all. "
+                + "Without --force, the follower sites that need not reach this site.",
             defaultValue: "");
         ValueOption<string> trustSites = new(
             "--trust-sites", "NAMES",
@@ -47,7 +54,7 @@ internal static class SitePromoteCommand
                 + "pause for less than two seconds. For each table, prints the last revision received from the old leader site and the "
                 + "last revision that site is known to have had. Safe to run again.")
         {
-            force, fromGo, giveUpTables, skipSites, trustSites, withoutWitnesses, bump,
+            force, oldLeaderStopped, acceptLoss, fromGo, giveUpTables, skipSites, trustSites, withoutWitnesses, bump,
         };
         ConfirmationPrompt confirmation = new(command);
         return common.SetAction(command, async (run, token) =>
@@ -61,6 +68,8 @@ internal static class SitePromoteCommand
                 SkipSites = { CommaList.Split(run.Get(skipSites)) },
                 TrustSites = { CommaList.Split(run.Get(trustSites)) },
                 WithoutWitnesses = run.Get(withoutWitnesses),
+                OldLeaderStopped = run.Get(oldLeaderStopped),
+                AcceptLoss = run.Get(acceptLoss),
             };
             bool hasPlan = request.Force || request.FromGoRegatta;
             if (request.FromGoRegatta && (request.Force || request.SkipSites.Count > 0))
@@ -78,10 +87,22 @@ internal static class SitePromoteCommand
                 throw CommandException.UsageError(
                     "--without-witnesses needs --force",
                     "for a planned promotion, omit --without-witnesses; to stop using witnesses, run `regatta site witnesses --off`");
+            if (!request.Force && (request.OldLeaderStopped || request.AcceptLoss))
+                throw CommandException.UsageError("--old-leader-stopped and --accept-loss need --force",
+                    "omit them: a planned promotion loses no writes; add --force only if the leader site is lost");
             string site = await run.PinSiteAsync(token);
-            if (hasPlan && !await ConfirmAsync(run, confirmation, request, site, token))
-                return ExitCode.Ok;
-            PromoteResponse reply = await CallAsync(run, hasPlan, "promoting the site", client => PromoteAsync(client, request, token));
+            PromoteResponse reply;
+            try
+            {
+                if (hasPlan && !await ConfirmAsync(run, confirmation, request, site, token))
+                    return ExitCode.Ok;
+                reply = await CallAsync(run, hasPlan, "promoting the site", client => PromoteAsync(client, request, token));
+            }
+            catch (RegattaException e) when (e.Metadata.ContainsKey(ErrorDetails.CommandKey))
+            {
+                throw new CommandException(ExitCode.Failed, CompleteCommand(e.Message, run, confirmation));
+            }
+
             await run.PrintRowsAsync(
                 OutputColumns, reply.Tables.Select(static object?[] (table) => [table.Name, table.Revision, table.FormerLeaderRevision]));
             if (request.Force)
@@ -100,6 +121,10 @@ internal static class SitePromoteCommand
             return request.FromGoRegatta && incompleteTables.Length > 0 ? ExitCode.Failed : ExitCode.Ok;
         });
     }
+
+    /// <summary>Adds this command's own options to the one that ends a refusal. Without them it could promote another site.</summary>
+    private static string CompleteCommand(string refusal, CommandInvocation run, ConfirmationPrompt confirmation) =>
+        $"{refusal.TrimEnd('`')}{(confirmation.WillPrompt(run) ? "" : " --yes")}{run.SuggestedFlags.CurrentFlagsText}`";
 
     private static async Task<T> CallAsync<T>(CommandInvocation run, bool mayReadTables, string activity, Func<RegattaClient, Task<T>> call)
     {
@@ -151,6 +176,9 @@ internal static class SitePromoteCommand
             FromGoRegatta = request.FromGoRegatta,
             BumpRevision = request.BumpRevision,
             WithoutWitnesses = request.WithoutWitnesses,
+            OldLeaderStopped = request.OldLeaderStopped,
+            AcceptLoss = request.AcceptLoss,
+            GiveUpTables = { request.GiveUpTables },
         };
         PromotionPlan plan =
             await CallAsync(
@@ -171,7 +199,17 @@ internal static class SitePromoteCommand
         string[] lines = request.FromGoRegatta
             ? SitePromotionPlanText.DescribeTakeoverFromGoRegatta(plan, site)
             : SitePromotionPlanText.Describe(plan, site);
-        if (missingTables.Except(request.GiveUpTables).Any())
+        bool lacksTables = missingTables.Except(request.GiveUpTables).Any();
+        if (plan.Refusal.Length > 0)
+        {
+            string refusal = CompleteCommand(plan.Refusal, run, confirmation);
+            if (confirmation.IsDryRun(run) && !lacksTables)
+                return await confirmation.ConfirmAsync(run, [.. lines, .. witnesses, refusal], "promote", token);
+            ConfirmationPrompt.PrintPlan(run, [.. lines, .. witnesses]);
+            throw new CommandException(ExitCode.Failed, refusal);
+        }
+
+        if (lacksTables)
         {
             ConfirmationPrompt.PrintPlan(run, lines);
             (string problem, string hint) = request.FromGoRegatta
@@ -185,6 +223,7 @@ internal static class SitePromoteCommand
         }
 
         request.Planned.AddRange(plan.Tables);
+        request.PlannedSites.AddRange(plan.Sites.Select(static asked => new AskedSite { Name = asked.Name, IsLoss = asked.IsLoss }));
         return await confirmation.ConfirmAsync(run, [.. lines, .. witnesses], "promote", token);
     }
 }

@@ -4,6 +4,10 @@ namespace Regatta.Cli.Commands;
 
 internal static class SitePromotionPlanText
 {
+    // Together they keep the plan of a fleet of any size within a screen or two.
+    private const int MaxNamesPerLine = 5;
+    private const int MaxSiteLines = 25;
+
     public static string[] DescribeNewEpoch(string site) =>
     [
         $"{site} is the leader site already, and begins a new epoch",
@@ -14,8 +18,8 @@ internal static class SitePromotionPlanText
     public static string[] Describe(PromotionPlan plan, string site) =>
     [
         $"this site ({site}) becomes the leader site; all other sites follow it",
-        .. plan.Sites.Select(DescribeSite),
-        .. plan.Sites.SelectMany(static site => site.Warnings, static (site, warning) => $"warning: site {site.Name}: {warning}"),
+        .. DescribeSites(plan.Sites),
+        .. DescribeWarnings(plan.Sites),
         DescribeTable("the catalogue (tables and access rules)", plan.Tables[0], isCatalogue: true),
         .. plan.Tables.Skip(1).Select(DescribeTable),
         "revisions jump to numbers of 13 or 14 digits, so that none of the old leader site's revisions is used again",
@@ -43,11 +47,43 @@ internal static class SitePromotionPlanText
         "revisions jump, watches end with a compaction error, and follower sites that run Go Regatta fetch all tables again",
     ];
 
-    private static string DescribeSite(AskedSite site) => site switch
+    /// <summary>Gives each site a line. In a large fleet, sites in the same state share one, and losses come first.</summary>
+    private static IEnumerable<string> DescribeSites(IList<AskedSite> sites)
     {
-        { Problem.Length: > 0 } => $"site {site.Name}: {site.Problem}; writes that exist only there will be discarded",
-        { Leads: true } => $"site {site.Name} answers and still leads; if it accepts writes, omit --force to lose none of them",
-        _ => $"site {site.Name} answers",
+        if (sites.Count <= MaxSiteLines)
+            return sites.Select(static site => $"site {site.Name}{DescribeState(site)}");
+        AskedSite[][] groups =
+        [
+            .. sites.GroupBy(DescribeState).Select(Enumerable.ToArray)
+                .OrderByDescending(static alike => alike.Length > 1).ThenByDescending(static alike => alike[0].IsLoss || alike[0].Leads),
+        ];
+        AskedSite[] rest = [.. groups.Skip(MaxSiteLines).SelectMany(static alike => alike).OrderByDescending(static site => site.IsLoss)];
+        List<string> lines = [.. groups.Take(MaxSiteLines).Select(static alike => DescribeGroup(alike) + DescribeState(alike[0]))];
+        if (rest.Length > 0)
+            lines.Add($"{DescribeGroup(rest)} is in another state; {rest.Count(static site => site.IsLoss)} of them are a loss");
+        return lines;
+    }
+
+    private static IEnumerable<string> DescribeWarnings(IList<AskedSite> sites) =>
+        sites.SelectMany(static site => site.Warnings, static (site, warning) => (Site: site, Warning: warning))
+            .GroupBy(entry => (entry.Warning, Name: sites.Count <= MaxSiteLines ? entry.Site.Name : ""), static entry => entry.Site)
+            .Select(static alike => $"warning: {DescribeGroup([.. alike])}: {alike.Key.Warning}");
+
+    private static string DescribeGroup(AskedSite[] sites) => sites.Length == 1
+        ? $"site {sites[0].Name}"
+        : $"each of {sites.Length} sites ({FormatNames([.. sites.Select(static site => site.Name)])})";
+
+    private static string FormatNames(string[] names) =>
+        string.Join(", ", names.Take(MaxNamesPerLine))
+        + (names.Length > MaxNamesPerLine ? $" and {names.Length - MaxNamesPerLine} more" : "");
+
+    private static string DescribeState(AskedSite site) => site switch
+    {
+        { IsLoss: true } => $": {site.Problem}; writes that exist only there will be discarded, which is a loss that needs --accept-loss",
+        { Problem.Length: > 0 } => $": {site.Problem}; writes that exist only there will be discarded",
+        { Leads: true } => " answers and still leads; if it accepts writes, omit --force to lose none of them",
+        { LacksAddress: true } => " has no replication address, and reports no newer data",
+        _ => " answers",
     };
 
     private static string DescribeTable(PlannedTable table)

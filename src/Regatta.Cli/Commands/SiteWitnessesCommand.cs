@@ -20,7 +20,7 @@ internal static class SiteWitnessesCommand
         {
             Arity = ArgumentArity.ZeroOrOne,
         };
-        Flag off = new("--off", "Stop using witnesses.");
+        Flag off = new("--off", "Stop using witnesses, or decline them, so that `regatta status` stops asking.");
         Command command = new(
             "witnesses",
             "List or name the witnesses. The leader site accepts writes only while it reaches a majority of them, so it stops before "

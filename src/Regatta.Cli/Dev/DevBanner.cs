@@ -12,7 +12,11 @@ internal static class DevBanner
         yield return "";
         yield return "data: " + root;
         if (Directory.Exists(Path.Combine(root, $"site-{names.Length}")))
-            yield return "note: an earlier run had more sites. They count as down, and writes fail if one of them is the leader site.";
+        {
+            yield return "note: an earlier run had more sites. They count as down, and writes fail if the leader site or most witnesses "
+                + "are among them.";
+        }
+
         yield return "try it in another terminal:";
         if (ContainsRegattaExecutable(AppContext.BaseDirectory)
             && !environment.GetValueOrDefault("PATH", "").Split(Path.PathSeparator).Any(ContainsRegattaExecutable))

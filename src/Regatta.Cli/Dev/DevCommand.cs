@@ -38,7 +38,8 @@ internal static class DevCommand
         output.Description = "For programs: print only the addresses of the nodes, in this format, once all are ready.";
         output.Recursive = false;
         Command command = new("dev",
-            "Run one or more sites for development, in one process on 127.0.0.1, until Ctrl-C. Creates the table `default` and prints "
+            "Run one or more sites for development, in one process on 127.0.0.1, until Ctrl-C. Three or more sites get witnesses. "
+                + "Creates the table `default` and prints "
                 + "`ready` once every node is ready. Use `regatta dev set` in another terminal to stop, cut off and delay sites.")
         {
             nodes, sites, port, directory, logLevel, output,
@@ -98,7 +99,10 @@ internal static class DevCommand
                 DevSiteController sites = new(nodes, network);
                 await sites.ApplyFaultAsync(request, token);
                 return sites.RenderStatusTable();
-            }, running));
+            }, running))
+        {
+            PrepareAsync = (nodes, running) => new DevWitnesses(nodes, context).PrepareAsync(running),
+        };
         return await NodeRunner.RunAsync(network.StartProxies(options), context, supervisor, readSettings: null, stop);
     }
 

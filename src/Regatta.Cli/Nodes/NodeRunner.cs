@@ -121,6 +121,7 @@ internal static class NodeRunner
                         "other tables are available; /readyz shows when all are ready");
                 await timer.WaitForNextTickAsync(stop);
             }
+            await (supervisor?.PrepareAsync(nodes, stop) ?? Task.CompletedTask);
             if (supervisor is null)
                 await context.PrintLineAsync(ReadyLine);
             else
@@ -141,4 +142,8 @@ internal static class NodeRunner
 /// <param name="RunAlongsideNodesAsync">Runs alongside the nodes. It is cancelled before they are stopped.</param>
 internal sealed record NodeRunnerHooks(
     Func<InProcessNodes, IEnumerable<string>> GetBanner, Action<InProcessNodes, BufferedOutput> WriteReady,
-    Func<InProcessNodes, CancellationToken, Task> RunAlongsideNodesAsync);
+    Func<InProcessNodes, CancellationToken, Task> RunAlongsideNodesAsync)
+{
+    /// <summary>Called once all nodes are ready, before <see cref="WriteReady"/>.</summary>
+    public Func<InProcessNodes, CancellationToken, Task> PrepareAsync { get; init; } = static (_, _) => Task.CompletedTask;
+}

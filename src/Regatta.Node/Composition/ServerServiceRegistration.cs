@@ -127,6 +127,7 @@ internal static class ServerServiceRegistration
         .AddLoop<InitialSyncTracker>(static initialSync => initialSync.RunAsync)
         .AddLoop<StandbyReachabilityMonitor>(static monitor => monitor.RunAsync)
         .AddLoop<GossipScheduler>(static gossip => gossip.RunAsync)
+        .AddLoop<InventoryPusher>(static pusher => pusher.RunAsync)
         .AddLoop<TableMarkerProposer>(static markers => markers.RunAsync)
         .AddLoop<InterruptedRestoreResolver>(static resolver => resolver.RunAsync)
         .AddLoop<DiscardedTableBreakRequester>(static requester => requester.RunAsync)

@@ -17,6 +17,9 @@ public static class ErrorDetails
     /// <summary>The key for the refused session's deployment, if the table was restored from a backup of it.</summary>
     internal const string RestoredFromKey = "restored_from";
 
+    /// <summary>The key for the command that lifts the refusal of a forced promotion. The message ends with it, in backquotes.</summary>
+    internal const string CommandKey = "command";
+
     private const string Domain = "regatta";
 
     /// <summary>Creates the gRPC trailer that carries an error's status, reason code and metadata to the client.</summary>

@@ -67,6 +67,8 @@ internal interface IRemoteSiteClient : ILeaderSiteClient
     /// <summary>Asks a node for its tables and their revisions. If the connection is reset, asks up to two more times.</summary>
     Task<InventoryResponse> GetInventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken);
 
+    Task<InventoryPushResponse> PushInventoryAsync(Uri node, InventoryPush push, CancellationToken cancellationToken);
+
     /// <summary>
     /// Returns a client that pulls from the given node, so that this site can catch up before a forced promotion. The caller must not
     /// dispose the client.

@@ -56,6 +56,9 @@ internal sealed class WitnessLease(TableCatalogue catalogue, TimeProvider time)
     /// <summary>Whether witnesses are configured and all promotable sites have learned of them.</summary>
     public bool IsEnforced => Witnesses is not (null or { IsChanging: true, Former: [] });
 
+    /// <summary>Whether an operator has turned the witnesses off. A promotion that removes them writes version 0.</summary>
+    public bool IsDeclined => StoredWitnesses.Set is { Sites: [], Former: [], Version: > 0 };
+
     /// <summary>
     /// Whether this site's catalogue lists no witnesses, although a trusted site has reported a newer witness configuration. This happens
     /// if this site was cut off or its disks are outdated.

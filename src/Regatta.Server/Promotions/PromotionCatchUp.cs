@@ -46,7 +46,8 @@ internal sealed record CatchUpResult(
 internal sealed partial class PromotionCatchUp(
     TableRevisionInventory inventory, TableCatalogue catalogue, TableReconciler reconciler, ReconciledTables reconciled,
     ServedTables served, InitialSyncStore arrivals, IRemoteSiteClient sites, IGroupHost groups, LeaderChangeNotifier leaders,
-    ServerOptions options, TimeProvider time, SiteLeadership leadership, ILogger<PromotionCatchUp> logger)
+    ServerOptions options, TimeProvider time, SiteLeadership leadership, AddresslessSites addressless, PromotionConsent consent,
+    ILogger<PromotionCatchUp> logger)
 {
     private const int MaxParallelPulls = 4;
 
@@ -102,13 +103,13 @@ internal sealed partial class PromotionCatchUp(
 
     /// <summary>Returns the plan that <see cref="RunAsync"/> would carry out, without changing anything.</summary>
     /// <exception cref="ServerException">The newest copy of a table conflicts with this site's.</exception>
-    public async Task<PromotionPlan> PlanAsync(PlanPromotionRequest request, CancellationToken deadline)
+    public async Task<PromotionPlan> PlanAsync(PromoteRequest request, CancellationToken deadline)
     {
-        InventoryResult[] remotes = await inventory.QuerySitesAsync(alreadyQueried: [], request.SkipSites, deadline);
-        inventory.ThrowIfSkipsUnknownSite(request.SkipSites, remotes);
+        InventoryResult[] remotes = await QuerySitesAsync(alreadyQueried: [], request, deadline);
         InventoryResponse local = await inventory.GetWithLeaderSiteRevisionsAsync(deadline);
         TableCopyRanking copies = inventory.Compare(local, remotes, request.TrustSites);
-        PromotionPlan plan = copies.CreatePlan(served.Snapshot.FaultsAndDamage());
+        PromotionPlan plan = CreatePlan(copies, served.Snapshot.FaultsAndDamage(), remotes, request);
+        inventory.ThrowIfSkipsUnknownSite(request.SkipSites, plan);
         HashSet<string> fetched =
             [.. plan.Tables.Where(static row => row is { BestSite: not "", Missing: "" }).Select(static row => row.Name)];
         using TimeLimit limit = new(ConflictCheckTimeout, time, deadline);
@@ -136,7 +137,8 @@ internal sealed partial class PromotionCatchUp(
         // Repeat after pulling a newer catalogue, because it might list more sites or change which ones are trusted.
         do
         {
-            remotes.AddRange(await inventory.QuerySitesAsync(remotes, request.SkipSites, deadline.Token));
+            remotes.RemoveAll(static node => node.Error == InventoryResult.NotAskedReason);
+            remotes.AddRange(await QuerySitesAsync(remotes, request, deadline.Token));
             InventoryResponse before = inventory.GetLocal();
             newest = inventory.Compare(before, remotes, request.TrustSites).Newest(before.Catalogue);
             await PullAsync(catalogue.Group, catalogue.Incarnation, newest, remotes, deadline);
@@ -147,10 +149,11 @@ internal sealed partial class PromotionCatchUp(
         IReadOnlyDictionary<string, ServerError> faults = served.Snapshot.FaultsAndDamage();
         InventoryResponse local = await inventory.GetWithLeaderSiteRevisionsAsync(deadline.Token);
         TableCopyRanking copies = inventory.Compare(local, remotes, request.TrustSites);
-        PromotionPlan plan = copies.CreatePlan(faults);
-        ThrowIfLossNotAccepted(plan, request);
-        foreach (AskedSite site in plan.Sites.Where(static site => site.Problem.Length > 0))
-            LogLeftOut(site.Name, site.Problem);
+        PromotionPlan plan = CreatePlan(copies, faults, remotes, request);
+        ThrowIfBelowApprovedPlan(plan, request);
+        consent.ThrowUnlessGiven(plan, request, voters: null);
+        foreach (var alike in plan.Sites.Where(static site => site.Problem.Length > 0).GroupBy(static site => site.Problem))
+            LogLeftOut(NameList.FormatNames([.. alike.Select(static site => site.Name)]), alike.Key);
         InventoryTable[] usable = [.. local.Tables.Where(table => !faults.ContainsKey(table.Name))];
         await Parallel.ForEachAsync(usable, new ParallelOptions { MaxDegreeOfParallelism = MaxParallelPulls }, async (current, _) =>
         {
@@ -204,17 +207,8 @@ internal sealed partial class PromotionCatchUp(
         new(ErrorKind.Aborted,
             $"table '{name}' was created, replaced or deleted during the promotion; {NotPromotedMessage}. Repeat the command");
 
-    private static void ThrowIfLossNotAccepted(PromotionPlan plan, PromoteRequest request)
+    private static void ThrowIfBelowApprovedPlan(PromotionPlan plan, PromoteRequest request)
     {
-        PlannedTable[] lostTables = [.. plan.Tables.Where(static table => table.Missing.Length > 0 && !table.IsRebuilt)];
-        if (lostTables.FirstOrDefault(table => !request.GiveUpTables.Contains(table.Name)) is { } first)
-        {
-            throw ServerError.FailedPrecondition(
-                $"{NotPromotedMessage}, because it would lose table '{first.Name}': {first.Missing}. Promote another site, "
-                + "or accept the loss of every affected table with --give-up-tables "
-                + $"{string.Join(',', lostTables.Select(static table => table.Name))}").ToException();
-        }
-
         Dictionary<string, PlannedTable> current = plan.Tables.ToDictionary(static table => table.Name);
         foreach (PlannedTable planned in request.Planned.Where(static table => table.Missing.Length == 0))
         {
@@ -247,7 +241,7 @@ internal sealed partial class PromotionCatchUp(
                 $"{NotPromotedMessage}: site {node.Site} is in a later epoch, "
                 + "and catching up from it would overwrite this site's table list and access rules. To promote this site anyway, "
                 + $"add --skip-sites {node.Site}; writes that only {node.Site} has will be lost. Or promote {node.Site} instead; "
-                + "this site's changes to the table list and access rules may then be lost").ToException();
+                + "this site's changes to the table list and access rules may then be lost").UnlessSkipping(node.Site).ToException();
         }
 
         if (state != PullState.Fenced)
@@ -257,11 +251,26 @@ internal sealed partial class PromotionCatchUp(
             ? $"run `regatta table adopt {UntrustedText.ShellArgument(table)}` here, or promote {node.Site} if that is refused"
             : $"promote {node.Site}";
         // The suggested --skip-sites also lists the other sites, because they usually have the same conflicting writes.
+        string[] others = PromotionCommand.Abbreviate([.. remotes.Select(static remote => remote.Site).Distinct()]);
         throw ServerError.FailedPrecondition(
             $"{NotPromotedMessage}: it and site {node.Site} have conflicting writes in table '{table}', probably because one of them "
             + $"was restored from an older backup or disk copy. Only one version can be kept. To keep that of {node.Site}, "
             + $"{remedy}. To keep this site's writes instead, add --skip-sites "
-            + $"{string.Join(',', remotes.Select(static remote => UntrustedText.ShellArgument(remote.Site)).Distinct())}").ToException();
+            + $"{string.Join(',', others.Select(UntrustedText.ShellArgument))} to the command").UnlessSkipping(others).ToException();
+    }
+
+    private Task<InventoryResult[]> QuerySitesAsync(
+        IEnumerable<InventoryResult> alreadyQueried, PromoteRequest request, CancellationToken deadline) =>
+        addressless.WaitWithAsync(inventory.QuerySitesAsync(alreadyQueried, request, deadline), request, deadline);
+
+    private PromotionPlan CreatePlan(
+        TableCopyRanking copies, IReadOnlyDictionary<string, ServerError> faults, IEnumerable<InventoryResult> remotes,
+        PromoteRequest request)
+    {
+        PromotionPlan plan = copies.CreatePlan(faults);
+        IEnumerable<string> answered = remotes.Where(static node => node.Response is not null).Select(static node => node.Site);
+        plan.Sites.AddRange(addressless.Describe(copies, answered, request.SkipSites));
+        return plan;
     }
 
     private Incarnation IncarnationOf(InventoryTable table) => new(catalogue.HistoryId, (long)table.Incarnation);
@@ -338,7 +347,7 @@ internal sealed partial class PromotionCatchUp(
                         + $"but this site could catch up only to revision {group.Reader.Revision} "
                         + $"({(status.Reason.Length > 0 ? status.Reason : "replication stopped or timed out")}). "
                         + $"Repeat the command to continue catching up, or add --skip-sites {node.Site} "
-                        + "to discard the remaining writes").ToException();
+                        + "to discard the remaining writes").UnlessSkipping(node.Site).ToException();
                 }
 
                 await next.WaitAsync(ChangeWaiter.FallbackPollInterval, time, deadline.Token);

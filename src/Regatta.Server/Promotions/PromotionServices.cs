@@ -1,5 +1,6 @@
 using Microsoft.Extensions.DependencyInjection;
 using Regatta.Server.Composition;
+using Regatta.Server.Health;
 using Regatta.Server.Health.Checks;
 using Regatta.Server.Peers;
 using Regatta.Server.Promotions.Gossip;
@@ -28,6 +29,13 @@ internal static class PromotionServices
         .Add<TableRevisionInventory>()
         .Add<InventoryRequestHandler>()
         .Add<PromotionCatchUp>()
+        .Add<PromotionConsent>()
+        .Add<SiteStandings>()
+        .Add<AddresslessSites>()
+        .Add<InventoryPusher>()
+        .Add<PushedInventories>()
+        .AddAs<IPeerRequestHandler, InventoryPushHandler>()
+        .AddAs<IReportPart, WitnessReminder>()
         .AddAs<IPeerRequestHandler, PromotionPeerHandler>()
         .AddDefault<ITakeover, NoTakeover>()
         .Add<LeadershipFindings>()

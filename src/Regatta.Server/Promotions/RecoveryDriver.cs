@@ -13,7 +13,7 @@ namespace Regatta.Server.Promotions;
 /// <summary>Performs the phases that <see cref="RecoveryState"/> asks for, one recovery at a time. Thread-safe.</summary>
 internal sealed partial class RecoveryDriver(
     WriteGate gate, PromotionChecks checks, PromotionCatchUp catchUp, PromotionCampaign campaign, ITakeover takeover,
-    CatalogueEpochWriter writer, HistoryBreakProposer breaks, EpochGossip gossip, ILogger<RecoveryDriver> logger)
+    CatalogueEpochWriter writer, HistoryBreakProposer breaks, EpochGossip gossip, PromotionConsent consent, ILogger<RecoveryDriver> logger)
 {
     private SemaphoreSlim Mutex { get; } = new(1);
 
@@ -68,12 +68,13 @@ internal sealed partial class RecoveryDriver(
                 attempt.DrainedRevisions = await takeover.DrainAsync(request, deadline.Token);
                 break;
             case RecoveryPhase.CatchUp or RecoveryPhase.FinalCatchUp:
-                attempt.CatchUp = await catchUp.RunAsync(request, deadline);
+                attempt.CatchUp = await PromotionCommand.CompleteRefusalAsync(catchUp.RunAsync(request, deadline), request);
                 breaks.ValidateBump(request.BumpRevision);
                 break;
             case RecoveryPhase.ReserveLease:
                 (attempt.Witnesses, SiteEpoch promised) = await campaign.QueryWitnessesAsync(deadline.Token);
                 writer.ThrowIfMustYield(state, promised);
+                consent.ThrowUnlessGiven(new PromotionPlan(), request, attempt.Witnesses);
                 attempt.Reservation = await campaign.ReserveAsync(attempt.Witnesses, deadline.Token);
                 break;
             case RecoveryPhase.RequestVotes:
@@ -102,6 +103,7 @@ internal sealed partial class RecoveryDriver(
     {
         writer.ThrowIfMustYield(state, rival: default);
         checks.ThrowUnlessEligible(state.Cause);
+        consent.ThrowUnlessGiven(new PromotionPlan(), attempt.Request, attempt.Witnesses);
         if (state.Cause == RecoveryCause.GoTakeover)
             catchUp.ThrowIfTableWasAdded(attempt.DrainedRevisions.Keys.Select(static table => table.Incarnation.Number));
         if ((attempt.Request is { Force: true, WithoutWitnesses: true } ? new WitnessSet() : attempt.Witnesses) is { } witnesses)

@@ -1,4 +1,5 @@
 using Regatta.Core;
+using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
@@ -17,7 +18,7 @@ namespace Regatta.Server.Promotions;
 internal sealed class SitePromoter(
     PromotionChecks checks, HandoverRequester handover, RecoveryDriver recovery, PromotionCatchUp catchUp, ITakeover takeover,
     PromotionCampaign candidacy, GossipScheduler rounds, Authorizer access, ServedTables served, NodeStallDetector progress,
-    HistoryBreakProposer breaks, CallDeadlinePool deadlines)
+    HistoryBreakProposer breaks, PromotionConsent consent, CallDeadlinePool deadlines)
 {
     private SemaphoreSlim Mutex { get; } = new(1);
 
@@ -37,9 +38,7 @@ internal sealed class SitePromoter(
                 case RecoveryCause.GoTakeover:
                     return await takeover.PlanAsync([], deadline.Token);
                 case RecoveryCause.ForcedPromotion:
-                    Task<PromotionPlan> plan = catchUp.PlanAsync(request, deadline.Token);
-                    await Task.WhenAll(plan, request.WithoutWitnesses ? Task.CompletedTask : candidacy.CheckQuorumAsync(deadline.Token));
-                    return new PromotionPlan(await plan) { Witnesses = { candidacy.WitnessNames } };
+                    return await PlanForcedAsync(ToForcedRequest(request), deadline.Token);
                 default:
                     if (cause == RecoveryCause.Repromotion && !request.WithoutWitnesses)
                         await candidacy.CheckQuorumAsync(deadline.Token);
@@ -85,6 +84,29 @@ internal sealed class SitePromoter(
         {
             throw deadline.ExpiredError(checks.DescribeProgress());
         }
+    }
+
+    private static PromoteRequest ToForcedRequest(PlanPromotionRequest request) => new()
+    {
+        Force = true,
+        BumpRevision = request.BumpRevision,
+        SkipSites = { request.SkipSites },
+        TrustSites = { request.TrustSites },
+        GiveUpTables = { request.GiveUpTables },
+        WithoutWitnesses = request.WithoutWitnesses,
+        OldLeaderStopped = request.OldLeaderStopped,
+        AcceptLoss = request.AcceptLoss,
+    };
+
+    private async Task<PromotionPlan> PlanForcedAsync(PromoteRequest request, CancellationToken deadline)
+    {
+        Task<PromotionPlan> planning = PromotionCommand.CompleteRefusalAsync(catchUp.PlanAsync(request, deadline), request);
+        Task<WitnessSet?> voters = request.WithoutWitnesses ? Task.FromResult<WitnessSet?>(null) : candidacy.CheckQuorumAsync(deadline);
+        await Task.WhenAll(planning, voters);
+        PromotionPlan plan = await planning;
+        plan.Witnesses.AddRange(candidacy.WitnessNames);
+        plan.Refusal = consent.FindRefusal(plan, request, await voters)?.Message ?? "";
+        return plan;
     }
 
     private async Task<PromoteResponse> RecoverAsync(PromoteRequest request, CallDeadline deadline)

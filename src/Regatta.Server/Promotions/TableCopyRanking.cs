@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
@@ -27,6 +28,9 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
         .SelectMany(static source => AllRowsOf(source.Response).Select(state => new TableCopyInfo(source.Node, state)))
         .ToLookup(static copy => (copy.State.Incarnation, copy.State.Name));
 
+    // Each site's copy is compared with the newest one, which would otherwise take quadratic time.
+    private readonly ConcurrentDictionary<(ulong Incarnation, string Name), TableCopyInfo> _newest = new();
+
     /// <summary>Returns the catalogue, the tables, and the tables that those have replaced.</summary>
     public static IEnumerable<InventoryTable> AllRowsOf(InventoryResponse response) =>
         response.Tables.Prepend(response.Catalogue).Concat(response.Tables.SelectMany(ReplacedBy));
@@ -53,7 +57,16 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
     }
 
     /// <summary>In a tie, this node's copy wins.</summary>
-    public TableCopyInfo Newest(InventoryTable table) => CopiesOf(table).MaxBy(static copy => copy.Position)!;
+    public TableCopyInfo Newest(InventoryTable table) =>
+        _newest.GetOrAdd((table.Incarnation, table.Name), key => _copies[key].MaxBy(static copy => copy.Position)!);
+
+    /// <summary>Names the tables of which a node has more than the promotion can get. Null if there are none.</summary>
+    public string? DescribeTablesAhead(InventoryResponse claim)
+    {
+        if (FindCopiesAhead(claim) is not [var first, .. var rest])
+            return null;
+        return $"'{first.State.Name}'{(rest.Length > 0 ? $" and {rest.Length} more" : "")}";
+    }
 
     public TableCopyInfo? NewestRemote(long incarnation) =>
         local.Tables.Prepend(local.Catalogue).Where(table => table.Incarnation == (ulong)incarnation).SelectMany(CopiesOf)
@@ -70,15 +83,36 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
         PromotionPlan plan = new() { Tables = { newest.Tables.Prepend(local.Catalogue).Select(table => CreateRow(table, faults)) } };
         // The lost nodes of a recovered leader site can return under its name. Their answers must not hide its silence.
         plan.Sites.AddRange(others.GroupBy(static node => (node.Site, node.IsInLeaderSite))
-            .OrderBy(static site => site.Key.Site, StringComparer.Ordinal).Select(site => new AskedSite
-            {
-                Name = site.Key.Site,
-                Problem = site.Select(node => GetTrustWarning(node) ?? GetReplacedWarning(node)).OfType<string>().FirstOrDefault()
-                    ?? (site.Any(static node => (node.Response ?? node.UntrustedResponse) is not null) ? "" : site.First().Error),
-                Leads = site.Any(static node => node.Response is { Leads: true }),
-            }));
+            .OrderBy(static site => site.Key.Site, StringComparer.Ordinal).Select(site => DescribeSite([.. site], plan)));
         return plan;
     }
+
+    private AskedSite DescribeSite(InventoryResult[] nodes, PromotionPlan plan)
+    {
+        InventoryResponse[] answers = [.. nodes.Select(static node => node.Response ?? node.UntrustedResponse).OfType<InventoryResponse>()];
+        bool isStandby = nodes.Any(static node => node.Standing == SiteStanding.Standby);
+        AskedSite site = new() { Name = nodes[0].Site, Leads = nodes.Any(static node => node.Response is { Leads: true }) };
+        if (answers.Length == 0)
+        {
+            PlannedTable? gap = plan.Tables.FirstOrDefault(static row => row.Missing == "" && row.FormerLeaderRevision > row.BestRevision);
+            if (gap is not null && nodes.Any(static node => node.Standing == SiteStanding.OldLeader))
+                return new AskedSite(site) { IsLoss = true, Problem = $"{nodes[0].Error}, and is ahead in '{gap.Name}'" };
+            return new AskedSite(site) { IsLoss = isStandby, Problem = nodes[0].Error };
+        }
+
+        // A site has a write once most of its nodes have it.
+        (int count, uint size) = (answers.DistinctBy(static one => one.Node.NodeId).Count(), answers.Max(static one => one.SiteNodes));
+        if (isStandby && 2 * count <= size)
+            return new AskedSite(site) { IsLoss = true, Problem = $"it answers with only {count} of its {size} nodes" };
+        site.Problem = nodes.Select(node => GetTrustWarning(node) ?? GetReplacedWarning(node)).OfType<string>().FirstOrDefault("");
+        return site;
+    }
+
+    private TableCopyInfo[] FindCopiesAhead(InventoryResponse claim) =>
+        [.. AllRowsOf(claim).Where(table => CopiesOf(table).Any()).Select(static table => new TableCopyInfo(null, table)).Where(IsAhead)];
+
+    private bool IsAhead(TableCopyInfo copy) => copy.Position.CompareTo(Newest(copy.State).Position) > 0
+        || (copy.State.HasArrived && !CopiesOf(copy.State).Any(static other => other.State.HasArrived));
 
     private static IEnumerable<InventoryTable> ReplacedBy(InventoryTable table) =>
         table.Replaced.Select(old => new InventoryTable(old) { Name = table.Name });
@@ -102,20 +136,12 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
     /// </summary>
     private string? GetTrustWarning(InventoryResult node)
     {
-        if (node.UntrustedResponse is not { } claim)
+        if (node.UntrustedResponse is not { } claim || DescribeTablesAhead(claim) is not { } tables)
             return null;
-        TableCopyInfo[] ahead = [.. AllRowsOf(claim).Where(table => CopiesOf(table).Any())
-            .Select(table => new TableCopyInfo(node, table)).Where(IsAhead)];
-        if (ahead.Length == 0)
-            return null;
-        string tables = $"'{Newest(ahead[0].State).State.Name}'{(ahead.Length > 1 ? $" and {ahead.Length - 1} more" : "")}";
         string warning = $"it is ahead in {tables}, but is not trusted, because it lacks the right 'promote'";
-        if (ahead.Any(copy => copy.Position.Epoch > Newest(local.Catalogue).Position.Epoch))
+        if (FindCopiesAhead(claim).Any(copy => copy.Position.Epoch > Newest(local.Catalogue).Position.Epoch))
             return $"{warning}; it claims a promotion that no trusted site knows, so its data may be forged";
         return $"{warning} (if you are sure that nobody has tampered with it, add --trust-sites {UntrustedText.ShellArgument(node.Site)})";
-
-        bool IsAhead(TableCopyInfo copy) =>
-            copy.Position.CompareTo(Newest(copy.State).Position) > 0 || (copy.State.HasArrived && MinCompleteRevision(copy.State) is null);
     }
 
     /// <summary>A promotion repairs no table, but another site's copy is better than none.</summary>
@@ -149,7 +175,7 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
             throw ServerError.FailedPrecondition(
                 $"this site was not promoted: table '{table.Name}' was replaced several times, and site {site} has a later version than "
                 + $"this site can fetch. Promote {site} to keep that version, or add --skip-sites {UntrustedText.ShellArgument(site)}")
-                .ToException();
+                .UnlessSkipping(site).ToException();
         }
 
         PlannedTable fallback = DescribeCopies(old, faults);

@@ -1,5 +1,6 @@
 using Google.Protobuf;
 using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Security;
@@ -19,6 +20,15 @@ namespace Regatta.Server.Promotions;
 /// <param name="Error">Why there is no answer.</param>
 internal sealed record InventoryResult(Uri Address, string Site, InventoryResponse? Response, string Error = "")
 {
+    public const string SkippedReason = "it is skipped";
+
+    public const string NotAskedReason = "it is not trusted, and was not asked (to ask it, add it to --trust-sites)";
+
+    public bool IsSkipped => Error == SkippedReason;
+
+    /// <summary>Set by <see cref="TableRevisionInventory.Compare"/>.</summary>
+    public SiteStanding Standing { get; init; }
+
     /// <summary>
     /// The node's answer, if <c>PromotionSourceTrust</c> does not allow the promotion to take data from its site. It is used only to inform
     /// the operator.
@@ -36,8 +46,12 @@ internal sealed record InventoryResult(Uri Address, string Site, InventoryRespon
 internal sealed class TableRevisionInventory(
     TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, SiteFollower follower, EpochGossip gossip,
     PromotionRights rights, ReadFreshnessGate freshness, ReplicationAdmin replication, IRemoteSiteClient sites, ServerOptions options,
-    RoundTripTracker trips, SharedAddressForwarder forwarder, IGroupHost groups, LeaderChangeNotifier leaders, TimeProvider time)
+    RoundTripTracker trips, SharedAddressForwarder forwarder, IGroupHost groups, LeaderChangeNotifier leaders, SiteStandings standings,
+    PeerRpcClient rpc, TimeProvider time)
 {
+    // Their answers only inform the operator, so a large fleet must not cost a connection for each site.
+    private const int MaxUntrustedNodes = 32;
+
     // The promotion takes no data from an untrusted site by default, so that site must not delay it for long.
     private static readonly TimeSpan UntrustedSiteTimeout = TimeSpan.FromSeconds(3);
 
@@ -63,6 +77,7 @@ internal sealed class TableRevisionInventory(
         {
             Node = gossip.Self,
             Leads = leadership.IsLeaderSite,
+            SiteNodes = (uint)rpc.NodeIds.Length,
             Catalogue =
                 CreateRow(LeaderSiteTables.CatalogueTableName, CatalogueKeys.CatalogueIncarnation, catalogue.Group, served.HasCatalogue),
         };
@@ -87,35 +102,52 @@ internal sealed class TableRevisionInventory(
         return local;
     }
 
-    /// <summary>Asks all known nodes of other sites which revision of each table they have.</summary>
+    /// <summary>Asks the nodes of all trusted sites, and of a few others, which revision of each table they have.</summary>
     /// <param name="alreadyQueried">The nodes that have already been asked. They are not asked again.</param>
-    /// <param name="skipped">The names of the sites to ignore.</param>
     /// <exception cref="ServerException">
     /// A trusted site (see <c>PromotionSourceTrust</c>) refused the request, which means that it would not follow this site after a
     /// promotion.
     /// </exception>
     public async Task<InventoryResult[]> QuerySitesAsync(
-        IEnumerable<InventoryResult> alreadyQueried, IList<string> skipped, CancellationToken cancellationToken)
+        IEnumerable<InventoryResult> alreadyQueried, PromoteRequest request, CancellationToken cancellationToken)
     {
         PromotionSourceTrust trust = ReadTrust();
         // Do not ask this site's own addresses, but count an address as ours only if a trusted node registered it. Otherwise an attacker
         // could hide another site by registering that site's address under our site id.
         ILookup<bool, SiteNodeRecord> byIsLocal = catalogue.ReadNodesOfAllSites().ToLookup(node => node.Site == leadership.SiteId);
         IEnumerable<Uri> localAddresses = byIsLocal[true].Where(rights.MayLead).Select(static node => new Uri(node.Address));
+        Guid leader = leadership.LatestEpoch.Site;
         IEnumerable<(Uri Address, string Site)> nodes = byIsLocal[false].OrderByDescending(rights.MayLead)
+            .ThenByDescending(node => node.Site == leader)
             .Select(static node => (Address: new Uri(node.Address), Site: node.Name))
             .Concat(options.ReplicationLeaderAddress.Select(static address => (Address: address, Site: address.Authority)))
             .ExceptBy(alreadyQueried.Select(static node => node.Address).Concat(localAddresses), static node => node.Address);
         ILookup<Uri, SiteNodeRecord> byAddress = byIsLocal[false].ToLookup(static node => new Uri(node.Address));
+        HashSet<Uri> notAsked =
+        [
+            .. nodes.Select(static node => node.Address)
+                .Where(address => trust.GetNameIfUntrusted(address) is { } name && !request.TrustSites.Contains(name))
+                .Skip(MaxUntrustedNodes),
+        ];
         long askedAt = time.GetTimestamp();
         InventoryResult[] results = await Task.WhenAll(
             from node in nodes
             let records = byAddress[node.Address]
             from target in records.Select(record => SharedAddressForwarder.TargetNodeIdOf(record, records)).Distinct().DefaultIfEmpty()
-            select QueryNodeAsync(node.Address, target, node.Site, trust, skipped, cancellationToken));
+            select QueryIfNeededAsync(node.Address, target, node.Site));
         AddToStaleness(results, time.GetElapsedTime(askedAt));
-        Guid leader = leadership.LatestEpoch.Site;
         return [.. results.Select(node => node with { IsInLeaderSite = IsInLeaderSite(node) })];
+
+        Task<InventoryResult> QueryIfNeededAsync(Uri address, ulong target, string site)
+        {
+            if (notAsked.Contains(address))
+            {
+                string name = trust.GetNameIfUntrusted(address) ?? site;
+                return Task.FromResult(new InventoryResult(address, name, null, InventoryResult.NotAskedReason));
+            }
+
+            return QueryNodeAsync(address, target, site, trust, request.SkipSites, cancellationToken);
+        }
 
         bool IsInLeaderSite(InventoryResult node)
         {
@@ -140,15 +172,16 @@ internal sealed class TableRevisionInventory(
                 + "use a name shown by `regatta site promote --force --dry-run`").ToException();
         }
 
-        return new TableCopyRanking(local, filtered);
+        return new TableCopyRanking(local, standings.Assign(filtered, trust));
     }
 
     /// <summary>With a mistyped name, a promotion would take data from the site that the operator wants to leave out.</summary>
-    public void ThrowIfSkipsUnknownSite(IList<string> skipped, IEnumerable<InventoryResult> remotes)
+    public void ThrowIfSkipsUnknownSite(IList<string> skipped, PromotionPlan plan)
     {
-        string[] asked = [.. remotes.Select(static node => node.Site).Distinct().Order(StringComparer.Ordinal)];
+        string[] asked = [.. plan.Sites.Select(static site => site.Name).Distinct().Order(StringComparer.Ordinal)];
         // A registered site that is not asked is skipped anyway.
-        if (skipped.Except(asked).Except(catalogue.AllSiteNodes().Select(static node => node.Name)).FirstOrDefault() is { } unknown)
+        IEnumerable<string> registered = catalogue.AllSiteNodes().Select(static node => node.Name);
+        if (skipped.Except([.. asked, .. registered, PromotionCommand.AllSites]).FirstOrDefault() is { } unknown)
         {
             throw ServerError.Invalid(
                 $"--skip-sites names '{UntrustedText.SanitizeLine(unknown)}', which this site does not know; leave it out"
@@ -205,10 +238,9 @@ internal sealed class TableRevisionInventory(
     private async Task<InventoryResult> QueryNodeAsync(
         Uri address, ulong target, string site, PromotionSourceTrust trust, IList<string> skipped, CancellationToken cancellationToken)
     {
-        const string Skipped = "it is skipped";
         site = trust.GetNameIfUntrusted(address) ?? site;
-        if (skipped.Contains(site))
-            return new InventoryResult(address, site, null, Skipped);
+        if (skipped.Skips(site))
+            return new InventoryResult(address, site, null, InventoryResult.SkippedReason);
         // A link can have become slow in the disaster itself. The connection to a lost node fails sooner than this.
         bool isTrusted = trust.GetNameIfUntrusted(address) is null;
         TimeSpan timeout = isTrusted ? RoundTripTracker.MaxTimeout : trips.GetTimeout(address, UntrustedSiteTimeout, trips: 4);
@@ -228,8 +260,8 @@ internal sealed class TableRevisionInventory(
                 _ = CommandProtoMapper.FromProto(table.Epoch);
             site = trust.GetNameIfUntrusted(address)
                 ?? SiteNodeRecord.GetDisplayName(CommandProtoMapper.Id(response.Node.Site), response.Node.SiteName);
-            if (skipped.Contains(site))
-                return new InventoryResult(address, site, null, Skipped);
+            if (skipped.Skips(site))
+                return new InventoryResult(address, site, null, InventoryResult.SkippedReason);
             return new InventoryResult(address, site, response);
         }
         catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
@@ -240,7 +272,7 @@ internal sealed class TableRevisionInventory(
                 throw ServerError.FailedPrecondition(
                     $"cannot promote this site: site {site} is running, but refused to list its tables ({e.Message}); "
                     + $"nothing was changed. Site {site} would not follow the new leader site, so two sites could accept writes. "
-                    + $"Promote another site, or accept that risk with `regatta site promote --force --skip-sites {site}`").ToException();
+                    + "Promote another site, or accept that risk by skipping that one").UnlessSkipping(site).ToException();
             }
 
             return new InventoryResult(address, site, null, $"it refuses this site ({e.Message})");

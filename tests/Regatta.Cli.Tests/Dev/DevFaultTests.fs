@@ -104,6 +104,7 @@ type private Terminal(directory: string) =
 
 let private cutAndPromote (terminal: Terminal) =
     task {
+        do! terminal.ExpectOutput "site witnesses --context dev-eu" "(?s)asia +ok.*eu +ok.*us +ok"
         do! terminal.WaitUntilKnown "us" "asia"
         do! terminal.WaitUntilKnown "asia" "us"
         do! terminal.WriteAt "asia" "blue"
@@ -139,6 +140,7 @@ let private cutAndPromote (terminal: Terminal) =
         do! terminal.ExpectExit ExitCode.Failed "table revert default --to 4 --context dev-us" "the last one before the jump is 2\n"
         do! terminal.ExpectOutput "dev set * up" "eu +up"
         do! terminal.WriteAt "eu" "red"
+        do! terminal.ExpectOutput "site witnesses --off --yes --context dev-us" "there are no witnesses"
         do! terminal.ExpectOutput "dev set us cut" "us +cut off"
         do! terminal.ExpectOutput "kv put --context dev-us color black" "^revision"
         do! terminal.ExpectStuckAt "eu" "red"
@@ -164,10 +166,25 @@ let private promotion =
                 do!
                     withDev (Terminal directory) "dev" (fun terminal ->
                         task {
+                            do! terminal.ExpectOutput "site witnesses --context dev-us" "there are no witnesses"
                             do! terminal.WriteAt "asia" "white"
                             do! terminal.ExpectOutput "dev set eu down" "eu +down"
                             do! terminal.ExpectOutput "kv get --context dev-asia --consistency global color" "^white"
                         })
+            }))
+
+let private restart =
+    testCaseTask "after a restart of three sites, the leader site has its witnesses' lease when dev is ready" (fun () ->
+        withTempDirectory (fun directory ->
+            task {
+                let hasLease (terminal: Terminal) =
+                    task {
+                        do! terminal.ExpectOutput "kv put --context dev-eu color blue --timeout 3s" "^revision"
+                        do! terminal.ExpectOutput "site witnesses --context dev-eu" "us +ok"
+                    }
+
+                for line in [ "dev --nodes 1 --sites eu,us,asia"; "dev" ] do
+                    do! withDev (Terminal directory) line hasLease
             }))
 
 let private mistakes =
@@ -218,4 +235,4 @@ let private samePorts =
                 do! terminal.ExpectOutput "dev set eu up" $"eu +up +dev-eu +{dev.Site.Endpoint} +{dev.Rest} +{etcdEndpoint dev}"
             }))
 
-let tests = testList "dev faults" [ relay; mistakes; samePorts; Tier.medium promotion ]
+let tests = testList "dev faults" [ relay; mistakes; samePorts; Tier.medium promotion; Tier.medium restart ]

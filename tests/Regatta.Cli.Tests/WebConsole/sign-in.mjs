@@ -172,7 +172,7 @@ const steps = {
     server.close().closeAllConnections()
     await Promise.all([eu.node.kill(), us.node.kill()])
     await startNode(us, follow)
-    await asRoot(us, 'site promote --force --yes').succeeds()
+    await asRoot(us, 'site promote --force --old-leader-stopped --accept-loss --yes').succeeds()
     makeDue('alice')
     await regatta('alice', us, 'kv put promoted yes').succeeds()
     await asRoot(us, 'status').fails(/the keys of access.oidc-issuer cannot be updated/)

@@ -176,7 +176,8 @@ let private throughFailures (recipe: Recipe) =
 
             guide.Release "carol"
             do! eu.Stop()
-            guide.Run("root", [ "regatta site promote --context dev-us --force --yes"; "sed -i s/dev-eu/dev-us/ /tmp/*.env" ])
+            let promote = "regatta site promote --context dev-us --force --old-leader-stopped --accept-loss --yes"
+            guide.Run("root", [ promote; "sed -i s/dev-eu/dev-us/ /tmp/*.env" ])
             guide.Release "dave"
             let token = File.ReadAllText(scratch.PathOf "app.token").Trim()
             let atUs = Http.Table(us.Head.Ports, recipe.Table).With("Authorization", $"Bearer {token}")

@@ -92,7 +92,7 @@ let private redirected =
                         balancer.ForwardTo(Some asia.Ports.Clients)
                         writer.Write line }
 
-            let arguments = [ "site"; "promote"; "--force"; "--yes"; "--endpoints"; balancer.Address ]
+            let arguments = [ "site"; "promote"; "--force"; "--old-leader-stopped"; "--yes"; "--endpoints"; balancer.Address ]
             let! code = start arguments Stream.Null errors CancellationToken.None
             Expect.isMatch (string errors) @"(?s)\(us\) becomes.*meant for another site" "the plan and the refusal"
             Expect.equal code 1 "the exit code"

@@ -38,9 +38,14 @@ internal sealed partial class PromotionCampaign(WitnessLease lease, WitnessPollF
     /// <summary>
     /// Checks that a majority of the witnesses is reachable, without changing their state. Succeeds if no witnesses are configured.
     /// </summary>
+    /// <returns>The newest witness set, or null if there are no witnesses.</returns>
     /// <exception cref="ServerException">Too few witnesses answered.</exception>
-    public Task CheckQuorumAsync(CancellationToken cancellationToken) =>
-        lease.Witnesses is null ? Task.CompletedTask : QueryWitnessesAsync(cancellationToken);
+    public async Task<WitnessSet?> CheckQuorumAsync(CancellationToken cancellationToken)
+    {
+        if (lease.Witnesses is null)
+            return null;
+        return (await QueryWitnessesAsync(cancellationToken)).Set;
+    }
 
     /// <summary>Returns the newest witness set, and the highest epoch that a majority of it has promised. Changes nothing.</summary>
     public async Task<(WitnessSet Set, SiteEpoch Promised)> QueryWitnessesAsync(CancellationToken cancellationToken)

@@ -46,6 +46,8 @@ internal sealed class WitnessAdmin(
                 reply.Plan.AddRange(await ChangeAsync(names, request, deadline));
             if (!request.DryRun)
                 reply.Witnesses.AddRange(await ListAsync(deadline.Token));
+            reply.IsDeclined = lease.IsDeclined;
+            reply.AwaitsLease = leadership.IsLeaderSite && !lease.IsValidFor(catalogue.Epoch);
             return reply;
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
@@ -59,6 +61,14 @@ internal sealed class WitnessAdmin(
     private static ServerException RefusedError(string reason) =>
         ServerError.FailedPrecondition($"nothing was changed: {reason}").ToException();
 
+    private static void ThrowUnlessStored(ProposalOutcome outcome, CallDeadline deadline)
+    {
+        if (outcome.Result is not TxnResult result)
+            throw RaftErrors.FromProposal(outcome, deadline);
+        if (!result.Succeeded)
+            throw RefusedError("another change of witnesses happened at the same time; repeat the command");
+    }
+
     private static string[] DescribePlan(string[] names)
     {
         if (names.Length == 0)
@@ -66,6 +76,7 @@ internal sealed class WitnessAdmin(
             return
             [
                 "there will be no witnesses: after a forced promotion, a leader site that is cut off will accept writes that are then lost",
+                "so you must stop the leader site before a forced promotion, and confirm that with --old-leader-stopped",
             ];
         }
 
@@ -113,6 +124,8 @@ internal sealed class WitnessAdmin(
             return DescribePlan(names);
         if (isNew)
             await BeginAsync(current, sites, deadline);
+        else if (request.Off && lease.Witnesses is null && !lease.IsDeclined)
+            ThrowUnlessStored(await changes.DeclineAsync(current, deadline.Token), deadline);
 
         await ChangeWaiter.WaitUntilAsync(
             next =>
@@ -144,11 +157,7 @@ internal sealed class WitnessAdmin(
                 time, deadline.Token);
         }
 
-        ProposalOutcome outcome = await changes.BeginAsync(current, sites, deadline.Token);
-        if (outcome.Result is not TxnResult result)
-            throw RaftErrors.FromProposal(outcome, deadline);
-        if (!result.Succeeded)
-            throw RefusedError("another change of witnesses happened at the same time; repeat the command");
+        ThrowUnlessStored(await changes.BeginAsync(current, sites, deadline.Token), deadline);
     }
 
     private async Task<Witness[]> WaitForVotersAsync(WitnessSet current, string[] names, CancellationToken cancellationToken)

@@ -45,6 +45,10 @@ internal sealed partial class WitnessReconfiguration(
         (WitnessSet Set, long ModRevision) current, IEnumerable<Witness> sites, CancellationToken cancellationToken) =>
         ProposeAsync(current, new WitnessSet { Sites = { sites }, Former = { current.Set.Sites }, IsChanging = true }, cancellationToken);
 
+    /// <summary>Records that an operator wants no witnesses. There must be none, so this needs only one step.</summary>
+    public ValueTask<ProposalOutcome> DeclineAsync((WitnessSet Set, long ModRevision) current, CancellationToken cancellationToken) =>
+        ProposeAsync(current, new WitnessSet(), cancellationToken);
+
     /// <summary>
     /// Stamps a new witness set with the current epoch and a higher version than the present set. Versions are based on the clock, so that
     /// a site restored from older disks does not reuse a version.

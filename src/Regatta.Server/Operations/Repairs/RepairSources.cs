@@ -52,7 +52,7 @@ internal sealed class RepairSources(
     {
         try
         {
-            InventoryResult[] others = await inventory.QuerySitesAsync(alreadyQueried: [], skipped: [], cancellationToken);
+            InventoryResult[] others = await inventory.QuerySitesAsync(alreadyQueried: [], request: new(), cancellationToken);
             return inventory.Compare(inventory.GetLocal(), others, trustedSites: []).NewestRemote(spec.Incarnation.Number);
         }
         catch (ServerException)

@@ -26,7 +26,7 @@ let all =
     testList
         "a cached listing"
         [ twoSites "is sent again after a forced promotion" (fun _ follower cut ->
-              expectFreshListing follower (cut >> fun () -> follower.Do "site promote --force --yes"))
+              expectFreshListing follower (cut >> fun () -> follower.Do "site promote --force --old-leader-stopped --accept-loss --yes"))
 
           oneSite "is sent again after its table was recreated with the same content" (fun shell ->
               let recreate () = List.iter shell.Do [ "table delete default -y"; "table create default"; "kv put app/k v" ]

@@ -278,7 +278,7 @@ let private lagging =
         use sync = new RunningSync(follower, "~/out --timeout 1s")
         sync.WaitForText "keeping the current files"
         Expect.equal (leader.Files "out") [ "a", "2" ] "while the site lags"
-        follower.Do "site promote --force -y"
+        follower.Do "site promote --force --old-leader-stopped --accept-loss -y"
         sync.WaitForText "synced"
         Expect.equal (leader.Files "out") [ "a", "1" ] "after the operator has given up the write")
 

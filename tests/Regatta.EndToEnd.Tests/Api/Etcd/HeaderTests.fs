@@ -105,7 +105,7 @@ let private twoSites =
                 let request = [ $"http://127.0.0.1:{survivor.Etcd}/v3/watch"; "-d"; """{"create_request":{"key":"YQ=="}}""" ]
                 use watch = new BackgroundProcess("curl", [ "-sSN"; "--noproxy"; "*"; "-w"; "ended" ] @ request)
                 do! watch.WaitUntil("the watch", (fun () -> not watch.Lines.IsEmpty))
-                regatta survivor [ "site"; "promote"; "--force"; "--yes" ]
+                regatta survivor [ "site"; "promote"; "--force"; "--old-leader-stopped"; "--accept-loss"; "--yes" ]
                 do! until "the end of the gateway's response" (fun () -> List.last watch.Lines = "ended")
                 Expect.stringContains watch.Lines[1] "\"compact_revision\"" "the last message of the watch"
                 Expect.notEqual (fst (observer.Check sites.Leader)) restored[0] "cluster_id after a forced promotion"

@@ -186,7 +186,7 @@ let private recovers =
                 do! expectCached ("kept" :: [ for number in 1..9 -> $"lost-{number}" ]) server sites.Leader.Head
                 do! sites.Nodes[0].Process.Kill()
                 do! sites.Restart 1
-                regatta [ "site"; "promote"; "--force"; "--yes" ]
+                regatta [ "site"; "promote"; "--force"; "--old-leader-stopped"; "--accept-loss"; "--yes" ]
                 link.ForwardTo(Some sites.Follower.Etcd)
                 do! create server "promoted"
                 do! expectCached [ "kept"; "promoted" ] server sites.Follower

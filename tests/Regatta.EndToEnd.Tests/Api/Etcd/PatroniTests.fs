@@ -147,7 +147,7 @@ let private lostSite command =
                         for node in List.take 3 sites.Nodes do
                             do! node.Process.Kill()
 
-                        regatta sites.Follower [ "site"; "promote"; "--force"; "--yes" ]
+                        regatta sites.Follower [ "site"; "promote"; "--force"; "--old-leader-stopped"; "--accept-loss"; "--yes" ]
                         do! a.Is "the leader"
                         a.Sql "insert into kept values (3)" |> ignore
                         do! a.Has "{1,2,3}"

@@ -271,7 +271,7 @@ let private conflictingPlan =
 
 /// `isNoticed`: the standby site tells the second recovery of the first one before it promotes itself.
 let private secondRecovery (isNoticed: bool) =
-    let moment = if isNoticed then "at once" else "after it has led"
+    let moment = if isNoticed then "at once" else "after it has waited for a silent standby"
 
     onlySimulated $"a site that is recovered twice from one disk, and hears of that {moment}, is told how to lead again" (fun fleet ->
         task {
@@ -288,14 +288,12 @@ let private secondRecovery (isNoticed: bool) =
             home.Head.Launch()
 
             if not isNoticed then
-                do! home.Head.WaitForReady()
-                do! home.Head.Run "kv put key second" |> succeeds
+                do! untilPrints "the writes of site standby" (fun () -> home.Head.Run "status")
                 standby.Launch()
 
             do! untilPrints "recovered from a disk that is older than the last leader site" (fun () -> home.Head.Run "status")
-            if not isNoticed then do! untilPrints "add --skip-sites standby" (fun () -> home.Head.Run $"{promote} --dry-run")
-            do! home.Head.Run(if isNoticed then promote else $"{promote} --skip-sites standby") |> succeeds
-            do! untilPrints (if isNoticed then "first" else "second") (fun () -> standby.Run "kv get key")
+            do! home.Head.Run promote |> succeeds
+            do! untilPrints "first" (fun () -> home.Head.Run "kv get key")
         })
 
 let private wrongClock =

@@ -18,8 +18,9 @@ let private isFollower (node: Node) =
         return reply.IsFollower
     }
 
-let private forceWithoutPlan (node: Node) =
-    V1Ext.Site.SiteClient(node.V1).PromoteAsync(V1Ext.PromoteRequest(Force = true), withTestTimeout ()).ResponseAsync
+let private forcedRequest () = V1Ext.PromoteRequest(Force = true, OldLeaderStopped = true, AcceptLoss = true)
+
+let private forceWithoutPlan (node: Node) = V1Ext.Site.SiteClient(node.V1).PromoteAsync(forcedRequest (), withTestTimeout ()).ResponseAsync
 
 /// Returns the leader site, a follower site named "third", and a follower site to promote, which can reach that one.
 let private startThreeSites (fleet: Fleet) =
@@ -68,13 +69,13 @@ let private ahead =
 
             let! without = next.Run "site promote --force --dry-run --skip-sites third" |> output
             Expect.isFalse (without.Contains "young") "the plan without the third site"
-            let! unconfirmed = next.Run "site promote --force"
+            let! unconfirmed = next.Run "site promote --force --old-leader-stopped --accept-loss"
             Expect.equal unconfirmed.Code 2 "no terminal and no --yes"
 
             // The third site stops answering between the plan and its execution.
             let! accepted = V1Ext.Site.SiteClient(next.V1).PlanPromotionAsync(V1Ext.PlanPromotionRequest(), withTestTimeout ())
             third.Link.Close()
-            let request = V1Ext.PromoteRequest(Force = true)
+            let request = forcedRequest ()
             request.Planned.AddRange accepted.Tables
 
             try
@@ -176,7 +177,7 @@ let private missing =
             do! isRefused "--give-up-tables lost" "copied,lost"
 
             try
-                let! _ = V1Ext.Site.SiteClient(next.V1).PromoteAsync(V1Ext.PromoteRequest(Force = true), withTestTimeout ())
+                let! _ = V1Ext.Site.SiteClient(next.V1).PromoteAsync(forcedRequest (), withTestTimeout ())
                 failtest "promoted through the API without its tables"
             with :? Grpc.Core.RpcException as e ->
                 Expect.stringContains e.Status.Detail "would lose table 'copied'" "the node checks, too"

@@ -11,7 +11,9 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 let private site (node: Node) = Site.SiteClient node.V1
-let private promote node force = (site node).PromoteAsync(PromoteRequest(Force = force), withTestTimeout ()).ResponseAsync
+
+let private promote node force =
+    (site node).PromoteAsync(PromoteRequest(Force = force, OldLeaderStopped = force, AcceptLoss = force), withTestTimeout ()).ResponseAsync
 
 let private put (node: Node) (table: string, key: string, value: string) =
     task {

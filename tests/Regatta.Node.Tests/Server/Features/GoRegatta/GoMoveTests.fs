@@ -161,7 +161,7 @@ let private moves =
                   do! ready follower
                   relay.Close()
                   do! expectRefused "use --force" (takeOver follower)
-                  let! _ = promote follower (PromoteRequest(Force = true))
+                  let! _ = promote follower (PromoteRequest(Force = true, OldLeaderStopped = true, AcceptLoss = true))
                   let! _ = follower.Put("t", "l", "w")
                   let! _, rows = content follower "t"
                   Expect.equal rows.Length 2 "the old key and the new one"

@@ -362,7 +362,8 @@ let private recovered =
             do! Task.WhenAll(eu.Stop() :> Task, us.Stop())
             do! eu.Recover()
             eu.Launch()
-            do! untilPrints "a majority of the witnesses (" (fun () -> eu.Run "status")
+            do! untilPrints "the writes of site us" (fun () -> eu.Run "status")
+            do! eu.Run $"{forceCommand} --old-leader-stopped --accept-loss" |> expectFailure "a majority of the witnesses ("
             do! us.Start()
             do! eu.WaitForReady()
             do! eu.Run "kv put tea 4" |> succeeds
