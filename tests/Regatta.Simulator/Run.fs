@@ -42,6 +42,7 @@ let private scenario (specifications: Specification list) (world: World) (plan: 
         ignore (Leadership(fleet, oracle), Votes(fleet, oracle))
         Replicas.monitor fleet oracle
         Fallbacks.monitor fleet oracle
+        AcceptedLosses.monitor fleet oracle
         operator.Followed.Add(Convergence.checkAdvice fleet oracle)
         do! fleet.Bootstrap()
 

@@ -10,6 +10,12 @@ type Forks(fleet: Fleet, oracle: Oracle) =
     /// Until when a running node may have taken each epoch for the latest one.
     let followedUntil = Dictionary<SiteEpoch, float>()
 
+    /// Until when a running node may have taken its own site for the leader site of each epoch.
+    let ledUntil = Dictionary<SiteEpoch, float>()
+
+    /// Since when an operator may have vouched that the old leader site is stopped: by a flag, or by starting a site from other disks.
+    let mutable vouchedAt = infinity
+
     /// The promotions of sites that the others have forgotten or distrust.
     let unrecognized = HashSet<Commit>()
 
@@ -19,6 +25,29 @@ type Forks(fleet: Fleet, oracle: Oracle) =
     let sampled () =
         for node in fleet.Nodes do
             if node.Epoch.HasValue then followedUntil[node.Epoch.Value] <- journal.Seconds + 0.5
+
+            for epoch in Option.toList (Option.ofNullable node.Epoch) do
+                let leads = if epoch.Number = 0L then node.Site = fleet.Sites.Head else epoch.Site = node.Site.Id
+                if leads then ledUntil[epoch] <- journal.Seconds + 0.5
+
+        if oracle.HasIncident [ SiteRecovered; DisksRestored ] then vouchedAt <- min vouchedAt journal.Seconds
+
+    let commanded (command: Invocation) =
+        if command.Line.Contains "--old-leader-stopped" || command.Line.Contains "--without-witnesses" then
+            vouchedAt <- min vouchedAt journal.Seconds
+
+    /// Whether a site has led in an earlier epoch after a promotion, although the operator had ruled that out. The nodes of a leader site
+    /// that promotes itself again need no such word.
+    let wasVouchedFalsely (promotion: Commit) =
+        let hasRival = ledUntil |> Seq.exists (fun led -> led.Key.CompareTo promotion.Epoch < 0 && led.Value >= promotion.At)
+
+        let isAgain =
+            if promotion.ParentEpoch.Number = 0L then
+                promotion.Origin = fleet.Sites.Head
+            else
+                promotion.ParentEpoch.Site = promotion.Epoch.Site
+
+        hasRival && (vouchedAt <= promotion.At || isAgain)
 
     let committed (_, entry: Regatta.Testing.Simulation.Groups.AppliedEntry, commit: Commit) =
         if commit.Epoch <> commit.ParentEpoch && oracle.IsRefused commit.Origin then unrecognized.Add commit |> ignore
@@ -48,7 +77,7 @@ type Forks(fleet: Fleet, oracle: Oracle) =
             let grant limit = journal.Exemptions.Grant(limit, first.Table, revisions, (from, unheardUntil first.Epoch promotion))
 
             if not (oracle.HadWitnesses from) then
-                grant TwoLeaderSites
+                if wasVouchedFalsely promotion then grant TwoLeaderSites
                 if unrecognized.Contains promotion then grant UnrecognizedLeaderSite
 
     /// A break jumps to the time of day. So the history that loses has the higher revisions if its break was later by the clocks.
@@ -69,6 +98,7 @@ type Forks(fleet: Fleet, oracle: Oracle) =
     do
         oracle.Sampled.Add sampled
         lineage.Committed.Add committed
+        fleet.Commands.Add commanded
 
     /// Call this at the end of the run.
     member _.GrantExemptions() =

@@ -150,6 +150,8 @@ type Feature =
     | ClockDrift
     /// Clients begin only after the sites have slowed down their probes.
     | IdleStart
+    /// `Force` and `Failover` begin without flags, and never call a running leader site stopped. Otherwise they take every risk at once.
+    | CarefulOperator
     /// After the steps only a core is healed, and G12 and G13 are checked.
     | Liveness
 

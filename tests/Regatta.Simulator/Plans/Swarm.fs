@@ -251,10 +251,24 @@ type Swarm(seed: int) =
         let enabled = Seq.initInfinite (fun _ -> subset (families hasWitnesses)) |> Seq.find (fun drawn -> drawn.Length > 1)
         let episodes = List.init (random.Next(2, 6)) (fun _ -> oneOf enabled () @ [ if chance 10 then Settle, 500 ])
 
+        let hasReleases = List.contains Feature.Releases features
+        let steps = if hasReleases then withReleases sites episodes else List.concat episodes
+
+        // A follower site with default settings has no address. A release plan would have to name it.
+        let defaultFollower =
+            { Name = "shop"
+              Nodes = 1
+              Upstreams = [ sites.Head.Name ]
+              MayLead = false
+              HasAddress = false
+              Distance = random.Next(1, 60) }
+
+        let addsFollower = chance 30 && not hasReleases && sites |> List.forall _.HasAddress
+
         { Seed = seed
-          Features = features
-          Sites = sites
-          Steps = if List.contains Feature.Releases features then withReleases sites episodes else List.concat episodes }
+          Features = features @ subset [ 35, Feature.CarefulOperator ]
+          Sites = if addsFollower then sites @ [ defaultFollower ] else sites
+          Steps = steps }
 
     /// Larger sites, and only faults that need no operator.
     member _.LivenessPlan() =

@@ -65,7 +65,28 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
             set false
         }
 
-    let force (site: Site) = run site "site promote --force --yes"
+    let forceAtAnyRisk (site: Site) = run site "site promote --force --old-leader-stopped --accept-loss --yes"
+
+    /// Adds each flag that a refusal asks for, unless it would be a lie. It takes ten seconds to see that a site is stopped.
+    let rec forceCarefully (flags: string) (site: Site) : Task =
+        task {
+            let! outcome = fleet.Run(site, $"site promote --force{flags} --yes")
+            let advised = System.Text.RegularExpressions.Regex.Match(outcome.Errors, "To go on, run `[^`]*").Value
+            let asks (flag: string) = advised.Contains flag && not (flags.Contains flag)
+
+            if asks " --old-leader-stopped" then
+                do! fleet.Sleep 10.0
+                let isStopped = not (oracle.Leader.Nodes |> Seq.exists _.IsRunning)
+
+                if isStopped then
+                    do! forceCarefully $"{flags} --old-leader-stopped" site
+                else
+                    journal.Reach "promotion without vouching"
+            elif asks " --accept-loss" then
+                do! forceCarefully $"{flags} --accept-loss" site
+        }
+
+    let force = if fleet.Plan.Has Feature.CarefulOperator then forceCarefully "" else forceAtAnyRisk
 
     let recordRefusal (site: Site) =
         oracle.Incidents.Add((site, RightsRevoked))
@@ -136,7 +157,7 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
             let wasIdle = isIdle ()
             fleet.SetLinks(site, LinkState.Refusing, 0)
             oracle.Sample()
-            do! force site
+            do! forceAtAnyRisk site
             do! fleet.Sleep(float seconds)
 
             if site = oracle.Leader && not hasLed && wasIdle && journal.Steps.Count = steps then

@@ -53,7 +53,7 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
               for found in repairCommand.Matches sentence do
                   let says (pattern: string) = Regex.IsMatch(sentence, pattern)
                   // The operator reads the plan, confirms it, and has a shell at each site.
-                  let command = Regex.Replace(found.Groups["command"].Value, @" --dry-run| --(context|endpoints) \S+", "")
+                  let command = Regex.Replace(found.Groups["command"].Value, @" --dry-run| --yes| --(context|endpoints) \S+", "")
 
                   let places =
                       match List.ofArray (found.Groups["place"].Value.Split ' ') with
@@ -91,7 +91,10 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
                 [ for found in extraOption.Matches outcome.Errors do
                       if not hasCopy then amend (" " + found.Groups["option"].Value)
                   for other in adviceIn leaders advice.At outcome.Errors do
-                      if advice.IsLastResort || not other.IsLastResort then (if other.At = advice.At then amend other.Command else other) ]
+                      let losesCopy = hasCopy && other.Command.Contains "--give-up-tables"
+
+                      if not losesCopy && (advice.IsLastResort || not other.IsLastResort) then
+                          if other.At = advice.At then amend other.Command else other ]
 
             if outcome.Code <> 0 && retries > 0 && not next.IsEmpty then
                 do! follow leaders (retries - 1) (List.randomChoiceWith random next)
@@ -139,7 +142,7 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
                 // Each site adopts for itself, so one decision covers them all.
                 for advice in (if isAdoption chosen then due |> List.filter isAdoption |> List.distinct else [ chosen ]) do
                     tried.Add advice |> ignore
-                    do! follow leaders 3 { advice with IsLastResort = hasLasted lossTimeout advice }
+                    do! follow leaders 4 { advice with IsLastResort = hasLasted lossTimeout advice }
         }
 
     member operator.CloseIncident() =
