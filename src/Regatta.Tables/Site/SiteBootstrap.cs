@@ -120,13 +120,13 @@ internal sealed partial class SiteBootstrap(
         if (members.IsSingleNode)
             return refusal;
         int peerCount = members.Ids.Length - 1;
-        string peers = $"{answerCount} of {peerCount} other nodes answer, and none of them belongs to a site";
         if (refusal is not null)
-            return $"{refusal} ({peers})";
+            return $"{refusal} ({answerCount} of {peerCount} other nodes answer, and none of them belongs to a site)";
         if (directory.Identity.NodeId == members.Ids[0] && answerCount >= Majority(peerCount))
             return null;
-        return $"waiting for other nodes to create the site: its disk is empty, {peers}. "
-            + $"Start the other nodes; node {members.Ids[0]} creates the site when {Majority(peerCount)} others answer it";
+        return "waiting for other nodes to create the site: its disk is empty, and no other node belongs to a site yet. "
+            + $"Start the other nodes; node {members.Ids[0]} creates the site when {Majority(peerCount)} of {peerCount} others "
+            + $"answer it ({answerCount} of {peerCount} answer this node)";
     }
 
     private bool IsOwnHistory(Guid historyId)
