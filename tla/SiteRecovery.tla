@@ -5,13 +5,14 @@
    Assumptions. For each, tla/models has a model "promises-..." that shows what fails without it.
    1. Clocks are right: the time of day is above all revisions and epoch numbers so far.
    2. If old disks are not recognized as a copy, a site that knows their epoch answers at the start, and then still has newer data.
-      A refusal that is withdrawn is no such answer, because the site that has the data can then time out.
+      A refusal that is withdrawn is no such answer, because the site that has the data can then time out. The loss "unnoticed-disks"
+      drops this assumption. Revisions can then be used twice, but the site still holds writes once another reports that it is ahead.
    3. If such disks lack a handover to their own site, the site hears of that epoch before its startup check ends. *)
 EXTENDS SiteEpochs, Integers, TLC
 
 CONSTANTS
     SiteCount,
-    Losses,       \* what can happen to a leader site: a subset of {"copy", "old-disks", "rebuild"}
+    Losses,       \* what can happen to a leader site: a subset of {"copy", "old-disks", "unnoticed-disks", "rebuild"}
     MaxLosses,
     MaxFailures,  \* crashes and failed phases
     MaxHandovers,
@@ -75,6 +76,7 @@ NoHistory ==
      informed |-> [s \in Sites |-> {}],           \* the sites that knew a later epoch at its start, and did not time out
      needsResponse |-> {},                        \* the sites that must not time out until an objection is final
      olderHandovers |-> [s \in Sites |-> {}],     \* those to the site from before its copy id, until it has recovered in them
+     mayFork |-> FALSE,                           \* a site has started from old disks, and need not notice that at its start
      mayDiscard |-> FALSE]                        \* a recovery has skipped newer data, or has no catch-up
 
 RecoveryInit ==
@@ -181,6 +183,16 @@ Survey(s, other) ==
     /\ IsStarting(s) /\ ResponseOf(s, other) \in {"Silent", "Refusal"}
     /\ \E response \in Responses(s, InventoryOf(other)) : Respond(s, other, response)
 
+(* NewerDataReporter: a site that has timed out at the start is ahead. The code keeps this hold apart from the startup block. *)
+Report(s, other) ==
+    /\ ghost.mayFork /\ IsLeaderSite(s) /\ node[s].startupBlock = "None" /\ node[s].phase = "Idle"
+    /\ "Ahead" \in Responses(s, InventoryOf(other))
+    /\ node' = IF Broken = "listens-only-at-the-start" THEN node
+               ELSE [node EXCEPT ![s].startupBlock = "NewerDataElsewhere", ![s].responses[other] = "Ahead",
+                                 ![s].surveyEpoch = AppliedEpoch(s)]
+    /\ ghost' = [ghost EXCEPT !.objections = @ \union {[to |-> s, from |-> other, epoch |-> AppliedEpoch(s)]}]
+    /\ UNCHANGED <<vars, fleetVars, promised, clock, count>>
+
 Begin(state, cause) ==
     [state EXCEPT !.cause = cause,
                   !.phase = IF cause = "OldData" /\ Broken # "old-data-begins-an-epoch" THEN "CommitFloors" ELSE "Validate"]
@@ -234,8 +246,8 @@ ForgetCopy(s) ==
     /\ node' = [node EXCEPT ![s].isCopy = FALSE]
     /\ UNCHANGED <<vars, fleetVars, promised, clock, count, ghost>>
 
-(* regatta site promote, at any site and time. This includes both choices after NewerDataElsewhere: at the site that is ahead to keep
-   its writes, or at the leader site, with a catch-up that skips that site, to discard them. *)
+(* regatta site promote, at any site and time. This includes both choices after NewerDataElsewhere: a catch-up from the site that is
+   ahead keeps its writes, and one that skips that site discards them. *)
 Requested(s) ==
     /\ node[s].phase = "Idle"
     /\ promotions + Cardinality({other \in running : node[other].phase \notin {"Idle", "Announce"} /\ ~IsAutomatic(node[other].cause)})
@@ -293,15 +305,18 @@ MustAbort(s) ==
 
 IsCatchingUp(s) == node[s].phase \in {"CatchUp", "FinalCatchUp"}
 
-(* The catalogue comes first. Only a table of an earlier epoch is replaced; any other conflict needs --skip-sites. *)
+(* NewerDataFetcher: a site that holds writes gives up what it has written on its old disks. *)
+Prevails(s, other) == ghost.mayFork /\ IsLeaderSite(s) /\ ResponseOf(s, other) = "Ahead"
+
+(* The catalogue comes first. Otherwise only a table of an earlier epoch is replaced; any other conflict needs --skip-sites. *)
 CatchUp(s, other) ==
     /\ IsCatchingUp(s)
     /\ IF IsNewer(catalogue[other], catalogue[s])
-       THEN /\ IsPrefix(catalogue[s], catalogue[other])
+       THEN /\ IsPrefix(catalogue[s], catalogue[other]) \/ (Prevails(s, other) /\ IsAhead(catalogue[other], catalogue[s]))
             /\ catalogue' = [catalogue EXCEPT ![s] = catalogue[other]]
             /\ UNCHANGED <<table, surplus>>
        ELSE /\ IsNewer(table[other], table[s])
-            /\ EpochOf(table[s]) = EpochOf(table[other]) => IsPrefix(table[s], table[other])
+            /\ EpochOf(table[s]) = EpochOf(table[other]) => IsPrefix(table[s], table[other]) \/ Prevails(s, other)
             /\ table' = [table EXCEPT ![s] = table[other]]
             /\ surplus' = [surplus EXCEPT ![s] = @ \union (Writes(table[s]) \ Writes(table[other]))]
             /\ UNCHANGED catalogue
@@ -372,6 +387,7 @@ HasOwnWrite(other, s) == IsForced(AppliedEpoch(s)) \/ ~IsEpoch(table[other][Len(
 IsAssumed(loss, s, oldCatalogue, oldTable) ==
     CASE loss = "rebuild" -> EpochOf(oldCatalogue).site = s /\ RebuiltId \notin running
       [] loss = "copy" -> s \in {AppliedEpoch(s).site, AppliedEpoch(s).by}
+      [] loss = "unnoticed-disks" -> IsLeaderSite(s) /\ oldCatalogue = catalogue[s] /\ EpochOf(oldTable) = EpochOf(table[s])
       [] loss = "old-disks" -> \* assumption 2
             /\ IsLeaderSite(s) /\ \E other \in Peers(s) : IsNewerTable(table[other], s, oldTable) /\ HasOwnWrite(other, s)
                                                         /\ AppliedEpoch(other) = AppliedEpoch(s)
@@ -389,6 +405,7 @@ StartWithData(s, id, loss, oldCatalogue, oldTable) ==
         !.recoveries = IF AppliedEpoch(s).site = s THEN @ \union {[epoch |-> AppliedEpoch(s), time |-> clock]} ELSE @,
         !.objections = {objection \in @ : objection.to # s},
         !.announced[s] = FirstEpoch,
+        !.mayFork = @ \/ loss = "unnoticed-disks",
         !.olderHandovers[s] = IF loss = "copy" THEN {handover \in HandoversTo(s) : Outranks(handover, epoch)} ELSE {},
         !.informed = [other \in Sites |-> IF other = id THEN InformedSites(s, epoch) ELSE @[other] \ {s}],
         !.needsResponse = IF loss = "old-disks" THEN @ \union {s} ELSE @ \ {s}]
@@ -446,7 +463,7 @@ RecoveryNext ==
         \/ MayCheckStartup(s) /\ StartupChecked(s)
         \/ HandoverChecked(s) \/ ForgetCopy(s) \/ Requested(s) \/ PerformPhase(s) \/ ApplyMarker(s)
         \/ FailPhase(s) \/ Crash(s) \/ (~HasAwaitedData(s) /\ LoseData(s))
-        \/ \E other \in Peers(s) : Survey(s, other) \/ CatchUp(s, other) \/ HandOver(s, other) \/ Gossip(s, other)
+        \/ \E other \in Peers(s) : Survey(s, other) \/ Report(s, other) \/ CatchUp(s, other) \/ HandOver(s, other) \/ Gossip(s, other)
         \/ \E other \in running \ {s} : Replicate(s, other)
 
 RecoverySpec == RecoveryInit /\ [][RecoveryNext]_allVars
@@ -454,10 +471,10 @@ RecoverySpec == RecoveryInit /\ [][RecoveryNext]_allVars
 -----------------------------------------------------------------------------
 (* A table accepts writes only once it has applied its part of the latest recovery: a break after each loss and record of its epoch. *)
 MarkerBeforeWrite ==
-    \A recovery \in ghost.recoveries : LET s == recovery.epoch.site IN
+    ghost.mayFork \/ \A recovery \in ghost.recoveries : LET s == recovery.epoch.site IN
         LastBreak(table[s]) <= recovery.time /\ s \in running /\ AppliedEpoch(s) = recovery.epoch => ~CanWrite(s)
 
-NoRevisionReuse == Cardinality(ghost.revisions) = Cardinality(acknowledged)
+NoRevisionReuse == ghost.mayFork \/ Cardinality(ghost.revisions) = Cardinality(acknowledged)
 
 (* Only a recovery that has committed its record breaks a history. A handover alone never gives up writes. *)
 RecordBeforeBreak == \A s \in running : BreakIndex(table[s]) > 0 => \E recovery \in ghost.recoveries : recovery.time > 0
@@ -467,7 +484,8 @@ OperatorWins ==
     \A automatic \in ghost.automaticEpochs, s \in running : \A epoch \in EpochsIn(catalogue[s]) :
         Outranks(epoch, recoveredFrom) /\ epoch.site # automatic.site => ~Outranks(automatic, epoch)
 
-OldDataDiscardsNothing == promotions = 0 /\ count.handovers = 0 /\ RebuiltId \notin running => \A s \in Sites : surplus[s] = {}
+OldDataDiscardsNothing ==
+    promotions = 0 /\ count.handovers = 0 /\ RebuiltId \notin running /\ ~ghost.mayFork => \A s \in Sites : surplus[s] = {}
 
 (* Until a refusal or a report of newer data is withdrawn, only a promotion by an operator lets writes continue. *)
 ObjectionHolds ==

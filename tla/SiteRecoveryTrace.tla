@@ -15,7 +15,8 @@
       number up to two above all earlier ones.
    4. A site has several nodes. The variables show the one that acts, and SwitchNode keeps the state of the others. What such a node
       gets from Raft or other sites is not checked (Load), nor is a decision that relies on another node of its site (FollowPeer).
-      The recorder merges the responses of a site's nodes.
+      The recorder merges the responses of a site's nodes. The calls of a site that is ahead or has no address are not recorded: a
+      decision that relies on them is FollowPeer too, and any leader site may replace a fork in its catch-up.
    5. A site asks the sites that its catalogue trusts. A rebuilt site may take a refused inventory for consent.
    6. Leases and reservations are left to WitnessesTrace, so OneLeaderSite and CatchUpLosesNothing are not checked, nor is MustAbort in
       the phase ReserveLease. Witnesses come and go. A candidate sees at least the last promise that a majority has given.
@@ -82,8 +83,8 @@ MayReplicate(s, newCatalogue, newTable) ==
 
 MayCatchUp(s, newCatalogue, newTable) ==
     /\ IsCatchingUp(s)
-    /\ IsPrefix(catalogue[s], newCatalogue)
-    /\ IsPrefix(table[s], newTable) \/ Outranks(EpochOf(newTable), EpochOf(table[s]))
+    /\ IsPrefix(catalogue[s], newCatalogue) \/ (IsLeaderSite(s) /\ EpochOf(newCatalogue) = AppliedEpoch(s))
+    /\ IsPrefix(table[s], newTable) \/ Outranks(EpochOf(newTable), EpochOf(table[s])) \/ (IsLeaderSite(s) /\ IsAhead(newTable, table[s]))
 
 Pull(s, e) ==
     LET newCatalogue == Edited(catalogue[s], e.catalogue)
