@@ -124,6 +124,7 @@ let private slowTests =
       LastDiskTests.tests
       OldDiskTests.tests
       OldDiskAdviceTests.tests
+      NewerDataTests.tests
       WitnessTests.tests
       Tier.long GoRegattaTests.tests
       ReplaceTests.tests

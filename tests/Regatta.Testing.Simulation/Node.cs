@@ -230,6 +230,7 @@ public sealed class Node
     {
         SimulatedHost host = new(Site.Cluster, Id, Site.Id, Machine, options, entry => Site.World.OnApplied(this, entry))
         {
+            LeadsFirstEpoch = Site.Role == NodeRole.Leader && Identity.LeadsFirstEpoch,
             Proposed = (groupId, command) => Site.World.OnProposed(this, groupId, command),
         };
         Site.Cluster.Hosts.Add(Id, host);

@@ -19,9 +19,13 @@ public sealed record RecoveryStatus(string StartupBlock, string Phase, string Ca
 public sealed record SurveyedNode(Guid Site, string Address, string Response);
 
 /// <summary>What a startup check has relied on.</summary>
-/// <param name="HasPeerFacts">Another node of the site accepts writes, or has found newer data.</param>
+/// <param name="HasPeerFacts">Another node of the site accepts writes, has found newer data, or has yet to answer.</param>
 public sealed record StartupInputs(
-    bool IsCopy, bool HasTimedOut, bool HasLiveLeaderSite, bool IsEnteringOwnEpoch, bool HasPeerFacts, IReadOnlyList<SurveyedNode> Nodes);
+    bool IsCopy, bool HasTimedOut, bool HasLiveLeaderSite, bool IsEnteringOwnEpoch, bool HasPeerFacts, IReadOnlyList<SurveyedNode> Nodes)
+{
+    /// <summary>A site that has not answered the survey is ahead, or a site without an address has yet to call.</summary>
+    public bool HasCallerFacts { get; init; }
+}
 
 /// <summary>
 /// Reads the recovery state of one process. It reads private fields, because the getter of the site's state can change that state, and
@@ -96,9 +100,15 @@ public sealed class RecoveryProbe
         if (ReferenceEquals(facts, _seenFacts))
             return null;
         _seenFacts = facts;
-        bool hasPeerFacts = facts!.PeerAcceptsWrites || facts.PeerKnowsNewerData;
+        bool hasPeerFacts = facts!.PeerAcceptsWrites || facts.PeerKnowsNewerData || facts.AwaitsPeers;
         SurveyedNode[] nodes = facts.Site.ClaimsLeadership ? [.. GetTrustedNodes().Select(ResponseOf)] : [];
-        return new StartupInputs(facts.IsCopy, facts.HasTimedOut, facts.HasLiveLeaderSite, facts.IsEnteringOwnEpoch, hasPeerFacts, nodes);
+        SiteNodeRecord[] asked = facts.Site.ClaimsLeadership ? GetTrustedNodes() : [];
+        IEnumerable<string> ahead = asked.Where(node => ResponseOf(node).Response == "Ahead").Select(static node => node.Name);
+        bool awaitsCaller = facts.SilentSites.Except(asked.Select(static node => node.Name)).Any();
+        return new StartupInputs(facts.IsCopy, facts.HasTimedOut, facts.HasLiveLeaderSite, facts.IsEnteringOwnEpoch, hasPeerFacts, nodes)
+        {
+            HasCallerFacts = awaitsCaller || facts.SitesAhead.Except(ahead).Any(),
+        };
     }
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_state")]

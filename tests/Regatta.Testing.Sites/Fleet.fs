@@ -204,12 +204,14 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
         node.Launch(?more = more)
         node.WaitForReady()
 
-    /// Starts a leader site while it cannot reach these nodes, so that it does not learn of their newer data.
+    /// Starts a leader site while it is cut off from these nodes, so that it does not learn of their newer data before it is ready.
     member node.StartUnawareOf(others: Node list) =
         task {
             others |> List.iter _.Link.Close()
-            do! node.Start [ "--replication.start-wait"; "100ms" ]
-            others |> List.iter _.Reconnect()
+            node.Launch [ "--replication.start-wait"; "100ms" ]
+            link.Close()
+            do! node.WaitForReady()
+            node :: others |> List.iter _.Reconnect()
         }
 
     /// Cuts the link first, so other sites get nothing more. Then interrupts the node, or kills its process.

@@ -103,7 +103,8 @@ internal sealed class RelayingServiceRegistry(
                 return null;
             bool isClientCall =
                 method.ServiceName is "regatta.v1.KV" or "regatta.v1.Tables" or "regatta.v1ext.Etcd" or "regatta.v1ext.Releases";
-            bool isSiteCall = method is { ServiceName: "replication.v1.Metadata", Name: "Probe" or "Break" or "Revoke" or "Meet" };
+            bool isSiteCall =
+                method is { ServiceName: "replication.v1.Metadata", Name: "Probe" or "Break" or "Revoke" or "Meet" or "ReportNewerData" };
             if ((isClientCall || isSiteCall)
                 && relayed.ShouldForward(IncomingGrpcCall.Of(context), relay.HopCount, relay.Epoch, isClientCall))
                 return relay;

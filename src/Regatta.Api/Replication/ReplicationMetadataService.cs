@@ -18,6 +18,7 @@ namespace Regatta.Api.Replication;
 /// handlers of <see cref="Meet"/> and <see cref="Inventory"/> check it themselves.
 /// </remarks>
 internal sealed class ReplicationMetadataService(
+    NewerDataRequestHandler newerData,
     TableRequestHandler tables, RelayRequestHandler relays, GossipRequestHandler gossip, DownstreamReportHandler reports,
     InventoryRequestHandler inventory, RevocationRequestHandler revocations, PromotionRequestHandler promotions,
     HistoryBreakRequestHandler breaks, LeaseHandover leases, InventoryPushHandler pushes)
@@ -64,4 +65,7 @@ internal sealed class ReplicationMetadataService(
 
     public override Task<BreakResponse> Break(BreakRequest request, ServerCallContext context) =>
         breaks.HandleAsync(IncomingGrpcCall.Of(context), request);
+
+    public override Task<NewerDataReceipt> ReportNewerData(NewerDataReport request, ServerCallContext context) =>
+        newerData.HandleAsync(IncomingGrpcCall.Of(context), request);
 }

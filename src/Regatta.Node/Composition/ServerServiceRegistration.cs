@@ -111,6 +111,8 @@ internal static class ServerServiceRegistration
         .AddSiteFindings<ServingFindings>()
         .AddReportPart<ServingFindings>()
         .AddReportPart<PeerFindings>()
+        .AddReportPart<NewerDataHold>()
+        .AddReportPart<CallerConsents>()
         .AddReportPart<CertificateFindings>()
         .AddReportPart<TrustedCaComparison>()
         .AddReportPart<StandbyReachabilityMonitor>();
@@ -157,6 +159,8 @@ internal static class ServerServiceRegistration
             return Task.CompletedTask;
         })
         .AddLoop<CopyIdSurvey>(static survey => survey.RunAsync)
+        .AddLoop<NewerDataHold>(static hold => hold.RunAsync)
+        .AddLoop<NewerDataReporter>(static reporter => reporter.RunAsync)
         .AddLoop<TableRepairs>(static repairs => repairs.RunAsync)
         .AddLoop<StoredLeaderAddresses>(static addresses => addresses.RunAsync)
         .AddLoop<NodeStallMonitor>(static monitor => monitor.RunAsync)

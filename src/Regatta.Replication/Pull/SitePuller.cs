@@ -35,6 +35,9 @@ public sealed partial class SitePuller(
     /// <inheritdoc cref="TablePuller.NextReconnection"/>
     public Func<Task>? NextReconnection { get; init; }
 
+    /// <summary>Called whenever the leader site has answered that it lacks revisions of a table. Must not block.</summary>
+    public Action? FoundLeaderBehind { get; init; }
+
     public PullStatus? GetStatus(long groupId) => Find(groupId)?.Status;
 
     public TablePuller? Find(long groupId) =>
@@ -115,6 +118,11 @@ public sealed partial class SitePuller(
             GetPause = target.GetPause,
             DiskPolicy = target.DiskPolicy,
             NextReconnection = NextReconnection,
+            StreamEnded = () =>
+            {
+                if (GetStatus(target.Group.GroupId)?.State == PullState.LeaderBehind)
+                    FoundLeaderBehind?.Invoke();
+            },
         };
         CancellationTokenSource cancellation = new();
         LogStarts(target.Name, target.Group.GroupId, target.Group.Reader.Revision);

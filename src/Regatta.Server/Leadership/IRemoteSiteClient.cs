@@ -58,6 +58,9 @@ internal interface IRemoteSiteClient : ILeaderSiteClient
 
     Task<RevokeResponse> SendRevocationsAsync(RevokeRequest request, CancellationToken cancellationToken);
 
+    /// <summary>Tells the leader site that this site is ahead of it, or sends it the files that it has asked for.</summary>
+    Task<NewerDataReceipt> ReportNewerDataAsync(NewerDataReport report, CancellationToken cancellationToken);
+
     Task<Meeting> GossipAsync(Uri node, Meeting message, CancellationToken cancellationToken);
 
     Task<VoteResponse> RequestVoteAsync(Uri node, VoteRequest request, CancellationToken cancellationToken);

@@ -13,6 +13,10 @@ internal abstract record RecoveryEvent
     /// <param name="IsReplayed">Whether the handover might be older than that start, so that the site has done its part before.</param>
     public sealed record HandoverChecked(SiteEpoch Epoch, bool IsReplayed) : RecoveryEvent;
 
+    /// <summary>Trusted sites have revisions of the leader site's epoch that it lacks. This event can come at any time.</summary>
+    /// <param name="Epoch">The number of that epoch.</param>
+    public sealed record NewerDataFound(long Epoch, IReadOnlyList<string> Sites) : RecoveryEvent;
+
     public sealed record Requested(RecoveryCause Cause) : RecoveryEvent;
 
     /// <param name="NeedsVotes">Whether there are witnesses, and the operator has not dismissed them. A catch-up can change this.</param>
@@ -42,6 +46,9 @@ internal sealed record StartupFacts(SiteState Site)
 
     /// <summary>Whether <c>replication.start-wait</c> has passed.</summary>
     public bool HasTimedOut { get; init; }
+
+    /// <summary>Whether too few of the site's nodes have answered to rule out that the site holds writes.</summary>
+    public bool AwaitsPeers { get; init; }
 
     public bool PeerAcceptsWrites { get; init; }
 

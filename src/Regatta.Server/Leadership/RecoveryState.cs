@@ -19,8 +19,9 @@ namespace Regatta.Server.Leadership;
 //
 //   1. A recovery begins. An operator asks for it (CauseOfRequest), or a starting node finds that it is needed (DecideStartup).
 //      A starting node first asks the trusted sites. If one distrusts it or has newer data, it holds writes (ReasonToWait), until an
-//      operator promotes that site to keep the data, or this one to give it up. A site that has started from a copy might later pull a
-//      handover to or from itself that the copy lacks. It then starts over (AwaitsHandoverCheck).
+//      operator forces a promotion, which keeps that data or gives it up. A trusted site can also report newer data later, and all
+//      nodes then hold writes (SitesAheadOf). A site that has started from a copy might later pull a handover to or from itself that the
+//      copy lacks. It then starts over (AwaitsHandoverCheck).
 //   2. It runs the phases of its cause (NextPhase). Those in brackets are for witnesses, and stop the former leader site.
 //        ForcedPromotion, RebuiltSite   Validate, CatchUp, [ReserveLease, FinalCatchUp, RequestVotes], CommitEpoch, Announce
 //        Repromotion                    Validate, [ReserveLease, RequestVotes], CommitEpoch, Announce
@@ -52,8 +53,7 @@ internal enum RecoveryCause
     RebuiltSite,
 
     /// <summary>
-    /// Automatic: the leader site has started from a directory whose files are copies, or another site has writes that it lacks. The epoch
-    /// stays, so no other site discards data.
+    /// Automatic: the leader site has started from a directory whose files are copies. The epoch stays, so no other site discards data.
     /// </summary>
     OldData,
 }
@@ -113,6 +113,9 @@ internal sealed record RecoveryState
     /// <summary>Why this node has not been allowed to accept writes since it started. Only a replayed handover sets it again.</summary>
     public WriteBlockReason? StartupBlock { get; private init; } = new AskingSites([]);
 
+    /// <summary>The sites that were found ahead in one epoch. See <see cref="SitesAheadOf"/>.</summary>
+    public RecoveryEvent.NewerDataFound? NewerData { get; private init; }
+
     public RecoveryPhase Phase { get; private init; }
 
     /// <summary>Meaningless while the phase is <see cref="RecoveryPhase.Idle"/>.</summary>
@@ -140,8 +143,17 @@ internal sealed record RecoveryState
         RecoveryEvent.Requested(var cause) => Begin(cause),
         RecoveryEvent.PhaseCompleted(var needsVotes) => CompletePhase(needsVotes),
         RecoveryEvent.PhaseFailed(var error) => FailPhase(error),
+        RecoveryEvent.NewerDataFound found => AddNewerData(found),
         _ => throw new ArgumentOutOfRangeException(nameof(recoveryEvent)),
     };
+
+    /// <summary>The sites for whose newer data the leader site holds writes. Only a new epoch ends that.</summary>
+    public IReadOnlyList<string> SitesAheadOf(SiteState site) =>
+        site.IsLeaderSite && NewerData?.Epoch == site.AppliedEpoch.Number ? NewerData.Sites : [];
+
+    /// <summary>Why this node must change nothing, because its data might be old: a site is ahead, or the startup check runs.</summary>
+    public WriteBlockReason? OldDataBlock(SiteState site) =>
+        SitesAheadOf(site) is { Count: > 0 } sites ? new NewerDataElsewhere(sites) : StartupBlock;
 
     /// <summary>Whether this site is part of a handover for which there was no <see cref="RecoveryEvent.HandoverChecked"/> yet.</summary>
     public bool AwaitsHandoverCheck(SiteState site)
@@ -162,12 +174,15 @@ internal sealed record RecoveryState
             return this with { StartupBlock = mightWrite ? new AskingSites([]) : null };
         }
 
-        // If a peer accepts writes, waiting protects nothing. If the disks turn out to be old, only a prompt break helps then.
+        // A rebuilt site expects to lack writes, and catches up.
+        if (site.IsLeaderSite && facts.SitesAhead.Count > 0)
+            return this with { StartupBlock = new NewerDataElsewhere(facts.SitesAhead) };
+        // If a peer accepts writes, waiting for answers protects nothing.
         if (!facts.PeerAcceptsWrites && ReasonToWait(facts) is { } reason)
             return this with { StartupBlock = reason };
         if (site.Role == SiteRole.Recovered)
             return BeginAutomatic(RecoveryCause.RebuiltSite);
-        if (facts.IsCopy || facts.SitesAhead.Count > 0)
+        if (facts.IsCopy)
             return BeginAutomatic(RecoveryCause.OldData);
         return this with { StartupBlock = null };
     }
@@ -177,9 +192,8 @@ internal sealed record RecoveryState
     {
         { Refusal: { } refusal } => refusal,
         { SilentSites.Count: > 0, HasTimedOut: false } => new AskingSites(facts.SilentSites),
-        // A rebuilt site expects to lack writes, and catches up.
-        { SitesAhead.Count: > 0, Site.IsLeaderSite: true } => new NewerDataElsewhere(facts.SitesAhead),
         { PeerKnowsNewerData: true } => new PeerHoldsWrites(),
+        { AwaitsPeers: true, HasTimedOut: false } => new AskingSites([]),
         _ => null,
     };
 
@@ -233,7 +247,8 @@ internal sealed record RecoveryState
     public TableMarker MarkerFor(SiteState site, TableEpochState table, bool isCopy)
     {
         // On old disks, a marker would fork a history that has one already, and hide that other sites are ahead.
-        if (StartupBlock is not null && !(Phase == RecoveryPhase.CommitFloors && site.IsLeaderSite))
+        bool isCommittingFloors = Phase == RecoveryPhase.CommitFloors && site.IsLeaderSite;
+        if (SitesAheadOf(site).Count > 0 || (StartupBlock is not null && !isCommittingFloors))
             return TableMarker.None;
         // A site that has started from old disks pulls its own former handovers again. Their markers would fork its outdated tables.
         if (!site.AppliedEpoch.IsForced && site.AppliedEpoch != site.LatestEpoch)
@@ -252,8 +267,8 @@ internal sealed record RecoveryState
     {
         if (!site.IsLeaderSite)
             return new NotLeaderSite();
-        if (StartupBlock is not null)
-            return StartupBlock;
+        if (OldDataBlock(site) is { } block)
+            return block;
         if (hasMissedWitnesses)
             return new MissedWitnessSetup();
         return hasLease ? null : new NoLease();
@@ -267,6 +282,12 @@ internal sealed record RecoveryState
         if (!table.AwaitsBreak)
             return null;
         return new AwaitingBreak();
+    }
+
+    private RecoveryState AddNewerData(RecoveryEvent.NewerDataFound found)
+    {
+        IEnumerable<string> earlier = NewerData?.Epoch == found.Epoch ? NewerData.Sites : [];
+        return this with { NewerData = found with { Sites = [.. earlier.Union(found.Sites).Order(StringComparer.Ordinal)] } };
     }
 
     private RecoveryState RecordHandoverCheck(SiteEpoch epoch, bool isReplayed) => this with

@@ -32,13 +32,12 @@ internal abstract record WriteBlockReason
     public string Describe() => this switch
     {
         AskingSites([]) => "asking other sites whether one of them was promoted",
-        AskingSites(var sites) => $"asking {string.Join(", ", sites)} whether another site was promoted",
+        AskingSites(var sites) => $"asking {string.Join(", ", sites)} whether another site was promoted, or has newer data",
         RefusedBySite(var site, var detail) => $"holding writes, because site {site} may have been promoted, or have newer data: {detail}. "
             + $"To accept writes anyway, run {ForcePromoteCommand([site])}",
-        NewerDataElsewhere(var sites) => $"holding writes, because it has started from old disks, and site {sites[0]} has newer data. "
-            + $"To keep those writes, run `regatta site promote --force` at site {sites[0]}, "
-            + "or here if that site answers but cannot be promoted. "
-            + $"To discard them, run {ForcePromoteCommand(sites)} at this site",
+        NewerDataElsewhere(var sites) => $"holding writes, because it has started from old disks, and {DescribeNewerData(sites)}. "
+            + "To keep those writes, run `regatta site promote --force` at the leader site. "
+            + $"To discard them, run {ForcePromoteCommand(sites.Count > NameList.MaxListed ? ["*"] : sites)} at the leader site",
         PeerHoldsWrites => "holding writes, because another of its nodes has found newer data elsewhere. "
             + "`regatta status` names the site. Once that answers, catch up and accept writes with `regatta site promote --force`",
         Recovering(RecoveryCause.RebuiltSite, var error) => "being promoted, because this site was recovered" + FormatErrorSuffix(error),
@@ -56,6 +55,9 @@ internal abstract record WriteBlockReason
 
     public static string ForcePromoteCommand(IEnumerable<string> sites) =>
         $"`regatta site promote --force --skip-sites {string.Join(',', sites.Select(UntrustedText.ShellArgument))}`";
+
+    private static string DescribeNewerData(IReadOnlyList<string> sites) =>
+        sites is [var only] ? $"site {only} has newer data" : $"sites {NameList.FormatBriefly([.. sites])} have newer data";
 
     /// <summary>A refusal can advise options of a command that nobody has typed, so name that command.</summary>
     private static string FormatErrorSuffix(string? error)

@@ -15,6 +15,7 @@ namespace Regatta.Server.Leadership;
 internal sealed class WriteGate(
     SiteLeadership leadership, TableCatalogue catalogue, WitnessLease lease, NodeDirectory directory, TimeProvider time)
 {
+    private readonly Lock _stepLock = new();
     private volatile RecoveryState _recovery = new();
     private volatile bool _isCopyIdKnown;
 
@@ -22,18 +23,18 @@ internal sealed class WriteGate(
 
     public bool IsLeaderSite => leadership.IsLeaderSite;
 
-    /// <summary>Whether this site leads, and this node has finished its startup check.</summary>
+    /// <summary>Whether this site leads, this node has finished its startup check, and no site is ahead.</summary>
     public bool HasPassedStartup
     {
         get
         {
             (RecoveryState recovery, SiteState site) = (_recovery, leadership.Current);
-            return site.IsLeaderSite && recovery.StartupBlock is null && !MustCheckHandover(recovery, site);
+            return site.IsLeaderSite && recovery.OldDataBlock(site) is null && !MustCheckHandover(recovery, site);
         }
     }
 
-    /// <summary>What this node's startup check is waiting for. Null at a follower site, where it holds nothing.</summary>
-    public WriteBlockReason? StartupBlock => leadership.Current.ClaimsLeadership ? _recovery.StartupBlock : null;
+    /// <summary>See <see cref="RecoveryState.OldDataBlock"/>. Null at a follower site, where it holds nothing.</summary>
+    public WriteBlockReason? StartupBlock => leadership.Current is { ClaimsLeadership: true } site ? _recovery.OldDataBlock(site) : null;
 
     public WriteBlockReason? SiteWideBlockReason => FindSiteBlock(_recovery, leadership.Current);
 
@@ -78,12 +79,18 @@ internal sealed class WriteGate(
         leadership.Changed.Raise();
     }
 
-    /// <summary>Only the recovery driver calls this, so calls do not overlap.</summary>
+    /// <summary>Only the recovery driver applies other events than <see cref="RecoveryEvent.NewerDataFound"/>.</summary>
     public void Apply(RecoveryEvent recoveryEvent)
     {
-        bool wasBlocked = _recovery.StartupBlock is not null || recoveryEvent is RecoveryEvent.HandoverChecked;
-        _recovery = _recovery.Step(recoveryEvent);
-        if (wasBlocked && _recovery.StartupBlock is null)
+        bool hasOpened;
+        lock (_stepLock)
+        {
+            bool wasBlocked = _recovery.StartupBlock is not null || recoveryEvent is RecoveryEvent.HandoverChecked;
+            _recovery = _recovery.Step(recoveryEvent);
+            hasOpened = wasBlocked && _recovery.StartupBlock is null;
+        }
+
+        if (hasOpened || recoveryEvent is RecoveryEvent.NewerDataFound)
             leadership.Changed.Raise();
     }
 
@@ -161,7 +168,7 @@ internal sealed class WriteGate(
     private WriteBlockReason? FindSiteBlock(RecoveryState recovery, SiteState site)
     {
         if (site.IsLeaderSite && MustCheckHandover(recovery, site))
-            return recovery.StartupBlock ?? new WriteBlockReason.AskingSites([]);
+            return recovery.OldDataBlock(site) ?? new WriteBlockReason.AskingSites([]);
         return recovery.SiteBlock(site, lease.IsValidFor(site.AppliedEpoch), lease.HasMissedWitnessConfig);
     }
 }

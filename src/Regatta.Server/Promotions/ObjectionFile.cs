@@ -1,36 +1,49 @@
 using System.Globalization;
 using System.Text;
+using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Files;
 
 namespace Regatta.Server.Promotions;
 
-/// <summary>Keeps <see cref="Objection">objections</see> across restarts. Not thread-safe.</summary>
-/// <remarks>
-/// Each line is <c>ADDRESS</c> or <c>ADDRESS is ahead in epoch NUMBER</c>.
-/// </remarks>
-internal sealed class ObjectionFile(string path)
+/// <summary>Keeps <see cref="Objection">objections</see> across restarts. Thread-safe.</summary>
+/// <remarks>Each line is <c>ADDRESS</c>, <c>ADDRESS is ahead in epoch NUMBER</c> or <c>site NAME is ahead in epoch NUMBER</c>.</remarks>
+internal sealed class ObjectionFile(NodeDirectory directory)
 {
+    private const string SitePrefix = "site ";
     private const string EpochSeparator = " is ahead in epoch ";
 
-    private HashSet<Objection> _stored = File.Exists(path) ? [.. File.ReadAllLines(path).Select(Parse)] : [];
+    private readonly Lock _gate = new();
+    private volatile HashSet<Objection> _stored = Read(directory.LeadershipObjectionsPath);
+
+    public IEnumerable<Objection.SiteIsAhead> SitesAhead => _stored.OfType<Objection.SiteIsAhead>();
 
     public bool Contains(Objection objection) => _stored.Contains(objection);
 
-    /// <summary>Replaces the stored objections durably. Writes nothing if they are the same.</summary>
+    /// <summary>Durably replaces the objections of single nodes. Writes nothing if they are the same.</summary>
     /// <exception cref="IOException">The caller must try again.</exception>
-    public void Replace(IEnumerable<Objection> objections)
+    public void ReplaceNodes(IEnumerable<Objection> objections)
     {
-        HashSet<Objection> current = [.. objections];
-        if (current.SetEquals(_stored))
-            return;
-
-        MirroredFile.Write(path, Encoding.UTF8.GetBytes(string.Join('\n', current.Select(Format))));
-        _stored = current;
+        lock (_gate)
+            Write([.. objections, .. SitesAhead]);
     }
 
-    private static string Format(Objection objection) => objection is Objection.IsAhead ahead
-        ? ahead.Address + EpochSeparator + ahead.Epoch.ToString(CultureInfo.InvariantCulture)
-        : objection.Address;
+    /// <summary>Durably replaces <see cref="SitesAhead"/>. Writes nothing if they are the same.</summary>
+    /// <exception cref="IOException">The caller must try again.</exception>
+    public void ReplaceSitesAhead(IEnumerable<Objection.SiteIsAhead> sites)
+    {
+        lock (_gate)
+            Write([.. _stored.Where(static objection => objection is not Objection.SiteIsAhead), .. sites]);
+    }
+
+    private static HashSet<Objection> Read(string path) => File.Exists(path) ? [.. File.ReadAllLines(path).Select(Parse)] : [];
+
+    private static string Format(Objection objection) => objection switch
+    {
+        Objection.Refuses(var address) => address,
+        Objection.IsAhead(var address, var epoch) => address + EpochSeparator + epoch.ToString(CultureInfo.InvariantCulture),
+        Objection.SiteIsAhead(var site, var epoch) => SitePrefix + site + EpochSeparator + epoch.ToString(CultureInfo.InvariantCulture),
+        _ => throw new ArgumentOutOfRangeException(nameof(objection)),
+    };
 
     private static Objection Parse(string line)
     {
@@ -41,6 +54,17 @@ internal sealed class ObjectionFile(string path)
         // A damaged line equals no node's address, so it has no effect.
         if (!long.TryParse(line.AsSpan(separator + EpochSeparator.Length), CultureInfo.InvariantCulture, out long epoch))
             return new Objection.Refuses(line);
-        return new Objection.IsAhead(line[..separator], epoch);
+        string subject = line[..separator];
+        if (subject.StartsWith(SitePrefix, StringComparison.Ordinal))
+            return new Objection.SiteIsAhead(subject[SitePrefix.Length..], epoch);
+        return new Objection.IsAhead(subject, epoch);
+    }
+
+    private void Write(HashSet<Objection> current)
+    {
+        if (current.SetEquals(_stored))
+            return;
+        MirroredFile.Write(directory.LeadershipObjectionsPath, Encoding.UTF8.GetBytes(string.Join('\n', current.Select(Format))));
+        _stored = current;
     }
 }

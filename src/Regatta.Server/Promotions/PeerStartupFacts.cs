@@ -16,13 +16,21 @@ internal sealed record PeerStartupFacts(bool AnyNodeAcceptsWrites = false, bool 
     private const string CopyMessage = "its data directory is a copy, and may lack writes";
 
     /// <summary>Returns the findings of a starting node that <see cref="Merge"/> reads at its peers.</summary>
-    public static IEnumerable<HealthFinding> FindingsOf(bool isCopy, IReadOnlyList<string> sitesAhead)
+    /// <param name="epoch">The number of the epoch in which the sites are ahead.</param>
+    public static IEnumerable<HealthFinding> FindingsOf(bool isCopy, IReadOnlyList<string> sitesAhead, long epoch)
     {
         if (sitesAhead.Count > 0)
-            yield return HealthFindings.Of(Kind.Diverged, new WriteBlockReason.NewerDataElsewhere(sitesAhead).Describe());
+        {
+            string message = new WriteBlockReason.NewerDataElsewhere(sitesAhead).Describe();
+            yield return new HealthFinding { Kind = Kind.Diverged, Message = message, Epoch = epoch };
+        }
+
         if (isCopy)
             yield return HealthFindings.Of(Kind.Other, CopyMessage);
     }
+
+    /// <summary>Whether a leader site's finding says that it holds writes, because other sites are ahead.</summary>
+    public static bool IsHold(HealthFinding finding) => finding is { Kind: Kind.Diverged, HasEpoch: true };
 
     public static PeerStartupFacts Merge(PeerStartupFacts facts, NodeHealth peer)
     {

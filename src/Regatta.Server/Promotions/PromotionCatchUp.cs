@@ -47,7 +47,7 @@ internal sealed partial class PromotionCatchUp(
     TableRevisionInventory inventory, TableCatalogue catalogue, TableReconciler reconciler, ReconciledTables reconciled,
     ServedTables served, InitialSyncStore arrivals, IRemoteSiteClient sites, IGroupHost groups, LeaderChangeNotifier leaders,
     ServerOptions options, TimeProvider time, SiteLeadership leadership, AddresslessSites addressless, PromotionConsent consent,
-    ILogger<PromotionCatchUp> logger)
+    NewerDataFetcher newerData, ILogger<PromotionCatchUp> logger)
 {
     private const int MaxParallelPulls = 4;
 
@@ -167,7 +167,7 @@ internal sealed partial class PromotionCatchUp(
         IEnumerable<InventoryTable> fallbacks = usable.Select(copies.FindFallback).OfType<InventoryTable>();
         return new CatchUpResult(
             plan, [.. remotes.Where(static node => node.Response is { Leads: true }).Select(static node => node.Address)],
-            [.. remotes.Where(static node => node.Response is { Leads: false }).Select(static node => node.Address)],
+            [.. remotes.Where(static node => node is { Response.Leads: false, Caller: null }).Select(static node => node.Address)],
             [.. local.Tables.Select(static table => (long)table.Incarnation)],
             fallbacks.ToDictionary(static old => old.Name, static old => (long)old.Incarnation));
     }
@@ -259,9 +259,13 @@ internal sealed partial class PromotionCatchUp(
             + $"{string.Join(',', others.Select(UntrustedText.ShellArgument))} to the command").UnlessSkipping(others).ToException();
     }
 
-    private Task<InventoryResult[]> QuerySitesAsync(
-        IEnumerable<InventoryResult> alreadyQueried, PromoteRequest request, CancellationToken deadline) =>
-        addressless.WaitWithAsync(inventory.QuerySitesAsync(alreadyQueried, request, deadline), request, deadline);
+    private async Task<InventoryResult[]> QuerySitesAsync(
+        IEnumerable<InventoryResult> alreadyQueried, PromoteRequest request, CancellationToken deadline)
+    {
+        InventoryResult[] answers =
+            await addressless.WaitWithAsync(inventory.QuerySitesAsync(alreadyQueried, request, deadline), request, deadline);
+        return [.. answers, .. await newerData.ListCallersAsync(answers.Concat(alreadyQueried), request.SkipSites, deadline)];
+    }
 
     private PromotionPlan CreatePlan(
         TableCopyRanking copies, IReadOnlyDictionary<string, ServerError> faults, IEnumerable<InventoryResult> remotes,
@@ -270,6 +274,7 @@ internal sealed partial class PromotionCatchUp(
         PromotionPlan plan = copies.CreatePlan(faults);
         IEnumerable<string> answered = remotes.Where(static node => node.Response is not null).Select(static node => node.Site);
         plan.Sites.AddRange(addressless.Describe(copies, answered, request.SkipSites));
+        newerData.AddTo(plan, remotes, request.SkipSites);
         return plan;
     }
 
@@ -295,7 +300,7 @@ internal sealed partial class PromotionCatchUp(
     private async Task CheckForConflictAsync(
         ITableGroup group, Incarnation incarnation, TableCopyInfo best, InventoryResult[] remotes, CancellationToken cancellationToken)
     {
-        if (best.Node is null)
+        if (best.Node is null || newerData.Prevails(group, best))
             return;
         try
         {
@@ -318,6 +323,8 @@ internal sealed partial class PromotionCatchUp(
         ITableGroup group, Incarnation incarnation, TableCopyInfo best, List<InventoryResult> remotes, CallDeadline deadline)
     {
         if (best.Node is not { } node)
+            return;
+        if (newerData.Prevails(group, best) && await newerData.TryReplaceAsync(group, incarnation, best, deadline.Token))
             return;
         string name = best.State.Name;
         LogCatchingUp(name, group.Reader.Revision, best.Position.Revision, node.Site);

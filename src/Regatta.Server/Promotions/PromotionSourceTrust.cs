@@ -50,7 +50,7 @@ internal sealed class PromotionSourceTrust(ITableView catalogue, bool hasTls, IR
     /// <param name="trustedSites">The names of additional sites that the operator trusts.</param>
     public InventoryResult Filter(InventoryResult node, IList<string> trustedSites)
     {
-        if (node.Response is not { } response)
+        if (node.Response is not { } response || node.Caller is not null)
             return node;
         SiteNodeRecord? record = FindNode(node.Address);
         // If any site is restricted to certain tables, do not trust unregistered addresses. Such an address might belong to a restricted

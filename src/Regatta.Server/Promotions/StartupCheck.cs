@@ -16,7 +16,7 @@ namespace Regatta.Server.Promotions;
 internal sealed partial class StartupCheck(
     SiteLeadership leadership, WriteGate gate, RecoveryDriver driver, StartupSiteSurvey survey, CopyIdSurvey copyIds, EpochGossip gossip,
     TableCatalogue catalogue, HealthReportCache reports, ServedTables served, NodeDirectory directory, CallDeadlinePool deadlines,
-    TimeProvider time, ILogger<StartupCheck> logger)
+    CallerConsents callers, TimeProvider time, ILogger<StartupCheck> logger)
 {
     private const string LacksOwnPromotionMessage =
         "no site accepts writes, because this one has started from disks that are older than its own promotion. "
@@ -57,8 +57,8 @@ internal sealed partial class StartupCheck(
     {
         if (gate is { IsLeaderSite: true, StartupBlock: not null })
         {
-            return PeerStartupFacts.FindingsOf(
-                directory.MayLackWrites, _facts is { } facts && facts.Site.AppliedEpoch == catalogue.Epoch ? facts.SitesAhead : []);
+            SiteState site = leadership.Current;
+            return PeerStartupFacts.FindingsOf(directory.MayLackWrites, gate.Recovery.SitesAheadOf(site), site.AppliedEpoch.Number);
         }
 
         if (LacksOwnPromotion)
@@ -84,7 +84,7 @@ internal sealed partial class StartupCheck(
     }
 
     /// <summary>Whether other sites must be asked before this node changes anything. On old disks, a change forks the history.</summary>
-    public bool NeedsSurvey => survey.PromotableNodes.Any();
+    public bool NeedsSurvey => survey.IsNeeded;
 
     /// <summary>Finishes the check at once if it needs no other site. Call it when the catalogue and the tables are up to date.</summary>
     public async Task FinishIfNoSurveyNeededAsync(CancellationToken stopping)
@@ -101,7 +101,7 @@ internal sealed partial class StartupCheck(
     /// </summary>
     public async Task RunAsync(CancellationToken stopping)
     {
-        await WorkLoop.RunAsync(CheckAsync, [survey.Changed, leadership.Changed], time, logger, stopping);
+        await WorkLoop.RunAsync(CheckAsync, [survey.Changed, callers.Changed, leadership.Changed], time, logger, stopping);
         await survey.StopAsync();
     }
 

@@ -2,27 +2,24 @@ using System.Collections.Concurrent;
 using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.Replication;
-using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
-using Regatta.Server.Lifecycle;
 using Regatta.Server.Options;
 using Regatta.Server.Peers;
-using Regatta.Storage.DataDirectory;
-using Regatta.Tables;
 
 namespace Regatta.Server.Promotions;
 
 /// <summary>
-/// Asks the promotable sites whether one was promoted while this node was down, or has writes that this site has lost. An objection is
-/// stored, so it still counts if that site falls silent and this node restarts. Only its properties are thread-safe.
+/// Asks the promotable sites whether one was promoted while this node was down, or has writes that this site has lost. It waits for the
+/// calls of those without an address (<see cref="CallerConsents"/>). An objection is stored, so it still counts if that site falls silent
+/// and this node restarts. Only its properties are thread-safe.
 /// </summary>
 internal sealed class StartupSiteSurvey(
-    SiteLeadership leadership, EpochGossip gossip, PromotionRights rights, TableCatalogue catalogue, ServedTables served,
-    ReconciledTables reconciled, IRemoteSiteClient sites, PeerRpcClient rpc, NodeDirectory directory, ServerOptions options,
-    TimeProvider time)
+    SiteLeadership leadership, EpochGossip gossip, PromotionRights rights, TableCatalogue catalogue, InventoryComparison comparison,
+    NewerDataHold hold, CallerConsents callers, ObjectionFile objections, IRemoteSiteClient sites, PeerRpcClient rpc,
+    ServerOptions options, TimeProvider time)
 {
     public static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
 
@@ -33,7 +30,7 @@ internal sealed class StartupSiteSurvey(
 
     // Nodes that have answered with a higher revision of a table that has no Raft leader here yet. They are not silent, and never time out.
     private readonly ConcurrentDictionary<SiteNodeRecord, bool> _awaitingComparison = new();
-    private readonly ObjectionFile _objections = new(directory.LeadershipObjectionsPath);
+    private readonly ConcurrentDictionary<long, bool> _heardPeers = new();
     private volatile PeerStartupFacts _peers = new();
     private Polling? _polling;
     private long _epochNumber;
@@ -42,6 +39,9 @@ internal sealed class StartupSiteSurvey(
 
     public IEnumerable<SiteNodeRecord> PromotableNodes =>
         gossip.AddressableNodes().Where(node => node.Site != leadership.SiteId && rights.MayLead(node));
+
+    /// <summary>Whether there is a site to ask or to wait for, or one that is known to be ahead.</summary>
+    public bool IsNeeded => PromotableNodes.Any() || callers.HasSites || hold.Sites.Count > 0;
 
     /// <inheritdoc cref="EpochGossip.FollowsOwnAddress"/>
     public bool FollowsOwnAddress => gossip.FollowsOwnAddress;
@@ -56,18 +56,23 @@ internal sealed class StartupSiteSurvey(
         bool hasTimedOut = polling.Timeout.IsCompletedSuccessfully && _awaitingComparison.IsEmpty;
         Dictionary<SiteNodeRecord, Response> responses = new(_responses);
         SiteNodeRecord[] responders = [.. polling.NodesBySite.SelectMany(static site => site).Where(responses.ContainsKey)];
+        hold.Add(_epochNumber, responders.Where(node => responses[node].IsAhead).Select(static node => node.Name));
+        // A promotion takes a majority of a site's nodes, so any majority has a node that took part.
+        IEnumerable<string> silent = polling.NodesBySite.Where(site => 2 * site.Count(responses.ContainsKey) <= site.Length)
+            .Select(static site => site[0].Name);
+        // Such a site cannot have been promoted, so its silence is no cause for a warning.
+        if (facts.Site.IsLeaderSite && !hasTimedOut)
+            silent = silent.Concat(callers.ListSilentSites());
         return facts with
         {
             Refusal = responders.FirstOrDefault(node => responses[node].Refusal is not null) is { } refuser
                 ? new(refuser.Name, responses[refuser].Refusal!)
                 : null,
-            SitesAhead = [.. responders.Where(node => responses[node].IsAhead).Select(static node => node.Name).Distinct()],
-            // A promotion takes a majority of a site's nodes, so any majority has a node that took part.
-            SilentSites =
-                [.. polling.NodesBySite.Where(site => 2 * site.Count(responses.ContainsKey) <= site.Length)
-                    .Select(static site => site[0].Name).Distinct()],
+            SitesAhead = hold.Sites,
+            SilentSites = [.. silent.Distinct()],
             HasTimedOut = hasTimedOut,
             IsCopy = facts.IsCopy || _peers.IsDirectoryCopy,
+            AwaitsPeers = polling.AsksPeers && 2 * (_heardPeers.Count + 1) <= rpc.NodeIds.Length,
             PeerAcceptsWrites = _peers.AnyNodeAcceptsWrites,
             PeerKnowsNewerData = _peers.KnowsNewerData,
         };
@@ -83,11 +88,12 @@ internal sealed class StartupSiteSurvey(
         await polling.Loops.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         polling.Stopping.Dispose();
         _responses.Clear();
+        _heardPeers.Clear();
         _peers = new PeerStartupFacts();
     }
 
     /// <exception cref="IOException">The caller must try again.</exception>
-    public void StoreObjections() => _objections.Replace(GetObjections());
+    public void StoreObjections() => objections.ReplaceNodes(GetObjections());
 
     private IEnumerable<Objection> GetObjections()
     {
@@ -105,9 +111,9 @@ internal sealed class StartupSiteSurvey(
         _epochNumber = catalogue.Epoch.Number;
         foreach (SiteNodeRecord node in PromotableNodes)
         {
-            if (_objections.Contains(new Objection.IsAhead(node.Address, _epochNumber)))
+            if (objections.Contains(new Objection.IsAhead(node.Address, _epochNumber)))
                 _responses[node] = new Response(Refusal: null, IsAhead: true);
-            else if (_objections.Contains(new Objection.Refuses(node.Address)))
+            else if (objections.Contains(new Objection.Refuses(node.Address)))
                 _responses[node] = Response.Refused("it objected before this node restarted, and has not answered since");
         }
 
@@ -118,9 +124,10 @@ internal sealed class StartupSiteSurvey(
         ];
         CancellationTokenSource source = CancellationTokenSource.CreateLinkedTokenSource(stopping);
         IEnumerable<Task> loops = sample.SelectMany(static site => site).Select(node => PollNodeAsync(node, source.Token));
-        Task peers = sample.Length > 0 ? PollLocalSiteNodesAsync(source.Token) : Task.CompletedTask;
+        bool asksPeers = sample.Length > 0 || callers.HasSites;
+        Task peers = asksPeers ? PollLocalSiteNodesAsync(source.Token) : Task.CompletedTask;
         Task timeout = new SilenceTimer(time).WaitAsync(options.PromotionCheckTimeout, source.Token);
-        return new Polling(sample, timeout, source, Task.WhenAll([.. loops, peers, timeout]));
+        return new Polling(sample, asksPeers, timeout, source, Task.WhenAll([.. loops, peers, timeout]));
     }
 
     private async Task PollLocalSiteNodesAsync(CancellationToken stopping)
@@ -128,9 +135,16 @@ internal sealed class StartupSiteSurvey(
         for (; ; await Task.Delay(PollInterval, time, stopping))
         {
             var responses = await rpc.CallPeersAsync(new NodeRequest { Health = new() }, PollInterval, stopping);
-            PeerStartupFacts before = _peers;
-            _peers = responses.Select(static peer => peer.Response.Health).OfType<NodeHealth>().Aggregate(before, PeerStartupFacts.Merge);
-            if (_peers != before)
+            (PeerStartupFacts before, int heardBefore) = (_peers, _heardPeers.Count);
+            foreach ((long node, NodeResponse response) in responses.Where(static peer => peer.Response.Health is not null))
+            {
+                hold.Add(response.Health.SitesAhead);
+                callers.Add(response.Health.ConsentingNodes);
+                _peers = PeerStartupFacts.Merge(_peers, response.Health);
+                _heardPeers[node] = true;
+            }
+
+            if (_peers != before || _heardPeers.Count != heardBefore)
                 Changed.Raise();
         }
     }
@@ -161,8 +175,8 @@ internal sealed class StartupSiteSurvey(
     {
         ulong target = SharedAddressForwarder.TargetNodeIdOf(node, gossip.AddressableNodes());
         Task<Meeting?> exchange = gossip.ExchangeWithAsync(new Uri(node.Address), callLimit);
-        Task<bool> comparison = HasNewerDataAsync(node, target, callLimit, stopping);
-        await ((Task)Task.WhenAll(exchange, comparison)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        Task<bool> isAhead = HasNewerDataAsync(node, target, callLimit, stopping);
+        await ((Task)Task.WhenAll(exchange, isAhead)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
 
         Meeting? meeting;
         try
@@ -180,7 +194,7 @@ internal sealed class StartupSiteSurvey(
 
         try
         {
-            return new Response(Refusal: null, IsAhead: await comparison);
+            return new Response(Refusal: null, IsAhead: await isAhead);
         }
         catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
         {
@@ -218,56 +232,8 @@ internal sealed class StartupSiteSurvey(
         if (target != 0
             && (remote.Node?.NodeId != target || CommandProtoMapper.FromProto(remote.Catalogue?.Epoch) > leadership.LatestEpoch))
             throw new LeaderSiteException(LeaderSiteFailure.Unreachable, $"node {target} has not confirmed this site's epoch");
-        // A site whose tables lack the latest recovery's breaks was fenced by it. Its catalogue can be longer, but is not newer.
-        bool isFenced = catalogue.Recovery.Floors is { Default: > 0 } floors
-            && !remote.Tables.Any(row => row.Revision >= (ulong)floors.Default);
-        if (!isFenced && remote.Catalogue is { } remoteCatalogue && await IsBehindAsync(catalogue.Group, remoteCatalogue))
-            return true;
-        bool isUndecided = false;
-        foreach (InventoryTable row in remote.Tables)
-        {
-            await WaitUntilOpenAsync(row);
-            isUndecided |= served.Snapshot.Faults.ContainsKey(row.Name) && rpc.PeerIds.Any();
-            if (served.Snapshot.Find((long)row.Incarnation) is not { } table || !await IsBehindAsync(table.Group, row))
-                continue;
-            if (!AwaitsHandover(table) && row.Revision > (ulong)table.Group.Reader.Revision)
-                return true;
-            isUndecided = true;
-        }
-
-        // Only a peer can compare a table that is not open here. In one that awaits its handover, the node might have only the former
-        // leader site's last writes, or also later ones that this site has lost.
-        if (isUndecided)
-            throw new OperationCanceledException("A table cannot be compared yet.");
-        return false;
-
-        // A site that has just pulled its own handover is still opening the tables that the catalogue has brought.
-        async Task WaitUntilOpenAsync(InventoryTable row)
-        {
-            while (served.Snapshot.Find((long)row.Incarnation) is null && !reconciled.IsCurrent)
-            {
-                _awaitingComparison[node] = true;
-                await Task.Delay(PollInterval, time, stopping);
-            }
-        }
-
-        bool AwaitsHandover(ServedTable table) =>
-            !leadership.HasEnteredEpoch(table) && !leadership.IsNewInEpoch(table) && !catalogue.Epoch.IsForced;
-
-        async Task<bool> IsBehindAsync(ITableGroup group, InventoryTable row)
-        {
-            if (CommandProtoMapper.FromProto(row.Epoch) != catalogue.Epoch || row.Revision <= (ulong)group.Reader.Revision)
-                return false;
-            _awaitingComparison[node] = true;
-            while (await group.ReadBarrierAsync(stopping) is { Succeeded: false } failed)
-            {
-                if (failed.Failure == GroupFailure.Stopped)
-                    throw new TableClosedException("The table has stopped.");
-                await Task.Delay(PollInterval, time, stopping);
-            }
-
-            return row.Revision > (ulong)group.Reader.Revision;
-        }
+        return await comparison.IsAheadAsync(remote, () => _awaitingComparison[node] = true, stopping)
+            ?? throw new OperationCanceledException("A table cannot be compared yet.");
     }
 
     private sealed record Response(string? Refusal, bool IsAhead)
@@ -275,5 +241,6 @@ internal sealed class StartupSiteSurvey(
         public static Response Refused(string reason) => new(reason, IsAhead: false);
     }
 
-    private sealed record Polling(SiteNodeRecord[][] NodesBySite, Task Timeout, CancellationTokenSource Stopping, Task Loops);
+    private sealed record Polling(
+        SiteNodeRecord[][] NodesBySite, bool AsksPeers, Task Timeout, CancellationTokenSource Stopping, Task Loops);
 }

@@ -37,6 +37,9 @@ internal sealed record InventoryResult(Uri Address, string Site, InventoryRespon
 
     /// <summary>Whether the node belongs to the latest promoted site, by its answer or else by its address.</summary>
     public bool IsInLeaderSite { get; init; }
+
+    /// <summary>Set if the node cannot be called, but keeps calling this site. It has then proven the right <c>promote</c>.</summary>
+    public CallingNode? Caller { get; init; }
 }
 
 /// <summary>

@@ -21,7 +21,8 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     private const string FileName = "replaced.json";
 
     /// <summary>
-    /// The epoch of the new leader site whose history replaced this copy, or 0 if the copy was replaced for another reason.
+    /// The epoch of the new leader site whose history replaced this copy, or 0 if the copy was replaced for another reason. If a promotion
+    /// has replaced it before its epoch began, this is the lowest number that the epoch can have.
     /// </summary>
     public long Epoch { get; init; }
 
@@ -56,11 +57,17 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     /// Finds the revisions that a table loses when it is replaced by a new leader site's copy: those that the old leader site had accepted
     /// but the new one never received.
     /// </summary>
+    /// <param name="isOwnEpoch">
+    /// Whether this site leads in the old copy's epoch, and the new copy comes from another site. The old copy can then have forked within
+    /// that epoch, because this site has written on old disks.
+    /// </param>
     /// <returns>Null if the new copy contains the old copy's whole history.</returns>
-    internal static ReplacedHistory? FindLostRevisions(string table, ITableReader oldTable, ITableReader newTable, DateTimeOffset now)
+    internal static ReplacedHistory? FindLostRevisions(
+        string table, ITableReader oldTable, ITableReader newTable, bool isOwnEpoch, DateTimeOffset now)
     {
         long last = oldTable.Revision;
-        if (newTable.Epoch <= oldTable.Epoch || last == 0)
+        bool mayHaveForked = isOwnEpoch && newTable.Epoch == oldTable.Epoch;
+        if ((newTable.Epoch <= oldTable.Epoch && !mayHaveForked) || last == 0)
             return null;
         // Binary search for the first revision at which the two copies differ. Invariant: lastSame < that revision <= firstDifferent,
         // provided that both changelogs reach back that far.
@@ -80,7 +87,7 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
         if (isExact && lastSame == last)
             return null;
         long firstLost = isExact ? lastSame + 1 : EstimateFirstLost(oldTable, newTable);
-        return new ReplacedHistory(table, firstLost, last, 0, now) { Epoch = newTable.Epoch.Number };
+        return new ReplacedHistory(table, firstLost, last, 0, now) { Epoch = newTable.Epoch.Number + (mayHaveForked ? 1 : 0) };
     }
 
     /// <summary>

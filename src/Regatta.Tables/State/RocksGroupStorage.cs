@@ -240,7 +240,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
             return false;
         TableStore.SetAppliedIndexAndTerm(directory, index, term, _environment);
         SwitchTo(install.FilesHash, new AppliedState(index, term, install.Revision, install.Incarnation, install.Chain),
-            () => recordSwitch(install.FilesHash));
+            () => recordSwitch(install.FilesHash), isFromOtherSite: true);
         return true;
     }
 
@@ -254,11 +254,13 @@ internal sealed class RocksGroupStorage : IGroupStorage
     /// Whether to cancel running reads of the old database, because it has diverged. They are always cancelled if the old database has
     /// revisions that the new one lacks.
     /// </param>
+    /// <param name="isFromOtherSite">Whether an entry of the log installs the new database. Otherwise it has this site's history.</param>
     /// <exception cref="InvalidDataException">The new database does not have the expected applied state. Nothing was changed.</exception>
     /// <exception cref="StorageException">The state is damaged. Nothing was changed.</exception>
     [SuppressMessage(
         "Usage", "VSTHRD002", Justification = "The log has a thread of its own, and nothing may come between the write and the exchange.")]
-    public void SwitchTo(UInt128 copyId, in AppliedState expected, Func<Task> recordSwitch, bool cancelReads = false)
+    public void SwitchTo(
+        UInt128 copyId, in AppliedState expected, Func<Task> recordSwitch, bool cancelReads = false, bool isFromOtherSite = false)
     {
         lock (_storeSwitchLock)
         {
@@ -267,7 +269,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
             {
                 if (next.Applied != expected)
                     throw new InvalidDataException($"'{next.Directory}' should hold {expected}, and holds {next.Applied}.");
-                if (FindLostRevisions(next) is { } surplus)
+                if (FindLostRevisions(next, isFromOtherSite) is { } surplus)
                 {
                     surplus.Write(Directory);
                     cancelReads = true;
@@ -363,11 +365,13 @@ internal sealed class RocksGroupStorage : IGroupStorage
     /// Never returns null when the table is being erased from this site. The result is saved with the old database and marks it as
     /// replaced. Without that mark, the old database would look like a newer snapshot that awaits installation.
     /// </remarks>
-    private ReplacedHistory? FindLostRevisions(ITableReader next)
+    private ReplacedHistory? FindLostRevisions(ITableReader next, bool isFromOtherSite)
     {
         if (next.IsErased)
             return new ReplacedHistory(_spec.Name, 1, 0, 0, _environment.Clock.GetUtcNow()) { IsErased = true };
-        return ReplacedHistory.FindLostRevisions(_spec.Name, _store, next, _environment.Clock.GetUtcNow());
+        NodeIdentity self = _directory.Identity;
+        bool isOwnEpoch = _store.Epoch.Number == 0 ? self.LeadsFirstEpoch : _store.Epoch.Site == self.SiteId;
+        return ReplacedHistory.FindLostRevisions(_spec.Name, _store, next, isFromOtherSite && isOwnEpoch, _environment.Clock.GetUtcNow());
     }
 
     private TableStore OpenStore(UInt128 copyId)

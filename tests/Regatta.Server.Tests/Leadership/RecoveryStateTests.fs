@@ -45,8 +45,9 @@ let private startups =
       "a peer has found newer data", StartupFacts(leader, PeerKnowsNewerData = true, HasTimedOut = true), "PeerHoldsWrites"
       "it has pulled its own promotion onto a copy", StartupFacts(siteIn forced, IsCopy = true), "Recovering OldData"
       "its copy lacks a handover", StartupFacts(follower, IsCopy = true, HasLiveLeaderSite = true, IsEnteringOwnEpoch = true), "AskingSites"
+      "too few peers have answered", StartupFacts(leader, AwaitsPeers = true), "AskingSites"
       "a peer accepts writes", StartupFacts(leader, SilentSites = us, PeerAcceptsWrites = true), "none"
-      "a peer accepts writes on old disks", StartupFacts(leader, SitesAhead = us, PeerAcceptsWrites = true), "Recovering OldData"
+      "a peer accepts writes on old disks", StartupFacts(leader, SitesAhead = us, PeerAcceptsWrites = true), "NewerDataElsewhere"
       "it leads on a copy", StartupFacts(leader, IsCopy = true), "Recovering OldData"
       "its site was rebuilt", StartupFacts(rebuilt, SitesAhead = us, IsCopy = true), "Recovering RebuiltSite"
       "its rebuilt site is refused", StartupFacts(rebuilt, Refusal = refusal), "RefusedBySite" ]
@@ -183,10 +184,28 @@ let private handoverCheck =
         let holding = RecoveryState() |> check (StartupFacts(leader, SitesAhead = [| "us" |]))
         Expect.equal (nameOf (afterCheck true holding).StartupBlock) "NewerDataElsewhere" "an earlier block")
 
+let private newerData =
+    testCase "sites that are found ahead block a running leader site and its markers, until its epoch changes" (fun () ->
+        let found (site: string) = RecoveryEvent.NewerDataFound(forced.Number, [| site |])
+        let site, holding = siteIn forced, started.Step(found "us").Step(found "asia")
+        let unmarked = TableEpochState(first, true, 0L)
+        Expect.sequenceEqual (holding.SitesAheadOf site) [ "asia"; "us" ] "the sites"
+        Expect.equal (nameOf (holding.SiteBlock(site, true, false))) "NewerDataElsewhere" "the block"
+        Expect.equal (started.MarkerFor(site, unmarked, false)) TableMarker.EpochAndBreak "the marker without the hold"
+        Expect.equal (holding.MarkerFor(site, unmarked, false)) TableMarker.None "the marker"
+        Expect.equal (nameOf (holding.SiteBlock(siteIn (SiteEpoch(forced.Number + 1L, me, me)), true, false))) "none" "in the next epoch")
+
+let private manySitesAhead =
+    testCase "the command that discards the data of a large fleet fits into a health report" (fun () ->
+        let text = WriteBlockReason.NewerDataElsewhere([| for number in 1..1000 -> $"shop{number}" |]).Describe()
+        Expect.stringContains text "`regatta site promote --force --skip-sites '*'`" "the command"
+        Expect.isLessThan text.Length 2000 "the length at which a report cuts a message")
+
 let tests =
     testList
         "Recovery state"
         (startups
          @ phases
          @ tables
-         @ [ formerObjection; retry; requests; rivals; epochs; siteBlocks; repeatedHandover; formerHandover; handoverCheck ])
+         @ [ formerObjection; retry; requests; rivals; epochs; siteBlocks; repeatedHandover; formerHandover; handoverCheck ]
+         @ [ newerData; manySitesAhead ])

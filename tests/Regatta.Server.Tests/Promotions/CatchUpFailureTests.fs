@@ -57,6 +57,7 @@ let private pull (site: SiteParts) (deadline: CallDeadline) =
     let arguments: objnull array =
         [| catalogue.Group; catalogue.Incarnation; TableCopyInfo(us, row); ResizeArray [ us ]; deadline |]
 
+    site.Create<NewerDataFetcher>() |> ignore
     unbox<Task>(step.Invoke(site.Create<PromotionCatchUp>(), arguments))
 
 /// A catch-up whose snapshots all fail. Its deadline has a clock of its own. The site's clock jumps by `pause` whenever it is read.

@@ -80,7 +80,9 @@ internal sealed class Replica : ICommandResultSink
             ? next.State.At(next.State.Position with { Compacted = Applied.Revision })
             : _host.Snapshots[install.FilesHash];
         next.State = state.At(state.Position with { Index = index, Term = term, IsPendingDeleteOrReplace = false });
-        ReplacedHistory? surplus = ReplacedHistory.FindLostRevisions(Spec.Name, Store, next, _host.Machine.GetUtcNow());
+        SiteEpoch epoch = Applied.Epoch;
+        bool isOwnEpoch = epoch.Number == 0 ? _host.LeadsFirstEpoch : epoch.Site == _host.SiteId;
+        ReplacedHistory? surplus = ReplacedHistory.FindLostRevisions(Spec.Name, Store, next, isOwnEpoch, _host.Machine.GetUtcNow());
         if (surplus is not null)
             _host.Disk.Quarantine(Spec.GroupId, Store.State, surplus);
         _host.Disk.Damage.Remove(Spec.GroupId);

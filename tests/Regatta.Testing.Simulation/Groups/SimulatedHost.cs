@@ -27,6 +27,8 @@ internal sealed partial class SimulatedHost(
 
     public Guid SiteId => siteId;
 
+    public bool LeadsFirstEpoch { get; init; }
+
     public Machine Machine => machine;
 
     public GroupHostOptions Options => options;

@@ -69,10 +69,13 @@ internal sealed class SiteFollower
         SitePuller CreatePuller(IUpstreamSource source) => new(
             () => GetTargetsFor(source.Kind), options.RaftNodeId, source.Kind.ComparesHistory, source.Changes, pullOptions, Random.Shared,
             time, logger, source.Snapshots)
-        { NextReconnection = () => probe.Reconnected.Next };
+        { NextReconnection = () => probe.Reconnected.Next, FoundLeaderBehind = FoundLeaderBehind.Raise };
     }
 
     public ReplicationPauseGate PauseGate { get; }
+
+    /// <summary>Raised whenever the leader site has answered that it lacks revisions of a table that this node pulls.</summary>
+    public WakeAllSignal FoundLeaderBehind { get; } = new();
 
     public bool HasUpstream => _followedEpoch.Value is not null;
 

@@ -35,6 +35,17 @@ let private rollBack (home: Node list) (standby: Node) (isImage: bool) (lines: s
         return lost
     }
 
+/// Starts the leader site, and runs commands before it reaches the standby site. That is then fenced, unless it is still ahead.
+let private fork (leader: Node) (standby: Node list) (lines: string list) =
+    task {
+        standby |> List.iter _.Link.Close()
+        leader.Launch [ "--replication.start-wait"; "100ms" ]
+        leader.Link.Close()
+        do! leader.WaitForReady()
+        do! runAll leader.Run lines
+        leader :: standby |> List.iter _.Reconnect()
+    }
+
 let private twoSites (fleet: Fleet) (nodes: int) =
     task {
         let home = fleet.LeaderSite(nodes, named "home")
@@ -55,7 +66,7 @@ let private choice (name: string, isAtStandby: bool, options: string, expected: 
             for _ in 1..2 do
                 do! stopAll home
                 home |> List.iter _.Launch()
-                do! untilPrints "run `regatta site promote --force` at site standby" (fun () -> home.Head.Run "status")
+                do! untilPrints "site standby has newer data" (fun () -> home.Head.Run "status")
                 standby.Link.Close()
 
                 for node in home do
@@ -85,14 +96,14 @@ let private storedByRc2 (name: string, line: string -> string, hold: string opti
             let path = IO.Path.Combine(leader.Data, "refusals")
             leader.Launch()
             do! untilPrints "site standby has newer data" (fun () -> leader.Run "status")
-            do! until "the objection is stored" (fun () -> Task.FromResult(IO.File.Exists path))
+            let lines () = if IO.File.Exists path then IO.File.ReadAllLines path |> Array.sort |> List.ofArray else []
+            do! until "the objection is stored" (fun () -> Task.FromResult(lines().Length = 2))
             do! leader.Stop()
-            let stored = IO.File.ReadAllText path
-            let address = stored.Split(' ')[0]
-            Expect.equal stored $"{address} is ahead in epoch 0" "the stored line"
+            let address = lines().Head.Split(' ')[0]
+            Expect.equal (lines ()) [ $"{address} is ahead in epoch 0"; "site standby is ahead in epoch 0" ] "the stored lines"
 
             MirroredFile.Write(path, Text.Encoding.UTF8.GetBytes(line address))
-            standby.Link.Close()
+            do! standby.Stop()
 
             match hold with
             | Some reason ->
@@ -100,7 +111,7 @@ let private storedByRc2 (name: string, line: string -> string, hold: string opti
                 do! untilPrints reason (fun () -> leader.Run "status")
                 let! refused = leader.Run "kv put key refused --timeout 15s"
                 Expect.stringContains refused.Errors reason "the write"
-                Expect.equal (IO.File.ReadAllText path) (line address) "the file"
+                Expect.contains (lines ()) (line address) "the file"
             | None ->
                 do! Fleet.Start home
                 do! leader.Run "kv put key accepted" |> succeeds
@@ -155,8 +166,7 @@ let private reusedId (nodes: int) =
                 do! untilPrints "Healthy: 2 sites" (fun () -> home.Head.Run "status")
                 do! stopAll (List.skip (min nodes 2) standby)
                 let! _ = rollBack home standby.Head true [ "table create lost"; "kv put key secret -t lost --wait-for standby" ]
-                do! home.Head.StartUnawareOf standby
-                do! runAll home.Head.Run [ "table create other"; "kv put key public -t other" ]
+                do! fork home.Head standby [ "kv put key 1"; "table create other"; "kv put key public -t other" ]
                 do! untilPrints "site promote --force --dry-run" (fun () -> home.Head.Run "status")
                 standby.Head.BlockBarriers("lost", TimeSpan.FromSeconds 8.)
                 do! home.Head.Run promote |> succeeds
@@ -181,9 +191,9 @@ let private reusedAndReplaced =
         task {
             let! home, standby = twoSites fleet 1
             let! _ = rollBack home standby true [ "table create lost"; "kv put key secret -t lost --wait-for standby" ]
-            do! home.Head.StartUnawareOf [ standby ]
             IO.File.WriteAllText(fleet.Path "new.jsonl", """{"key":"key","value":"public"}""")
-            do! runAll home.Head.Run [ "table create other"; $"""import {fleet.Path "new.jsonl"} -t other --replace --yes""" ]
+            let import = $"""import {fleet.Path "new.jsonl"} -t other --replace --yes"""
+            do! fork home.Head [ standby ] [ "kv put key 1"; "table create other"; import ]
             do! untilPrints "site promote --force --dry-run" (fun () -> home.Head.Run "status")
             home.Head.Link.Delay(TimeSpan.FromMilliseconds 300.)
             do! home.Head.Run promote |> succeeds
@@ -263,8 +273,7 @@ let private conflictingPlan =
         task {
             let! home, standby = twoSites fleet 1
             let! _ = rollBack home standby true []
-            do! home.Head.StartUnawareOf [ standby ]
-            do! runAll home.Head.Run [ "kv put key 1"; "kv put key 2" ]
+            do! fork home.Head [ standby ] [ "kv put key 1"; "kv put key 2" ]
             do! untilPrints "regatta table adopt default" (fun () -> standby.Run $"{promote} --dry-run")
             do! standby.Run $"{promote} --dry-run --skip-sites home" |> succeeds
         })
@@ -719,7 +728,9 @@ let private refusedInventory =
             restoreDisk ()
             ca.RestoreKey("home", "former")
 
+            // The simulator has no TLS handshake in which the standby site could refuse to call the revoked key.
             home.Launch()
+            home.Link.Close()
             do! untilPrints "3" (fun () -> ca.RunAsRoot home "kv get tea --consistency local")
             let! refused = ca.RunAsRoot home "kv put tea 4 --timeout 15s"
             Expect.stringContains refused.Errors "site standby may have been promoted, or have newer data: it refuses to list" "the write"

@@ -231,7 +231,8 @@ let private cutOff (milliseconds: int) =
                 do! leader.Stop()
                 restore ()
                 do! leader.Start()
-                do! runAll leader.Run [ "table create new"; "kv put key secret" ]
+                // The edge site must not be ahead, or the leader site would hold writes. The lost catalogue has also registered it.
+                do! runAll leader.Run [ "table create new"; "table create newer"; "table create newest"; "kv put key secret" ]
 
                 // So the table always reconnects before the catalogue.
                 edge.BlockBarriers("catalogue", TimeSpan.FromSeconds 15.)

@@ -51,7 +51,7 @@ let private afterLeaderLossWith (meanwhile: string list) (name: string) (body: F
             let! leader = fleet.Leader()
             let! _ = leader.Put("k", "1")
 
-            // The image knows this site, so the catalogues agree. Without an address, it is not asked at the start.
+            // The image knows this site, so the catalogues agree.
             let! follower = fleet.Follower(leader, [ "--replication.enabled=false" ])
             do! untilPrints "Healthy: 2 sites" (fun () -> leader.Run "status")
             do! leader.Stop()
@@ -93,14 +93,25 @@ let private expectDataKept (follower: Node) =
         Expect.equal value "2" "what it had is there and is served"
     }
 
-/// The leader site was restored from an older backup, and then writes something else at the follower's last revision.
-let private fencedBy (restoredLeader: Node) (follower: Node) =
+/// The restored leader site writes these values before the follower site can tell it that it is behind.
+let private writeUnaware (restoredLeader: Node) (options: string list) (values: string list) =
     task {
-        let! _ = untilState follower "default" State.LeaderBehind
-        let! _ = restoredLeader.Put("k", "other")
+        restoredLeader.Launch([ "--replication.start-wait"; "100ms" ] @ options)
+        restoredLeader.Link.Close()
+        do! restoredLeader.WaitForReady()
+        do! runAll restoredLeader.Run [ for value in values -> $"kv put k {value}" ]
+        restoredLeader.Reconnect()
+    }
+
+/// Starts the restored leader site, which writes something else at the follower's last revision.
+let private fencedWith (options: string list) (restoredLeader: Node) (follower: Node) =
+    task {
+        do! writeUnaware restoredLeader options [ "other" ]
         let! _ = untilState follower "default" State.Fenced
         ()
     }
+
+let private fencedBy = fencedWith []
 
 /// The write fails at once without an effect, and with a reason.
 let private expectWriteRefused (reason: string) (write: Task) =
@@ -132,43 +143,46 @@ let private fencing =
               Expect.equal [ for table in listing.Tables -> table.Name ] [ "default" ] "its own tables"
           })
 
-      afterLeaderLoss
-          "waits for a leader site that was restored from an older backup, and fences the table after a different write"
-          (fun _ restoredLeader follower ->
-              task {
-                  do! restoredLeader.Start()
-                  let! behind = untilState follower "default" State.LeaderBehind
-                  Expect.stringContains behind.Reason "this site has revision 3, but the leader site only 2" "says where both stand"
-                  do! expectDataKept follower
-                  let! _ = restoredLeader.Put("k", "other")
-                  let! fenced = untilState follower "default" State.Fenced
-                  Expect.stringContains fenced.Reason "restored from an older backup and has accepted writes since" "says why"
-                  let! _ = restoredLeader.Put("k", "and on")
-                  do! expectDataKept follower
-              })
+      afterLeaderLoss "waits for a leader site that was restored from an older backup" (fun _ restoredLeader follower ->
+          task {
+              restoredLeader.Launch()
+              let! behind = untilState follower "default" State.LeaderBehind
+              Expect.stringContains behind.Reason "this site has revision 3, but the leader site only 2" "says where both stand"
+              do! expectDataKept follower
+          })
 
-      afterLeaderLoss
-          "a forwarded write to a leader site that was rolled back is refused, and nothing is written"
-          (fun _ restoredLeader follower ->
-              task {
-                  do! restoredLeader.Start()
-                  let! _ = untilState follower "default" State.LeaderBehind
+      afterLeaderLoss "fences a table after a different write at a restored leader site" (fun _ restoredLeader follower ->
+          task {
+              do! writeUnaware restoredLeader [] [ "other" ]
+              let! fenced = untilState follower "default" State.Fenced
+              Expect.stringContains fenced.Reason "restored from an older backup and has accepted writes since" "says why"
+              let! _ = restoredLeader.Put("k", "and on")
+              do! expectDataKept follower
+          })
 
-                  do!
-                      expectWriteRefused
-                          "this site has revision 3 of the table, but the leader site has only revision 2"
-                          (put follower "k" "not written")
+      // A trusted site in that state makes the leader site hold all writes, so the test forwards as an untrusted one would.
+      simulated "a forwarded write from a site that is ahead is refused, and nothing is written" (fun fleet ->
+          task {
+              let! leader = fleet.Leader()
+              let! revision = leader.Put("k", "1")
+              use port = dial leader.Ports.Replication None
 
-                  let! leaderValue = read restoredLeader 0L
-                  Expect.equal leaderValue "1" "nothing was written"
-                  do! expectDataKept follower
-              })
+              for state, reason in
+                  [ "1.3.0", "this site has revision 3 of the table, but the leader site has only revision 2"
+                    "99.1.0", "the leader site has an older incarnation of the table than this site" ] do
+                  let headers = Metadata()
+                  headers.Add("regatta-followed-state", state)
+                  let request = PutRequest(Table = defaultTable, Key = bytes "k")
+                  do! expectWriteRefused reason (KV.KVClient(port.Current.Invoker).PutAsync(request, headers).ResponseAsync)
+
+              let! next = leader.Put("l", "next")
+              Expect.equal next (revision + 1L) "nothing was written"
+          })
 
       afterLeaderLoss
           "a forwarded write to a leader site with another history is refused at once, and nothing is written"
           (fun _ restoredLeader follower ->
               task {
-                  do! restoredLeader.Start()
                   do! fencedBy restoredLeader follower
                   // Further than the follower site: its revision says nothing then.
                   let! revision = restoredLeader.Put("k", "and on")
@@ -188,27 +202,9 @@ let private fencing =
                   do! expectDataKept follower
               })
 
-      recreated
-          "a forwarded write that a rolled-back leader site would apply to an earlier table of that name is refused"
-          (fun _ restoredLeader follower ->
-              task {
-                  do! restoredLeader.Start()
-                  let! _ = untilState follower LeaderSiteTables.CatalogueTableName State.LeaderBehind
-                  // That table has come further than the new one here, which says nothing.
-                  let! revision = restoredLeader.Put("k", "old")
-
-                  do!
-                      expectWriteRefused
-                          "the leader site has an older incarnation of the table than this site"
-                          (put follower "k" "not written")
-
-                  let! next = restoredLeader.Put("l", "next")
-                  Expect.equal next (revision + 1L) "nothing was written"
-              })
-
       recreated "status advises no adoption while the catalogue is ahead of the leader site's" (fun _ restoredLeader follower ->
           task {
-              do! restoredLeader.Start()
+              restoredLeader.Launch()
               let! _ = untilState follower LeaderSiteTables.CatalogueTableName State.LeaderBehind
               let! _ = untilState follower "default" State.Fenced
               let! _ = catchRefusal (adopt follower)
@@ -296,7 +292,6 @@ let private fencing =
                       "the table is not fenced: there is nothing to adopt, because no conflict with the leader site has stopped its replication"
 
                   Expect.equal early (StatusCode.FailedPrecondition, notFenced) "no reason yet"
-                  do! restoredLeader.Start()
                   do! fencedBy restoredLeader follower
                   let! stream = watch follower (CreateWatch())
                   let watched = stream.Current
@@ -325,7 +320,6 @@ let private fencing =
 
       afterLeaderLoss "a fenced table can be told to adopt while the leader site is down" (fun _ restoredLeader follower ->
           task {
-              do! restoredLeader.Start()
               do! fencedBy restoredLeader follower
               let! _ = restoredLeader.Put("l", "on")
               restoredLeader.Link.Close()
@@ -340,8 +334,7 @@ let private fencing =
           "a fenced table adopts a snapshot, and reports it, if the changelog is too short to compare histories"
           (fun fleet restoredLeader follower ->
               task {
-                  do! restoredLeader.Start [ "--changelog.max-count"; "3" ]
-                  do! fencedBy restoredLeader follower
+                  do! fencedWith [ "--changelog.max-count"; "3" ] restoredLeader follower
                   restoredLeader.Link.Close()
 
                   for number in 1..20 do
@@ -362,7 +355,6 @@ let private fencing =
       afterLeaderLoss "a pending adopt is dropped when the original leader site is back" (fun _ restoredLeader follower ->
           task {
               let restoreOwn = restoredLeader.ImageDisk()
-              do! restoredLeader.Start()
               do! fencedBy restoredLeader follower
               // First, or the leader site would make a history break, and the table would be adopted at once.
               restoredLeader.Link.Close()
@@ -372,8 +364,7 @@ let private fencing =
               let restoreFork = restoredLeader.ImageDisk()
               // It writes again what the follower has.
               restoreOwn ()
-              do! restoredLeader.Start()
-              let! _ = restoredLeader.Put("k", "2")
+              do! writeUnaware restoredLeader [] [ "2" ]
               let! _ = untilState follower "default" State.Following
               do! restoredLeader.Stop()
               restoreFork ()
@@ -396,9 +387,7 @@ let private fencing =
 
       afterLeaderLoss "continues to follow a restored leader site that repeats exactly the same writes" (fun _ restoredLeader follower ->
           task {
-              do! restoredLeader.Start()
-              let! _ = untilState follower "default" State.LeaderBehind
-              let! _ = restoredLeader.Put("k", "2")
+              do! writeUnaware restoredLeader [] [ "2" ]
               let! _ = restoredLeader.Put("k", "3")
               let! value = read follower 4L
               Expect.equal value "3" "one history"
