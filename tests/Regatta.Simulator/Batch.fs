@@ -37,6 +37,7 @@ let private safetyStates =
       string SiteRecovered
       for kind in [ Directories; Images ] do
           $"restored {kind}"
+      "newer data kept"
       for moment in [ InventoryAnswered; VoteRefused; LeaseReserved; EpochPromised; EpochBegun; TableMarked; SnapshotOpened ] do
           $"fault at {moment}"
       for obstacle in

@@ -135,6 +135,8 @@ type Swarm(seed: int) =
               [ restore, 2000; oneOf hindrances, 0; Force Leader, 6000 ]
               [ restore, 1000; Partition(Leader, state (), 13), 0; CrashSite(Leader, 0), 12_000 ]
               [ Partition(Leader, state (), 13), 1000; RestoreDisks Directories, 12_000 ]
+              // Only a site without an address may be left to report the newer data.
+              [ Lose(Standby 0, Killed), 0; Lose(Standby 1, Killed), 500; restore, pause () ]
               [ promotion, 500; Settle, 0; restore, pause () ] ]
 
     let witnessFaults () =

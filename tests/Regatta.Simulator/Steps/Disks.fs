@@ -23,6 +23,7 @@ type private DiskCopy =
 /// The steps that replace the disks of a site.
 type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
     let journal, lineage = fleet.Journal, oracle.Lineage
+    let discardingOption = Text.RegularExpressions.Regex "--(skip-sites|accept-loss|give-up-tables)"
     let offline = HashSet<Site>()
     let mutable copy: DiskCopy option = None
     let mutable lastRestoreAt = 0.0
@@ -56,8 +57,8 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
         fleet.Configure(site, List.distinct (fleet.UpstreamsOf site @ [ oracle.Leader ]))
         site.Wipe()
 
-    /// The site has lost what it wrote after the copy.
-    let exemptLost (taken: DiskCopy) =
+    /// The site has lost what it wrote after the copy. `recovered`: at the end, the commit that a promotion had to fetch again.
+    let exemptLost (taken: DiskCopy) (recovered: unit -> Commit option) =
         let restoredAt = journal.Seconds
 
         for { First = first; Last = last } in lineage.Segments do
@@ -69,7 +70,9 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
                     let reused = if last.Table = Catalogue.name then [ kept.Revision .. last.Revision ] else []
                     let reusedAt = reused |> List.choose (fun revision -> lineage.Find(last.Table, revision)) |> List.map _.At
                     let until = List.max (oracle.AgreementAfter restoredAt :: reusedAt)
-                    journal.Exemptions.Grant(OlderDisks, last.Table, (kept.Revision, last.Revision), (taken.TakenAt, until)))
+                    let saved = recovered () |> Option.filter (fun commit -> commit.Table = last.Table && last.Contains commit)
+                    let lowest = saved |> Option.fold (fun _ commit -> commit.Revision + 1L) kept.Revision
+                    journal.Exemptions.Grant(OlderDisks, last.Table, (lowest, last.Revision), (taken.TakenAt, until)))
 
     let answersSince (site: Site) (other: Site) = max (oracle.UpSince other) (oracle.LinkedSince(site, other))
 
@@ -77,8 +80,15 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
     let sitesAhead (taken: DiskCopy) =
         let isNewer (commit: Commit) = commit.At > taken.TakenAt + 1.0 && commit.Epoch = oracle.LatestEpoch
 
+        // A site without an address must call within the start's wait, and knows of no other epoch than that of the site it calls.
+        let calls (other: Site) =
+            fleet.IsTrusted other
+            && taken.Epoch = oracle.LatestEpoch
+            && oracle.IsNear(taken.Site, other)
+            && other.Nodes |> Seq.forall (fun node -> node.Relay = "")
+
         let isAhead (other: Site) =
-            fleet.PlanOf(other).MayLead
+            (if other.HasAddress then fleet.PlanOf(other).MayLead else calls other)
             && answersSince taken.Site other < infinity
             && other.Nodes |> Seq.forall (fun node -> lineage.At(node, Layout.permanentTable) |> Option.exists isNewer)
 
@@ -107,6 +117,34 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
                     "old disks",
                     $"{site.Name} writes revision {commit.Revision} of {commit.Table}, although {ahead.Head.Name} has newer data"
                 ))
+
+    /// If the operator only follows the advice to keep the newer data, the site must lead with all that these sites have.
+    /// Returns a function that gives the commit which it had to fetch, once it has.
+    let expectKept (site: Site) (ahead: Site list) =
+        let restoredAt, isOpen, recovered = journal.Seconds, ref true, ref None
+        let copiesAt (other: Site) = other.Nodes |> Seq.choose (fun node -> lineage.At(node, Layout.permanentTable))
+        let wanted = ahead |> List.map (copiesAt >> Seq.minBy _.Revision) |> List.sortBy _.Revision |> List.tryLast
+
+        let isUndisturbed () =
+            lastRestoreAt = restoredAt
+            && ahead |> List.forall (fun other -> answersSince site other <= restoredAt)
+            && oracle.Incidents.TrueForAll(fun incident -> incident = (site, DisksRestored) || incident = (site, ForcedPromotion))
+
+        fleet.Commands.Add(fun command -> if discardingOption.IsMatch command.Line then isOpen.Value <- false)
+
+        lineage.Committed.Add(fun (_, _, commit) ->
+            if isOpen.Value && commit.Table = Layout.permanentTable && commit.Epoch <> commit.ParentEpoch then
+                isOpen.Value <- false
+
+                for newer in Option.toList wanted do
+                    if isUndisturbed () && commit.Origin = site && commit.State.Incarnation = newer.State.Incarnation then
+                        journal.Reach "newer data kept"
+                        recovered.Value <- Some newer
+
+                        if not (commit.Contains newer) then
+                            journal.Fail("old disks", $"{site.Name} was told to keep the newer data, but lacks revision {newer.Revision}"))
+
+        fun () -> recovered.Value
 
     /// Starts a node, unless its disk is being replaced or was left out of a recovery.
     member _.Start(node: Node) = start node
@@ -138,8 +176,12 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
                 journal.Reach(if isSameEpoch then $"restored {kind}" else "restored an earlier epoch")
                 lastRestoreAt <- journal.Seconds
                 record site DisksRestored
-                exemptLost taken
+                exemptLost taken (expectKept site (if isSameEpoch then ahead else []))
                 if isSameEpoch then expectHold site ahead
+
+                if kind = Images && not (List.exists (fun (other: Site) -> other.HasAddress) ahead) then
+                    journal.Reach "only callers ahead"
+
                 if not (oracle.HadWitnesses taken.TakenAt) then oracle.RecordWitnesses false
                 taken.Restore kind
                 // G11 asks for this.

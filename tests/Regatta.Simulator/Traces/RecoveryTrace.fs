@@ -159,7 +159,7 @@ type RecoveryTrace(fleet: Fleet, oracle: Oracle, emit: string -> unit) =
             @ fieldsOf status
 
         let reliesOnPeer = inputs.HasPeerFacts || (inputs.IsCopy && not one.IsCopy)
-        let action = if reliesOnPeer && not view.IsAlone then "FollowPeer" else "StartupChecked"
+        let action = if inputs.HasCallerFacts || (reliesOnPeer && not view.IsAlone) then "FollowPeer" else "StartupChecked"
         // A recovery that fails is begun again.
         let content =
             if status.Phase = "Idle" then $"{outcome} {inputs.HasTimedOut} {one.Survey.EventCount}" else string view.Seconds
