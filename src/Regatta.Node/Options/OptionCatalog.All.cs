@@ -199,8 +199,8 @@ public static partial class OptionCatalog
                 + "A follower node without reads, changes or followers for 30 seconds slows down to one update a second."),
         RangedOption("replication.start-wait", OptionKinds.Duration, o => o.PromotionCheckTimeout,
             (o, v) => o with { PromotionCheckTimeout = v }, TimeSpan.FromMilliseconds(100), TimeSpan.FromDays(365),
-            "When the whole leader site starts, it asks the sites that may be promoted whether one of them was. It holds writes and global "
-                + "reads until they have answered, but at most this long."),
+            "When the whole leader site starts, it asks the trusted sites whether one of them was promoted, or has newer data. It holds "
+                + "writes and global reads until they have answered, or have called if they have no address, but at most this long."),
         RangedOption("replication.reconcile-interval", OptionKinds.Duration, o => o.ReplicationReconcileInterval, (o, v) =>
             o with { ReplicationReconcileInterval = v },
             Millisecond, TimeSpan.FromDays(1),
