@@ -20,9 +20,9 @@ internal static class LockCommand
     {
         Positional<string> name = new("NAME", "Name of the lock. Only one caller can hold it at a time.");
         Positional<string[]> program = new("COMMAND",
-            "Command to run while holding the lock. Put -- before it if it takes options. The command is terminated if the lock is lost. "
-                + "It receives the lock's key and create revision in REGATTA_LOCK_KEY and REGATTA_LOCK_REVISION. If you omit the command, "
-                + "the lock is held until you press Ctrl-C.")
+            "Command to run while holding the lock. Put -- before it if it takes options. The command is terminated if the lock is lost, "
+                + "or if regatta is killed. It receives the lock's key and create revision in REGATTA_LOCK_KEY and REGATTA_LOCK_REVISION. "
+                + "If you omit the command, the lock is held until you press Ctrl-C.")
         { Arity = ArgumentArity.ZeroOrMore };
         ValueOption<string> ttl = new(
             "--ttl", "DURATION", "Time after which the lock is released if this machine fails.", defaultValue: "30s");
@@ -61,7 +61,8 @@ internal static class LockCommand
         ProcessStartInfo startInfo = new(arguments[0], arguments[1..]) { UseShellExecute = false };
         startInfo.Environment["REGATTA_LOCK_KEY"] = ByteEscaping.Escape(heldLock.Key.Span);
         startInfo.Environment["REGATTA_LOCK_REVISION"] = heldLock.CreateRevision.ToString(CultureInfo.InvariantCulture);
-        using Process process = StartChildProcess(startInfo);
+        await using DependentProcess child = StartChildProcess(startInfo);
+        Process process = child.Process;
         // Ctrl-C needs no forwarding, because the terminal sends it to both processes.
         await using CancellationTokenRegistration forwarding = sigterm.Register(() => ChildProcess.SendSigterm(process));
         try
@@ -92,11 +93,11 @@ internal static class LockCommand
         }
     }
 
-    private static Process StartChildProcess(ProcessStartInfo startInfo)
+    private static DependentProcess StartChildProcess(ProcessStartInfo startInfo)
     {
         try
         {
-            return ChildProcess.Start(startInfo);
+            return DependentProcess.Start(startInfo);
         }
         catch (Win32Exception e)
         {

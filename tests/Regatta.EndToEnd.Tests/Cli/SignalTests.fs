@@ -177,6 +177,15 @@ let private lockedProgram =
             Expect.equal code "42" "the exit code"
         })
 
+let private killedLock =
+    onProcesses "lock that is killed ends its program and that program's children" (fun fleet ->
+        task {
+            let! node = fleet.Leader()
+            // `cat` ends only when no process has the pipe open any more. The sleep is longer than the test may take.
+            let! printed = script node "regatta lock a -- sh -c '(echo started; kill -KILL $PPID; sleep 200); echo survived' | cat"
+            Expect.equal printed "started" "the output"
+        })
+
 let tests =
     let deadline = testList "the deadline after SIGTERM" [ hungRead; blockedOutput; hungDisk; idleReader ]
-    Tier.medium (testList "signals" [ reloads; starting; deadline; brokenStreams; lockedProgram ])
+    Tier.medium (testList "signals" [ reloads; starting; deadline; brokenStreams; lockedProgram; killedLock ])
