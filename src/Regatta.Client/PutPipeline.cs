@@ -28,6 +28,8 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     private readonly Dictionary<ByteString, PutBatch> _pendingBatchByKey = [];
     private readonly List<PutFailure> _failures = [];
     private readonly HashSet<ByteString> _unknownOutcomeKeys = [];
+    private Task? _firstRead;
+    private long _latestRevision;
     private long _writtenCount;
     private long _failedCount;
     private PutBatch _currentBatch = new();
@@ -41,8 +43,8 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     /// puts are not retried.
     /// </summary>
     /// <remarks>
-    /// If a put gets no reply, retrying can apply it twice. The pipeline also fails any later record with the same key, because the
-    /// unanswered put could still be applied and overwrite it.
+    /// A put that gets no reply is sent again only if the table's history shows that it was not applied, which needs the right to read its
+    /// key. The pipeline then fails any later record with the same key, because the unanswered put could still be applied and overwrite it.
     /// </remarks>
     public TimeSpan RetryFor { get; init; }
 
@@ -181,11 +183,12 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     /// <param name="token">Stops the retries, but does not cancel a call in flight.</param>
     private async Task<Exception?> TrySendAsync(List<PutRecord> records, CancellationToken token)
     {
+        long sentAfter = 0;
+        int unansweredCount = 0;
         try
         {
-            await Policy.RetryAsync(
-                () => Policy.SendAndAdaptBatchSizeAsync(records.Count, records.Sum(SizeOf), () => SendAsync(records)), CanRetry)
-                .ConfigureAwait(false);
+            sentAfter = await GetLatestRevisionAsync(records[0].Key).ConfigureAwait(false);
+            await Policy.RetryAsync(SendUnlessAppliedAsync, CanRetry).ConfigureAwait(false);
             return null;
         }
         catch (Exception e)
@@ -193,10 +196,24 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
             return e;
         }
 
+        async Task SendUnlessAppliedAsync()
+        {
+            if (unansweredCount > 0 && await new UnansweredPuts(client, _table, records).WereAppliedAsync(sentAfter).ConfigureAwait(false))
+            {
+                // Of several attempts, another one can still arrive.
+                lock (_lock)
+                    _unknownOutcomeKeys.ExceptWith(unansweredCount == 1 ? records.Select(static record => record.Key) : []);
+                return;
+            }
+
+            await Policy.SendAndAdaptBatchSizeAsync(records.Count, records.Sum(SizeOf), () => SendAsync(records)).ConfigureAwait(false);
+        }
+
         bool CanRetry(RegattaException e)
         {
             if (e.Kind == FailureKind.OutcomeUnknown)
             {
+                unansweredCount++;
                 lock (_lock)
                     _unknownOutcomeKeys.UnionWith(records.Select(static record => record.Key));
             }
@@ -204,13 +221,51 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
         }
     }
 
-    private Task SendAsync(List<PutRecord> records)
+    /// <summary>Returns a revision that the table has reached, or 0. Only a retry needs it.</summary>
+    private async Task<long> GetLatestRevisionAsync(ByteString key)
+    {
+        if (RetryFor == TimeSpan.Zero)
+            return 0;
+        Task firstRead;
+        lock (_lock)
+            firstRead = _firstRead ??= TryReadRevisionAsync(key);
+        await firstRead.ConfigureAwait(false);
+        return Volatile.Read(ref _latestRevision);
+    }
+
+    private async Task TryReadRevisionAsync(ByteString key)
+    {
+        try
+        {
+            RangeRequest read = new() { Table = _table, Key = key, KeysOnly = true };
+            RecordRevision((await client.Kv.RangeAsync(read, CancellationToken.None).ConfigureAwait(false)).Header);
+        }
+        catch (RegattaException)
+        {
+            // The caller need not have the right to read. The first put reports any other cause.
+        }
+    }
+
+    private async Task SendAsync(List<PutRecord> records) => RecordRevision(await WriteAsync(records).ConfigureAwait(false));
+
+    private void RecordRevision(ResponseHeader? header)
+    {
+        lock (_lock)
+            _latestRevision = Math.Max(_latestRevision, (long)(header?.Revision ?? 0));
+    }
+
+    private async Task<ResponseHeader?> WriteAsync(List<PutRecord> records)
     {
         if (records is [var record])
-            return client.Kv.PutAsync(new PutRequest { Table = _table, Key = record.Key, Value = record.Value }, CancellationToken.None);
+        {
+            PutRequest request = new() { Table = _table, Key = record.Key, Value = record.Value };
+            return (await client.Kv.PutAsync(request, CancellationToken.None).ConfigureAwait(false)).Header;
+        }
+
         IEnumerable<RequestOp> puts =
             records.Select(static put => new RequestOp { RequestPut = new() { Key = put.Key, Value = put.Value } });
-        return client.Kv.TxnAsync(new TxnRequest { Table = _table, Success = { puts } }, CancellationToken.None);
+        TxnRequest batch = new() { Table = _table, Success = { puts } };
+        return (await client.Kv.TxnAsync(batch, CancellationToken.None).ConfigureAwait(false)).Header;
     }
 
     private static RegattaException UnknownOutcomeError() => new(

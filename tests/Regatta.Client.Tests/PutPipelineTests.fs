@@ -140,7 +140,7 @@ let private pipeline =
                   use! site = start ()
 
                   site.State.Fault <-
-                      fun _ _ -> if site.State.Calls.Count = 2 then refuseWith StatusCode.Unknown "lost" else Task.CompletedTask
+                      fun _ _ -> if site.State.Calls.Count = 3 then refuseWith StatusCode.Unknown "lost" else Task.CompletedTask
 
                   use client = connect longTimeout [ site.Endpoint ]
                   let pipeline = PutPipeline(client, "default", 1, RetryFor = longTimeout)

@@ -134,12 +134,9 @@ internal sealed class ImportDiffWriter(RegattaClient client, ByteString table, B
         if (batch is [var singleChange])
             request.Failure.Add(new RequestOp { RequestRange = new() { Key = singleChange.Key } });
         TxnResponse reply = new();
-        await policy.RetryAsync(
-            () => policy.SendAndAdaptBatchSizeAsync(
-                batch.Length,
-                batch.Sum(static change => change.EstimatedTxnBytes),
-                async () => reply = await client.Kv.TxnAsync(request, CancellationToken.None)),
-            _ => !HasFailed && !token.IsCancellationRequested);
+        long sentAfter = client.Kv.FindSeenTable(table)?.Revision ?? 0;
+        bool isUnanswered = false;
+        await policy.RetryAsync(SendUnlessAppliedAsync, CanRetry);
         // The key can already be as planned, for example by an earlier attempt whose reply was lost.
         if (!IsDryRun && !reply.Succeeded && !(batch.Length == 1 && batch[0].IsAlreadyApplied(reply.Responses[0].ResponseRange)))
             return false;
@@ -154,6 +151,33 @@ internal sealed class ImportDiffWriter(RegattaClient client, ByteString table, B
         }
 
         return true;
+
+        // The compare of a new key passes again if another client has deleted the key since the first attempt.
+        async Task SendUnlessAppliedAsync()
+        {
+            if (isUnanswered && await HasCreatedKeysAsync(batch, sentAfter))
+            {
+                reply = new TxnResponse { Succeeded = true };
+                return;
+            }
+
+            await policy.SendAndAdaptBatchSizeAsync(
+                batch.Length,
+                batch.Sum(static change => change.EstimatedTxnBytes),
+                async () => reply = await client.Kv.TxnAsync(request, CancellationToken.None));
+        }
+
+        bool CanRetry(RegattaException failure)
+        {
+            isUnanswered |= failure.Kind == FailureKind.OutcomeUnknown;
+            return !HasFailed && !token.IsCancellationRequested;
+        }
+    }
+
+    private async Task<bool> HasCreatedKeysAsync(GuardedKeyWrite[] batch, long sentAfter)
+    {
+        PutRecord[] created = [.. batch.Where(static change => change.Creates).Select(static put => put.ToRecord())];
+        return created.Length > 0 && await new UnansweredPuts(client, table, created).WereAppliedAsync(sentAfter);
     }
 
     private void RecordFailure(Exception error, GuardedKeyWrite? rejected) =>
@@ -165,8 +189,12 @@ internal sealed class ImportDiffWriter(RegattaClient client, ByteString table, B
         // The compare repeats the key.
         public int EstimatedTxnBytes => BulkWritePolicy.SizeOf(2 * Key.Length, Value?.Length ?? 0);
 
+        public bool Creates => Value is not null && ModRevision == 0;
+
         public static GuardedKeyWrite From(ImportRecord record, ByteString? value) =>
             new(ByteString.CopyFrom(record.Key.Span), value, record.ExistingModRevision, record.InputLine);
+
+        public PutRecord ToRecord() => new(InputLine, Key, Value!);
 
         public Compare ToModRevisionCompare() => new() { Key = Key, Target = Compare.Types.CompareTarget.Mod, ModRevision = ModRevision };
 

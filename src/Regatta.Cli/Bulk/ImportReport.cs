@@ -46,13 +46,13 @@ internal sealed class ImportReport
             error.WriteLine(
                 string.Create(CultureInfo.InvariantCulture, $"  every line before {_lineErrors[0].Line} is written; {FormatResumeHint()}"));
         if (_isInterrupted)
-            error.WriteLine("regatta: interrupted; the file was imported only in part, and it is safe to import it again");
+            error.WriteLine("regatta: interrupted; the file was imported only in part, and you can import it again");
     }
 
     private string FormatResumeHint()
     {
         string resumeHint = string.Create(
-            CultureInfo.InvariantCulture, $"continue with --from-line {_lineErrors[0].Line} (writing a record twice is harmless)");
+            CultureInfo.InvariantCulture, $"continue with --from-line {_lineErrors[0].Line} (later records are written again)");
         if (_lineErrors[0].ExitCode == ExitCode.Failed)
             return $"fix the cause and {resumeHint}, or skip bad records with --continue";
         return resumeHint;

@@ -227,7 +227,7 @@ let private load =
                   use! site = start ()
 
                   site.State.Fault <-
-                      fun _ _ -> if site.State.Calls.Count = 1 then refuseWith StatusCode.Unknown "lost" else Task.CompletedTask
+                      fun _ _ -> if site.State.Calls.Count = 2 then refuseWith StatusCode.Unknown "lost" else Task.CompletedTask
 
                   let text = String.concat "\n" [ for i in [ 1..100 ] @ [ 2; 101 ] -> record $"k{i}" "v" ]
                   let! result = Run.atWithInput site (Bytes.ofText text) [ "import"; "-"; "--concurrency"; "1" ]
