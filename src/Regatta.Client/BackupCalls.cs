@@ -58,10 +58,11 @@ public sealed class BackupCalls
     }
 
     /// <summary>
-    /// Replaces a table's whole content, or creates the table. Like a restore, this is a history break: it ends watches and leases, and
-    /// discards the writes made meanwhile. Completes when the new table can be used.
+    /// Replaces a table's whole content, or creates the table. Like a restore, this is a history break: it ends watches and leases. The
+    /// table refuses writes meanwhile. Completes when the new table can be used.
     /// </summary>
-    /// <param name="records">In ascending order of keys, without duplicates. If enumerating them throws, nothing is changed.</param>
+    /// <param name="records">In ascending order of keys, without duplicates. If enumerating them throws or pauses for two
+    /// minutes, nothing is changed.</param>
     public async Task<ReplaceResponse> ReplaceAsync(ReplaceTable table, IAsyncEnumerable<ReplaceRecord> records, CancellationToken token)
     {
         EndpointRound round = _runner.BeginRound();
@@ -86,6 +87,9 @@ public sealed class BackupCalls
             return await call.SendAndReceiveAsync(new ReplaceRequest { Last = true }, token).ConfigureAwait(false);
         }
     }
+
+    internal DuplexCall<FreezeRequest, FreezeResponse> OpenFreeze() => _runner.OpenDuplex(
+        static (invoker, options) => new Backup.BackupClient(invoker).Freeze(options), isWrite: false, CancellationToken.None);
 
     private static async Task SendAsync(
         DuplexCall<ReplaceRequest, ReplaceResponse> call, IAsyncEnumerable<ReplaceRecord> records, int maxBytes, CancellationToken token)

@@ -134,4 +134,10 @@ internal enum ErrorKind
 
     /// <summary>The session has seen the table in another deployment, and this table was not restored from a backup of that one.</summary>
     OtherDeployment = 133,
+
+    /// <summary>The table is being restored or replaced, and accepts no writes or renewals until then.</summary>
+    TableFrozen = 150,
+
+    /// <summary>The table was restored or replaced, and a client of the former table can still hold the lock.</summary>
+    LockReserved = 151,
 }

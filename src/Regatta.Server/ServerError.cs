@@ -40,6 +40,7 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
         ErrorKind.KeyMissing or ErrorKind.TooManyOperations or ErrorKind.KeyNotFound or ErrorKind.NodeNotFound => ErrorKind.InvalidArgument,
         ErrorKind.TooLarge or ErrorKind.LeaseExists or ErrorKind.ConditionFailed => ErrorKind.FailedPrecondition,
         ErrorKind.DiskFull or ErrorKind.TableFull or ErrorKind.Overloaded or ErrorKind.RequestTooLarge => ErrorKind.ResourceExhausted,
+        ErrorKind.TableFrozen or ErrorKind.LockReserved => ErrorKind.Unavailable,
         ErrorKind.ProposalLost => ErrorKind.Unknown,
         ErrorKind.FutureRevision or ErrorKind.Compacted or ErrorKind.LeaseTtlTooLarge => ErrorKind.OutOfRange,
         ErrorKind.IdentityMissing or ErrorKind.IdentityRefused or ErrorKind.WrongPassword => ErrorKind.Unauthenticated,

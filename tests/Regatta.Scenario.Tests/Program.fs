@@ -129,6 +129,9 @@ let private slowTests =
       Tier.long GoRegattaTests.tests
       ReplaceTests.tests
       ReplaceKillTests.tests
+      FreezeTests.tests
+      ReservedLockTests.tests
+      LostReplyTests.tests
       HttpCompressionTests.tests
       StreamFaultTests.tests
       RelayTests.tests

@@ -40,6 +40,8 @@ internal static class EtcdErrors
         [ErrorKind.RightMissing] = new(StatusCode.PermissionDenied, "etcdserver: permission denied"),
         [ErrorKind.WrongPassword] = new(StatusCode.InvalidArgument, "etcdserver: authentication failed, invalid user ID or password"),
         [ErrorKind.ConditionFailed] = null,
+        [ErrorKind.TableFrozen] = null,
+        [ErrorKind.LockReserved] = null,
         [ErrorKind.TableStaged] = null,
         [ErrorKind.TableNotStaged] = null,
         [ErrorKind.DraftExists] = null,

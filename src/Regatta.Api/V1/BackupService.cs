@@ -69,6 +69,16 @@ internal sealed class BackupService(
             await responseStream.WriteAsync(response, context.CancellationToken);
         });
 
+    public override Task Freeze(IAsyncStreamReader<FreezeRequest> requestStream, IServerStreamWriter<FreezeResponse> responseStream,
+        ServerCallContext context) => streams.RunTransferAsync(context, async token =>
+        {
+            FreezeRequest first = await ReadNextAsync(requestStream, time, token);
+            await restores.FreezeAsync(
+                IncomingGrpcCall.Of(context), first, reply => responseStream.WriteAsync(reply, token),
+                readToken => ReadNextAsync(requestStream, time, readToken), token);
+            await responseStream.WriteAsync(new FreezeResponse(), token);
+        });
+
     public override Task<CatalogueCopy> CopyCatalogue(CopyCatalogueRequest request, ServerCallContext context) =>
         copies.CopyCatalogueAsync(IncomingGrpcCall.Of(context));
 

@@ -30,9 +30,11 @@ internal sealed class ImportRecordReader(Stream input, ByteString keyPrefix, lon
     private long _lineNumber;
     private long _bytesRead;
     private bool _isInsideLine;
-    private bool _hasInputEnded;
+    private volatile bool _hasInputEnded;
 
     public long BytesRead => Volatile.Read(ref _bytesRead);
+
+    public bool HasInputEnded => _hasInputEnded;
 
     /// <summary>The errors for malformed lines. Holds at most one error, or the first 100 if <c>skipMalformed</c> is set.</summary>
     public IReadOnlyList<ImportLineError> Errors => _errors;

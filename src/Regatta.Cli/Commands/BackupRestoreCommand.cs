@@ -224,7 +224,11 @@ internal static class BackupRestoreCommand
         foreach (PlannedTableRestore step in steps)
             plan.Add(await DescribeStepAsync(run, step, token));
         if (steps.Any(static step => step.ReplacesExisting))
+        {
+            plan.Add("each table refuses writes until it is replaced; locks then wait until its old leases could have ended");
             plan.Add("writes made since the backup will be lost; to save them, run `regatta backup create` first");
+        }
+
         return plan;
     }
 
@@ -245,10 +249,14 @@ internal static class BackupRestoreCommand
         CommandInvocation run, BackupRepository backups, StoredBackup backup, PlannedTableRestore[] steps, ulong bump, bool hasChanged,
         CancellationToken token)
     {
-        RestoreCall call = (table, read, callToken) => run.Client.Backups.RestoreAsync(new(table) { BumpRevision = bump }, read, callToken);
+        string[] replaced = [.. steps.Where(static step => step.ReplacesExisting).Select(static step => step.TargetName)];
         List<object?[]> rows = [];
         try
         {
+            await using KeptFreeze freeze = await KeptFreeze.BeginAsync(run, replaced, token);
+            RestoreCall call = (table, read, callToken) => run.Client.Backups.RestoreAsync(
+                new(table) { BumpRevision = bump, Freeze = freeze.Id },
+                (part, readToken) => freeze.ReadInputAsync(() => read(part, readToken)), callToken);
             foreach (PlannedTableRestore step in steps)
             {
                 RestoredTable restored = await BackupProgressDisplay.ShowAsync(run.Context, progress =>

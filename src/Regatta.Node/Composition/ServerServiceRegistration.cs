@@ -161,6 +161,8 @@ internal static class ServerServiceRegistration
         .AddLoop<CopyIdSurvey>(static survey => survey.RunAsync)
         .AddLoop<NewerDataHold>(static hold => hold.RunAsync)
         .AddLoop<NewerDataReporter>(static reporter => reporter.RunAsync)
+        .AddLoop<FreezeExpiry>(static expiry => expiry.RunAsync)
+        .AddLoop<LockReservationExpiry>(static expiry => expiry.RunAsync)
         .AddLoop<TableRepairs>(static repairs => repairs.RunAsync)
         .AddLoop<StoredLeaderAddresses>(static addresses => addresses.RunAsync)
         .AddLoop<NodeStallMonitor>(static monitor => monitor.RunAsync)

@@ -14,6 +14,8 @@ namespace Regatta.Server.Catalogue;
 /// </para>
 /// <para><c>restore/NAME</c> describes a table that is being restored from a backup as NAME.</para>
 /// <para><c>retiring/GROUP</c> has no value. See <see cref="RetirementMarks"/>.</para>
+/// <para><c>freeze/ID</c> lists tables that refuse writes while they are replaced. See <see cref="TableFreezes"/>.</para>
+/// <para><c>locks/GROUP</c> lists the locks that a table does not grant yet. See <see cref="LockReservation"/>.</para>
 /// <para><c>site/SITE/NODE</c> holds a node's address.</para>
 /// <para><c>deleted/NAME</c> holds the last revision of a deleted table.</para>
 /// <para><c>recovery</c> exists if a leader site has ever been lost.</para>
@@ -38,6 +40,10 @@ internal static class CatalogueKeys
 
     public static ReadOnlyMemory<byte> RestorePrefix { get; } = "restore/"u8.ToArray();
 
+    public static ReadOnlyMemory<byte> FreezePrefix { get; } = "freeze/"u8.ToArray();
+
+    public static ReadOnlyMemory<byte> ReservedLocksPrefix { get; } = "locks/"u8.ToArray();
+
     public static ReadOnlyMemory<byte> SiteNodePrefix { get; } = "site/"u8.ToArray();
 
     public static ReadOnlyMemory<byte> RecoveryKey { get; } = "recovery"u8.ToArray();
@@ -58,6 +64,11 @@ internal static class CatalogueKeys
 
     public static byte[] RetiringKey(long groupId) =>
         Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"retiring/{groupId}"));
+
+    public static byte[] FreezeKey(long id) => Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"freeze/{id}"));
+
+    public static byte[] ReservedLocksKey(long groupId) =>
+        Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"locks/{groupId}"));
 
     public static string ParseTableName(ReadOnlySpan<byte> key) => Encoding.UTF8.GetString(key[TablePrefix.Length..]);
 

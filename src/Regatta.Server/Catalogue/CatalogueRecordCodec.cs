@@ -48,10 +48,12 @@ internal sealed record DeletedRecord(int Format, long Revision) : ICatalogueReco
 /// <param name="Epoch">The epoch in which the restore began.</param>
 /// <param name="First">See <see cref="CatalogueTable.FirstRevision"/>.</param>
 /// <param name="Import">The import that fills the table, or null if the table is restored from a backup.</param>
+/// <param name="Freeze">See <see cref="PendingRestore.FreezeId"/>.</param>
 internal sealed record RestoreRecord(
     int Format, string Name, long NodeId, DateTimeOffset Begun,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0, long First = 0,
-    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] TableImport? Import = null) : ICatalogueRecord;
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] TableImport? Import = null,
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Freeze = 0) : ICatalogueRecord;
 
 /// <summary>The catalogue record that tells other sites how to reach a node.</summary>
 /// <param name="SiteName">The name of the node's site, for display.</param>
@@ -130,6 +132,8 @@ internal sealed record TombstoneRecord(
 [JsonSerializable(typeof(TableRecord))]
 [JsonSerializable(typeof(TombstoneRecord))]
 [JsonSerializable(typeof(RestoreRecord))]
+[JsonSerializable(typeof(FreezeRecord))]
+[JsonSerializable(typeof(ReservedLocksRecord))]
 [JsonSerializable(typeof(DeletedRecord))]
 [JsonSerializable(typeof(RecoveryRecord))]
 [JsonSerializable(typeof(SiteNodeRecord))]

@@ -7,6 +7,8 @@ internal static class CatalogueServices
 {
     public static IServiceCollection AddCatalogue(this IServiceCollection services) => services
         .Add<LeaderChangeNotifier>()
+        .Add<TableFreezes>()
+        .Add<LockReservations>()
         .AddSingleton(static provider => new ServedTables
         {
             CatalogueInitialSync = provider.Get<InitialSyncStore>().Get(CatalogueKeys.CatalogueGroupId),

@@ -77,6 +77,9 @@ internal sealed record PendingRestore(string Name, long IncarnationNumber, long 
     /// <summary>The import that fills the table, or null if the table is restored from a backup.</summary>
     public TableImport? Import { get; init; }
 
+    /// <summary>The freeze of the table that this one replaces, or 0. The restore cannot complete once that freeze has ended.</summary>
+    public long FreezeId { get; init; }
+
     public long Revision => CatalogueKeys.CreateRevisionOf(IncarnationNumber);
 
     public CatalogueTable Table => CatalogueTable.FromRestore(this);
@@ -105,8 +108,11 @@ internal sealed record CatalogueState(
     public static CatalogueState Read(ITableView view) => new(
         view.Revision,
         [.. view.ReadPrefix(CatalogueKeys.TablePrefix, DecodeTable)],
-        [.. view.ReadPrefix(CatalogueKeys.RestorePrefix, DecodeRestore)],
+        ReadRestores(view),
         [.. view.ReadPrefix(CatalogueKeys.TombstonePrefix, DecodeDeletedGroupId)]);
+
+    public static ImmutableArray<PendingRestore> ReadRestores(ITableView view) =>
+        [.. view.ReadPrefix(CatalogueKeys.RestorePrefix, DecodeRestore)];
 
     /// <summary>Reads only the table and the pending restore with this name, and no tombstones.</summary>
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode a record.</exception>
@@ -123,7 +129,8 @@ internal sealed record CatalogueState(
     {
         RestoreRecord record = CatalogueRecordCodec.Decode<RestoreRecord>(cursor.Value);
         long incarnation = CatalogueKeys.IncarnationNumber(record.Epoch, cursor.Header.CreateRevision);
-        return new PendingRestore(record.Name, incarnation, record.NodeId, record.First) { Import = record.Import };
+        return new PendingRestore(record.Name, incarnation, record.NodeId, record.First)
+        { Import = record.Import, FreezeId = record.Freeze };
     }
 
     private static long DecodeDeletedGroupId(ITableCursor cursor)

@@ -1,6 +1,7 @@
 using System.Collections.Immutable;
 using Regatta.Core;
 using Regatta.Platform;
+using Regatta.RaftLog;
 using Regatta.Server.Options;
 using Regatta.Tables;
 using Regatta.Tables.Disks;
@@ -268,21 +269,23 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     /// of this write. <see cref="TxnResult.Succeeded"/> is false if a table with this name is already being restored.
     /// </summary>
     public ValueTask<ProposalOutcome> BeginRestoreAsync(
-        string name, long nodeId, long epoch, long firstRevision, TableImport? import, CancellationToken cancellationToken)
+        string name, long nodeId, long epoch, long firstRevision, TableImport? import, long freezeId, CancellationToken cancellationToken)
     {
         byte[] key = CatalogueKeys.RestoreKey(name);
         byte[] record = CatalogueRecordCodec.Encode(
-            new RestoreRecord(CatalogueRecordCodec.CurrentFormat, name, nodeId, time.GetUtcNow(), epoch, firstRevision, import));
+            new RestoreRecord(CatalogueRecordCodec.CurrentFormat, name, nodeId, time.GetUtcNow(), epoch, firstRevision, import, freezeId));
         return Group.ProposeAsync(new TxnCommand([Absent(key)], [new TxnOp.Put(key, record, WantPrevious: false)], []), cancellationToken);
     }
 
     /// <summary>
     /// Completes a restore by publishing the table under its final name. <see cref="TxnResult.Succeeded"/> is false if the restore was
-    /// aborted, or if the name no longer belongs to <paramref name="replaced"/>.
+    /// aborted, if its freeze has ended, or if the name no longer belongs to <paramref name="replaced"/>.
     /// </summary>
     /// <param name="replaced">The existing table of that name, which will be deleted, or null if there is none.</param>
+    /// <param name="heldLocks">The locks that the new table must not grant yet.</param>
     public ValueTask<ProposalOutcome> CompleteRestoreAsync(
-        PendingRestore restore, TableLineage? lineage, CatalogueTable? replaced, CancellationToken cancellationToken)
+        PendingRestore restore, TableLineage? lineage, CatalogueTable? replaced, LockReservation[] heldLocks,
+        CancellationToken cancellationToken)
     {
         byte[] key = CatalogueKeys.TableKey(restore.Name);
         byte[] restoreKey = CatalogueKeys.RestoreKey(restore.Name);
@@ -291,15 +294,15 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
             Import: restore.Import)
         { Lineage = TableLineage.Combine(lineage, replaced?.Lineage) });
         ImmutableArray<TxnOp> changes = [Delete(restoreKey), new TxnOp.Put(key, record, WantPrevious: false)];
-        return Group.ProposeAsync(
-            new TxnCommand(
-                [
-                    ModRevisionEquals(restoreKey, restore.Revision),
-                    replaced is null ? Absent(key) : ModRevisionEquals(key, replaced.ModRevision),
-                ],
-                replaced is null ? changes : [.. changes, PutTombstone(replaced, restore.Table.GroupId)],
-                []),
-            cancellationToken);
+        ImmutableArray<Compare> conditions =
+            [ModRevisionEquals(restoreKey, restore.Revision), ModRevisionEquals(key, replaced?.ModRevision ?? 0)];
+        if (restore.FreezeId != 0)
+            conditions = conditions.Add(TableFreezes.Exists(restore.FreezeId));
+        if (replaced is not null)
+            changes = changes.Add(PutTombstone(replaced, restore.Table.GroupId));
+        if (heldLocks.Length > 0)
+            changes = changes.Add(LockReservations.CreateWrite(restore.Table.GroupId, heldLocks));
+        return Group.ProposeAsync(new TxnCommand(conditions, changes, []), cancellationToken);
     }
 
     /// <summary><see cref="TxnResult.Succeeded"/> is false if the table's entry has changed since the caller read it.</summary>
@@ -314,6 +317,21 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
         return Group.ProposeAsync(
             new TxnCommand([ModRevisionEquals(key, restore.Revision)], [PutTombstone(restore.Table), Delete(key)], []),
             cancellationToken);
+    }
+
+    /// <summary>Runs a read barrier, and waits for a Raft leader if there is none.</summary>
+    /// <exception cref="IOException">The catalogue cannot be read.</exception>
+    public async Task CatchUpAsync(CancellationToken cancellationToken)
+    {
+        while (true)
+        {
+            BarrierOutcome outcome = await Group.ReadBarrierAsync(cancellationToken);
+            if (outcome.Succeeded)
+                return;
+            cancellationToken.ThrowIfCancellationRequested();
+            if (outcome.Failure != GroupFailure.NoLeader)
+                throw new IOException($"the catalogue cannot be read: {outcome.Reason}");
+        }
     }
 
     /// <summary>This is a local read, so run a read barrier first.</summary>

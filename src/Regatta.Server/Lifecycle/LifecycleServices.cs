@@ -12,5 +12,9 @@ internal static class LifecycleServices
         .Add<StartupLeadershipTransfer>()
         .AddDefault<IRestoreGuard, NoRestoreGuard>()
         .Add<PrefilledTableCreator>()
+        .Add<TableFreezer>()
+        .Add<FreezeExpiry>()
+        .Add<HeldLockSurvey>()
+        .Add<LockReservationExpiry>()
         .AddAs<IPeerRequestHandler, TableDeletionFence>();
 }

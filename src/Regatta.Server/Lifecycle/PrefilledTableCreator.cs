@@ -16,11 +16,11 @@ namespace Regatta.Server.Lifecycle;
 /// <summary>Creates prefilled tables at the leader site, for restores, imports, drafts and rings. Thread-safe.</summary>
 /// <remarks>
 /// A new table stays hidden while it is filled. A single catalogue transaction then gives it its final name. A failure before that point
-/// changes nothing, and a table that is being replaced stays usable until then.
+/// changes nothing, and a table that is being replaced stays readable until then.
 /// </remarks>
 internal sealed partial class PrefilledTableCreator(
     TableCatalogue catalogue, ReconciledTables reconciled, TableCapacityCheck admission, IGroupHost groups, ServerOptions options,
-    TableDeletionFence deletionFence, PeerRpcClient rpc, TimeProvider time, ILogger<PrefilledTableCreator> logger)
+    TableDeletionFence deletionFence, HeldLockSurvey locks, PeerRpcClient rpc, TimeProvider time, ILogger<PrefilledTableCreator> logger)
 {
     private static readonly TimeSpan AbortTimeout = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan PingTimeout = TimeSpan.FromSeconds(5);
@@ -75,7 +75,7 @@ internal sealed partial class PrefilledTableCreator(
         await RestoreLock.WaitAsync(cancellationToken);
         try
         {
-            await BarrierAsync(cancellationToken);
+            await catalogue.CatchUpAsync(cancellationToken);
             if (await plan() is not { } table)
                 return 0;
             // Clean up abandoned restores. A restore is left behind if its own cleanup failed, or if the write that started it had an
@@ -187,7 +187,7 @@ internal sealed partial class PrefilledTableCreator(
     private async Task<long> RunAsync(PrefilledTableSpec table, CancellationToken cancellationToken)
     {
         string name = table.Name;
-        PendingRestore restore = await BeginAsync(name, table.FirstRevision, table.Import, cancellationToken);
+        PendingRestore restore = await BeginAsync(table, cancellationToken);
         bool isFilled = false;
         try
         {
@@ -200,6 +200,7 @@ internal sealed partial class PrefilledTableCreator(
         }
         catch (Exception) when (!isFilled && catalogue.FindTombstone(restore.Table.GroupId) is not null)
         {
+            table.Freeze?.ThrowIfEnded();
             throw CancelledError.ToException(WriteOutcome.NotApplied);
         }
         catch
@@ -228,17 +229,19 @@ internal sealed partial class PrefilledTableCreator(
         }
     }
 
-    private async Task<PendingRestore> BeginAsync(string name, long firstRevision, TableImport? import, CancellationToken cancellationToken)
+    private async Task<PendingRestore> BeginAsync(PrefilledTableSpec table, CancellationToken cancellationToken)
     {
+        (string name, long firstRevision, TableImport? import) = (table.Name, table.FirstRevision, table.Import);
+        long freezeId = table.Freeze?.Id ?? 0;
         long epoch = catalogue.Epoch.Number;
         ProposalOutcome outcome =
-            await catalogue.BeginRestoreAsync(name, options.RaftNodeId, epoch, firstRevision, import, cancellationToken);
+            await catalogue.BeginRestoreAsync(name, options.RaftNodeId, epoch, firstRevision, import, freezeId, cancellationToken);
         if (outcome.Result is not TxnResult result)
             throw new IOException($"the restore could not begin: {outcome.Reason}");
         if (result.Succeeded)
             return new PendingRestore(name, CatalogueKeys.IncarnationNumber(epoch, result.Revision), options.RaftNodeId,
                 firstRevision)
-            { Import = import };
+            { Import = import, FreezeId = freezeId };
         long nodeId = catalogue.Read().Restores.FirstOrDefault(restore => restore.Name == name)?.NodeId ?? 0;
         if (nodeId == 0)
             throw new ServerException(ErrorKind.AlreadyExists, $"another restore or import of table '{name}' was in progress; try again");
@@ -258,13 +261,14 @@ internal sealed partial class PrefilledTableCreator(
         {
             while (true)
             {
-                await BarrierAsync(cancellationToken);
+                await catalogue.CatchUpAsync(cancellationToken);
                 CatalogueTable? existing = catalogue.Find(restore.Name);
                 // An earlier attempt, whose outcome was unknown, has succeeded.
                 if (existing?.IncarnationNumber == restore.IncarnationNumber)
                     return;
                 if (await table.ValidateAsync(existing) is { } error)
                     throw error.ToException(WriteOutcome.NotApplied);
+                table.Freeze?.ThrowUnlessCovers(existing);
                 // Never replace a table with one that has a lower incarnation number, or sessions and watches would confuse the two.
                 if (existing?.IncarnationNumber > restore.IncarnationNumber)
                     throw ConcurrentChangeError.ToException(WriteOutcome.NotApplied);
@@ -278,8 +282,11 @@ internal sealed partial class PrefilledTableCreator(
 
                 if (table.IsDryRun)
                     return;
+                LockReservation[] heldLocks =
+                    existing is null || table.Freeze is null ? [] : await locks.FindAsync(existing, cancellationToken);
                 unknownAttempts++;
-                ProposalOutcome outcome = await catalogue.CompleteRestoreAsync(restore, table.Lineage, existing, cancellationToken);
+                ProposalOutcome outcome =
+                    await catalogue.CompleteRestoreAsync(restore, table.Lineage, existing, heldLocks, cancellationToken);
                 if (outcome.Result is TxnResult { Succeeded: true })
                     return;
                 if (outcome.Failure != GroupFailure.Unknown)
@@ -288,8 +295,8 @@ internal sealed partial class PrefilledTableCreator(
                     throw ServerError.NotLeaderSite.ToException();
                 if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
                     throw new IOException($"the restored table could not be added to the catalogue: {outcome.Reason}");
-                // The transaction fails if the restore was cancelled, or if another table has taken the name. In the second case, try
-                // again.
+                // The transaction fails if the restore was cancelled, its freeze has ended, or another table has taken the name. The next
+                // round finds the last two.
                 if (outcome.Failure == GroupFailure.None && !catalogue.Read().Restores.Contains(restore))
                     throw CancelledError.ToException(WriteOutcome.NotApplied);
                 cancellationToken.ThrowIfCancellationRequested();
@@ -301,19 +308,6 @@ internal sealed partial class PrefilledTableCreator(
                 ErrorKind.Unknown,
                 $"the last step of the restore was not confirmed, so table '{restore.Name}' may or may not have been restored: "
                 + "check its contents before you repeat the restore");
-        }
-    }
-
-    private async Task BarrierAsync(CancellationToken cancellationToken)
-    {
-        while (true)
-        {
-            BarrierOutcome outcome = await catalogue.Group.ReadBarrierAsync(cancellationToken);
-            if (outcome.Succeeded)
-                return;
-            cancellationToken.ThrowIfCancellationRequested();
-            if (outcome.Failure != GroupFailure.NoLeader)
-                throw new IOException($"the catalogue cannot be read: {outcome.Reason}");
         }
     }
 

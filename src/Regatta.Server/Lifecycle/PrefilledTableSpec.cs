@@ -21,4 +21,7 @@ internal sealed record PrefilledTableSpec(
 {
     /// <inheritdoc cref="CatalogueTable.Lineage"/>
     public TableLineage? Lineage { get; init; }
+
+    /// <summary>Keeps clients from writing to the table that this one replaces. Null for a dry run, a draft's copy and a ring.</summary>
+    public TableFreeze? Freeze { get; init; }
 }

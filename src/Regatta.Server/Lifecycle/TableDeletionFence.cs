@@ -25,6 +25,8 @@ internal sealed class TableDeletionFence(
     // How long to wait for a table to open. If most nodes have lost a table's data, it never opens, but deleting it must still work.
     private static readonly TimeSpan OpenTimeout = TimeSpan.FromSeconds(2);
 
+    private static readonly TimeSpan CatalogueLagTimeout = TimeSpan.FromSeconds(2);
+
     public IEnumerable<PeerRoute> Routes => [new(Kind.Retire, HandleAsync), new(Kind.RetireDryRun, HandleAsync)];
 
     /// <summary>
@@ -51,6 +53,23 @@ internal sealed class TableDeletionFence(
         NodeResponse?[] responses = await Task.WhenAll(rpc.NodeIds.Select(node => SendAsync(node, request, limit.Token)));
         if (!responses.All(static response => response is { Refusal: null }))
             throw TooFewNodes(table).ToException();
+    }
+
+    /// <summary>
+    /// Ensures that each node sees a freeze before it acknowledges another write to its tables. Normally all nodes confirm that their
+    /// catalogue has it. Otherwise the tables are marked, which slows their writes down for good if they are not replaced after all.
+    /// </summary>
+    /// <param name="revision">The catalogue's revision that has stored the freeze.</param>
+    /// <exception cref="ServerException">Some node might not see the freeze.</exception>
+    public async Task AnnounceFreezeAsync(CatalogueTable[] tables, long revision, CancellationToken cancellationToken)
+    {
+        NodeRequest request = new() { Retire = new() { GroupId = tables[0].GroupId, ListedAt = revision, IsMarked = true } };
+        using TimeLimit limit = new(CatalogueLagTimeout, time, cancellationToken);
+        NodeResponse?[] responses = await Task.WhenAll(rpc.NodeIds.Select(node => SendAsync(node, request, limit.Token)));
+        if (responses.All(static response => response is { Refusal: null }))
+            return;
+        foreach (CatalogueTable table in tables)
+            await AnnounceDeletionAsync(table, isDryRun: false, cancellationToken);
     }
 
     private static ServerError TooFewNodes(CatalogueTable table) => ServerError.Unavailable(

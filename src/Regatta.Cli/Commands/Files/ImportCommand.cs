@@ -19,10 +19,11 @@ internal sealed class ImportCommand
     private readonly ValueOption<long> _fromLineOption = new("--from-line", "LINE", "Start at this line.", defaultValue: 1);
     private readonly ValueOption<string> _retryForOption = new("--retry-for", "DURATION",
         "How long to retry a record when the site stops answering, as in an election, or limits the write rate. "
-            + "A record without an answer may be written twice.", "1m");
+            + "A record without an answer is sent again only if the table's history shows that it was not written.", "1m");
     private readonly Flag _replaceFlag = new("--replace",
         "Build a new table from the file, and switch to it in one step at each site. Like a restore, this ends the table's history, "
-            + "watches and leases, and discards writes made meanwhile. Asks for confirmation. Needs admin rights, and the leader site.");
+            + "watches and leases. The table refuses writes meanwhile. Asks for confirmation. Needs admin rights, and the leader "
+            + "site.");
     private readonly Flag _pruneFlag = new("--prune",
         "Make the table equal to the file by writing only the differences. Shows the counts and asks for confirmation. Not atomic. "
             + "Keeps leased keys, and keys that change meanwhile.");

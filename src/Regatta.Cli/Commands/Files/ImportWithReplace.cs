@@ -44,8 +44,13 @@ internal sealed class ImportWithReplace(WholeTableImport import, ReplaceResponse
         if (!isDryRun)
             await confirmation.ConfirmAsync(
                 _invocation, DescribePlan($"the records of {import.InputName}", deleteCount: null), ConfirmationWord, token);
-        using SortedImportRecords records = await import.ReadAndSortInputAsync(token);
-        ReplaceResponse reply = await SendAsync(records, isDryRun, token);
+        // The input decides the new content, so a write would be lost from here on.
+        string[] replaced = isDryRun || target.Incarnation == 0 ? [] : [_invocation.Table];
+        await using KeptFreeze freeze = await KeptFreeze.BeginAsync(_invocation, replaced, token);
+        ImportRecordReader reader = import.CreateReader();
+        using SortedImportRecords records = await freeze.ReadInputAsync(
+            () => import.ReadAndSortInputAsync(reader, token), () => reader.HasInputEnded ? null : reader.BytesRead);
+        ReplaceResponse reply = await SendAsync(records, isDryRun, freeze.Id, token);
         long? deleteCount = reply.HasDeleted ? reply.Deleted : null;
         if (isDryRun)
             await confirmation.ConfirmAsync(
@@ -63,12 +68,13 @@ internal sealed class ImportWithReplace(WholeTableImport import, ReplaceResponse
             deleteCount is { } count
                 ? $"{AffectedKeyCount.Format(count)} will be deleted"
                 : $"up to {import.MaxDeletePercent} % of its keys may be deleted",
-            "writes made during the import will be lost; the table's history, watches, leases and locks end",
+            "the table refuses writes during the import; its history, watches and leases end",
+            "locks then wait until the old leases could have ended",
             "to be able to undo this, run `regatta backup create` first",
         ];
     }
 
-    private async Task<ReplaceResponse> SendAsync(SortedImportRecords records, bool isDryRun, CancellationToken token)
+    private async Task<ReplaceResponse> SendAsync(SortedImportRecords records, bool isDryRun, long freezeId, CancellationToken token)
     {
         ReplaceTable table = new()
         {
@@ -76,6 +82,7 @@ internal sealed class ImportWithReplace(WholeTableImport import, ReplaceResponse
             Incarnation = target.Incarnation,
             MaxDeletePercent = (uint)import.MaxDeletePercent,
             DryRun = isDryRun,
+            Freeze = freezeId,
         };
         try
         {

@@ -15,7 +15,12 @@ internal sealed record WholeTableImport(
 
     /// <summary>Reads and sorts all input. This can take minutes, so check the table and the caller's rights first.</summary>
     /// <exception cref="CommandException">The table is staged, a line is malformed, or the temporary directory is full.</exception>
-    public async Task<SortedImportRecords> ReadAndSortInputAsync(CancellationToken token)
+    public Task<SortedImportRecords> ReadAndSortInputAsync(CancellationToken token) => ReadAndSortInputAsync(CreateReader(), token);
+
+    public ImportRecordReader CreateReader() => new(Input, Folder.Prefix, fromLine: 1, skipMalformed: false);
+
+    /// <inheritdoc cref="ReadAndSortInputAsync(CancellationToken)"/>
+    public async Task<SortedImportRecords> ReadAndSortInputAsync(ImportRecordReader reader, CancellationToken token)
     {
         if (Invocation.Table.Contains('@', StringComparison.Ordinal) || await Invocation.IsStagedAsync(Invocation.Table, token))
         {
@@ -24,7 +29,6 @@ internal sealed record WholeTableImport(
                 $"cannot prune or replace table {Invocation.Table}, because it uses staged releases; nothing was changed",
                 "use `regatta apply --prune --release`, or a plain import into the draft");
         }
-        ImportRecordReader reader = new(Input, Folder.Prefix, fromLine: 1, skipMalformed: false);
         return await ProgressDisplay.RunAsync(
             Invocation.Context,
             Input.CanSeek ? Input.Length : null,

@@ -4,6 +4,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
+using Regatta.Server.Lifecycle;
 using Regatta.Server.Operations.Imports;
 using Regatta.Server.Options;
 using Regatta.Storage.DataDirectory;
@@ -15,8 +16,11 @@ namespace Regatta.Server.Features.Backups;
 /// <summary>Restores tables at the leader site. Clients do not see a table until it is fully restored. Thread-safe.</summary>
 internal sealed class TableRestores(
     TableInstaller installer, TableCatalogue catalogue, IGroupHost groups, Authorizer access, WriteGate gate, HistoryBreakProposer breaks,
-    NodeDirectory directory, ServerOptions options)
+    TableFreezer freezer, NodeDirectory directory, ServerOptions options)
 {
+    /// <summary>A client that keeps tables frozen sends a request every few seconds.</summary>
+    private static readonly TimeSpan MaxFreezeSilence = TimeSpan.FromSeconds(30);
+
     private static readonly ServerError NotLeaderSiteError = ServerError.FailedPrecondition(
         "this node cannot restore tables, because its site is not the leader site; use a node of the leader site");
 
@@ -41,13 +45,37 @@ internal sealed class TableRestores(
             throw ServerError.Invalid("the restore request does not list the backup's files; set the field 'files'").ToException();
         SnapshotManifest manifest = SnapshotManifestMessages.ToManifest(table.Files);
         TableLineage? lineage = GetLineage(table);
+        bool replaces = table.Replace && !table.DryRun;
+        await using TableFreeze freeze =
+            replaces ? await freezer.JoinOrBeginAsync(table.Name, table.Freeze, cancellationToken) : freezer.None();
         await using ClientBackupFiles files = new(manifest, ReadAsync);
-        return await installer.InstallAsync(table, files, reauthorize, plan => plan with { Lineage = lineage }, cancellationToken);
+        return await installer.InstallAsync(table, files, freeze, reauthorize, plan => plan with { Lineage = lineage }, cancellationToken);
 
         Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken token)
         {
             reauthorize();
-            return read(file, offset, count, token);
+            freeze.ThrowIfEnded();
+            return freeze.AwaitClientAsync(read(file, offset, count, token));
+        }
+    }
+
+    /// <summary>Keeps tables frozen while a client prepares and runs their replacements. Returns when the freeze has ended.</summary>
+    /// <param name="accept">Tells the client that the tables are frozen.</param>
+    /// <param name="receive">Receives the client's next request.</param>
+    public async Task FreezeAsync(
+        Call call, FreezeRequest first, Func<FreezeResponse, Task> accept, Func<CancellationToken, Task<FreezeRequest>> receive,
+        CancellationToken cancellationToken)
+    {
+        if (first.Tables.Count == 0)
+            throw ServerError.Invalid("the first message of the stream must set the field 'tables'").ToException();
+        Action[] reauthorizers = [.. first.Tables.Distinct().Select(name => AdmitAndGetReauthorizer(call, name))];
+        await using TableFreeze freeze = await freezer.BeginAsync(first.Tables, cancellationToken);
+        await call.WriteAuditEntryAsync(error: null);
+        await accept(new FreezeResponse { Id = freeze.Id });
+        for (FreezeRequest request = first; !request.Last;)
+        {
+            request = await freeze.AwaitClientAsync(receive(cancellationToken), MaxFreezeSilence);
+            Array.ForEach(reauthorizers, static reauthorize => reauthorize());
         }
     }
 
@@ -59,20 +87,27 @@ internal sealed class TableRestores(
         Call call, string name, IAsyncEnumerable<ReadOnlyMemory<byte>> chunks, CancellationToken cancellationToken)
     {
         Action reauthorize = AdmitAndGetReauthorizer(call, name);
-        chunks = chunks.Select(chunk =>
-        {
-            reauthorize();
-            return chunk;
-        });
+        await using TableFreeze freeze = await freezer.BeginAsync([name], cancellationToken);
         using ReceivedGoSnapshot backup =
-            await ReceivedGoSnapshot.ReceiveAsync(chunks, directory.ScratchPath, () => groups.DiskShortage, cancellationToken);
+            await ReceivedGoSnapshot.ReceiveAsync(ReadChunksAsync(), directory.ScratchPath, () => groups.DiskShortage, cancellationToken);
         // A Go Regatta backup has no revisions, so give all its keys a revision above any that a table of this name has used.
         long revision = breaks.GetBreakRevision(installer.HighestKnownRevision(name), bump: 0);
         await using ISnapshotFileSet files = await groups.BuildSnapshotAsync(
             catalogue.Incarnation, revision, epoch: default, historyBreak: default,
             backup.ReadPages(revision, cancellationToken).ToAsyncEnumerable(), cancellationToken);
         RestoreTable table = new() { Name = name, Replace = true };
-        await installer.InstallAsync(table, files, reauthorize, static plan => plan, cancellationToken);
+        await installer.InstallAsync(table, files, freeze, reauthorize, static plan => plan, cancellationToken);
+
+        async IAsyncEnumerable<ReadOnlyMemory<byte>> ReadChunksAsync()
+        {
+            await using IAsyncEnumerator<ReadOnlyMemory<byte>> source = chunks.GetAsyncEnumerator(cancellationToken);
+            while (await freeze.AwaitClientAsync(source.MoveNextAsync().AsTask()))
+            {
+                reauthorize();
+                freeze.ThrowIfEnded();
+                yield return source.Current;
+            }
+        }
     }
 
     /// <returns>A check that throws once the caller has lost its right. The client decides how long a restore takes.</returns>

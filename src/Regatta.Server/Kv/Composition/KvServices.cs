@@ -24,6 +24,8 @@ internal static class KvServices
         .Add<ForwardedWrites>()
         .Add<WriteOriginStamper>()
         .Add<ReadOnlyCheck>()
+        .Add<FreezeCheck>()
+        .Add<ReservedLockCheck>()
         .AddDefault<IWriteGuard, NoWriteGuard>()
         .AddDefault<IWriteLimiter, NoWriteLimiter>()
         .Add<ReplacedTableReads>()

@@ -32,7 +32,7 @@ internal abstract record DiffTarget
 internal sealed class TableHistory(
     Authorizer access, ServedTables tables, INodeAdminClient site, WriteGate gate, TableDiffer comparison, ReadScheduler scheduler,
     WriteOriginStamper origins, ReadOnlyCheck readOnly, IWriteLimiter limiter, IReadSources sources, CallDeadlinePool deadlines,
-    TimeProvider time, SessionConsistency sessions, RevisionLogPager log, DryRunProposals dryRuns)
+    TimeProvider time, SessionConsistency sessions, RevisionLogPager log, DryRunProposals dryRuns, FreezeCheck freezes)
 {
     private const int PageBytes = 1 << 20;
 
@@ -92,6 +92,7 @@ internal sealed class TableHistory(
         ServedTable table = gate.GetWritable(tables.Get(name));
         using CallDeadline deadline = deadlines.Start(call);
         await readOnly.ThrowIfReadOnlyAsync(table, deadline);
+        freezes.ThrowIfFrozen(table);
         await table.Group.ReadBarrierOrThrowAsync(deadline);
         await sessions.WaitForSessionTableAsync(call, name);
         TableDifference diff;
@@ -115,9 +116,11 @@ internal sealed class TableHistory(
             await dryRuns.EndIfDryRunAsync(call, table.Group, revert, deadline);
             // Another site might have been promoted during the comparison.
             gate.ThrowUnlessWritable(table);
+            CatalogueVersion admittedAt = freezes.ThrowIfFrozen(table);
             ProposalOutcome outcome =
                 await gate.AwaitAndConfirmWitnessLeaseAsync(table.Group.ProposeAsync(revert, deadline.Token), deadline);
             TxnResult result = outcome.ResultOrThrow<TxnResult>(deadline);
+            freezes.ThrowIfFrozenSince(table, admittedAt);
             if (result.Succeeded)
                 return Reply(table.Header(result.Revision));
             // Some keys were written after the comparison. Leave those keys alone, and retry with the rest.

@@ -18,7 +18,8 @@ namespace Regatta.Server.Kv.Leases;
 internal sealed class LeaseOperations(
     Authorizer access, WritePipeline writes, SessionConsistency sessions, LeaderSiteRouter router, ILeaderSiteForwarder leaderSite,
     LessorClient lessor, RenewalBatcher batcher, ServedTables tables, SiteLeadership leadership, WriteGate gate,
-    LeaseAuthorizer leaseAccess, RequireLeaderCheck leaders, ReadOnlyCheck readOnly, ServerOptions options, TimeProvider time)
+    LeaseAuthorizer leaseAccess, RequireLeaderCheck leaders, ReadOnlyCheck readOnly, FreezeCheck freezes, ServerOptions options,
+    TimeProvider time)
 {
     /// <summary>The minimum TTL in seconds, as in etcd. A shorter lease could expire during a leader election.</summary>
     private const long MinTtlSeconds = 2;
@@ -91,6 +92,7 @@ internal sealed class LeaseOperations(
             call, table, RequiredAccess.OnAnyKey(AccessRights.Write, table.DecodeName()),
             async (served, deadline) =>
             {
+                freezes.ThrowIfFrozen(served);
                 IReadOnlyList<long> allowed =
                     await leaseAccess.GetRenewableAsync(call, served, ids, Lessor.MaxRenewalApplyWait, deadline);
                 using CancellationTokenSource cancellation =
@@ -238,7 +240,7 @@ internal sealed class LeaseOperations(
             table,
             async deadline =>
             {
-                ServedTable served = gate.GetWritable(tables.Get(table));
+                ServedTable served = gate.GetWritable(await freezes.GetLatestAsync(table, deadline));
                 await readOnly.ThrowIfReadOnlyAsync(served, deadline);
                 await gate.EnsureFirstRevisionAsync(served, deadline);
                 return await runLocally(served, deadline);

@@ -14,7 +14,7 @@ namespace Regatta.Server.Kv.Leases;
 /// monotonic clock. A new leader continues from the last checkpoint, so a lease can expire late but never early. Thread-safe.
 /// </summary>
 internal sealed partial class Lessor(
-    ServedTables tables, WriteGate writeGate, SiteLeadership leadership, LeaseHandover handover,
+    ServedTables tables, WriteGate writeGate, SiteLeadership leadership, LeaseHandover handover, TableFreezes freezes,
     ServerOptions options, TimeProvider time, ILogger<Lessor> logger) : ILeaseTimeSaver
 {
     /// <summary>How long a renewal waits for committed writes to be applied. Then it goes on without them, if it can.</summary>
@@ -198,6 +198,13 @@ internal sealed partial class Lessor(
         while (await GetTimersAsync(table, cancellationToken) is { } timers)
         {
             timers.Sync();
+            // Holders cannot renew their leases in a frozen table, and its replacement can still fail.
+            if (freezes.FindOfGroup(table.Group.GroupId) is not null)
+            {
+                timers.Suspend();
+                return;
+            }
+
             using (await timers.CheckpointLock.EnterAsync(cancellationToken))
             {
                 await CheckpointAsync(table, timers, timers.TakeClearingCheckpoint(), cancellationToken);

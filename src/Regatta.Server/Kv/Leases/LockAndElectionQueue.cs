@@ -2,6 +2,7 @@ using System.Collections.Immutable;
 using System.Globalization;
 using System.Text;
 using Google.Protobuf;
+using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
@@ -22,12 +23,14 @@ internal sealed record LockQueueEntry(ReadOnlyMemory<byte> Key, long CreateRevis
 /// The queues of waiters that implement locks and elections. Each caller puts a key with its lease under the queue's name; the key with the
 /// lowest create revision is first and holds the lock. etcd's client libraries use the same keys. Works at any site. Thread-safe.
 /// </summary>
-internal sealed class LockAndElectionQueue(
+internal sealed partial class LockAndElectionQueue(
     Authorizer access, WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WatchHub watches, ServedTables tables,
-    ServerOptions options)
+    ServerOptions options, TimeProvider time, ILogger<LockAndElectionQueue> logger)
 {
     /// <summary>If a caller supplies no lease, it gets a new one with this TTL in seconds, as in etcd.</summary>
     private const long DefaultLeaseTtlSeconds = 60;
+
+    private static readonly TimeSpan ReservedLockRetryDelay = TimeSpan.FromSeconds(1);
 
     private readonly FreshnessRequirement _linearizable = new(options.Etcd.LinearizableReadConsistency);
     private readonly LocalLockWaiters _localWaiters = new();
@@ -50,8 +53,8 @@ internal sealed class LockAndElectionQueue(
             (_, lease, _) = await leases.GrantAsync(call, table, id: 0, DefaultLeaseTtlSeconds);
         byte[] key = [.. name.Span, (byte)'/', .. Encoding.ASCII.GetBytes(lease.ToString("x", CultureInfo.InvariantCulture))];
         EtcdRangeQuery keySelection = new(KeyRange.Single(key));
-        (_, TxnResult enqueued) = await WriteIfCreatedAtAsync(
-            call, table, key, 0, new TxnOp.Put(key, value, WantPrevious: false) { LeaseId = lease }, [new TxnOp.Select(keySelection)]);
+        TxnOp.Put put = new(key, value, WantPrevious: false) { LeaseId = lease };
+        TxnResult enqueued = await EnqueueAsync(call, table, put, reauthorize);
         // That transaction's reply is not sent, so do not hold its memory during the wait.
         call.ReplyMemory.TrimReservation(0);
         KeyRecord? existing = enqueued.Succeeded ? null : ((TxnOpResult.Range)enqueued.Responses[0]).Records[0];
@@ -163,6 +166,27 @@ internal sealed class LockAndElectionQueue(
             throw LeaseEndedError();
     }
 
+    /// <summary>Puts the caller's key, or reads it if it exists. Waits while a client of a replaced table can hold the lock.</summary>
+    private async Task<TxnResult> EnqueueAsync(Call call, ByteString table, TxnOp.Put put, Action reauthorize)
+    {
+        TxnOp.Select read = new(new EtcdRangeQuery(KeyRange.Single(put.Key)));
+        for (bool isFirstAttempt = true; ; isFirstAttempt = false)
+        {
+            try
+            {
+                return (await WriteIfCreatedAtAsync(call, table, put.Key, 0, put, [read])).Result;
+            }
+            catch (ServerException e) when (e.Error.Kind == ErrorKind.LockReserved)
+            {
+                if (isFirstAttempt)
+                    LogReserved(e.Message);
+            }
+
+            await Task.Delay(ReservedLockRetryDelay, time, call.Cancellation);
+            reauthorize();
+        }
+    }
+
     private async Task<(ReplyHeader Header, TxnResult Result)> WriteIfCreatedAtAsync(
         Call call, ByteString table, ReadOnlyMemory<byte> key, long revision, TxnOp then, ImmutableArray<TxnOp> otherwise)
     {
@@ -230,4 +254,7 @@ internal sealed class LockAndElectionQueue(
 
         return false;
     }
+
+    [LoggerMessage(LogLevel.Information, "Lock request waits: {Reason}")]
+    private partial void LogReserved(string reason);
 }

@@ -14,16 +14,17 @@ namespace Regatta.Server.Kv.Writes;
 
 /// <summary>At the leader site: checks a write against the limits, and proposes it to the table's Raft group. Thread-safe.</summary>
 internal sealed class LeaderSiteWrites(
-    ServedTables tables, WriteGate gate, TxnWorkLimiter cost, SortedReads sorted, WriteOriginStamper origins,
+    FreezeCheck freezes, WriteGate gate, TxnWorkLimiter cost, SortedReads sorted, WriteOriginStamper origins,
     SessionConsistency sessions, LeaseAuthorizer leases, ReadOnlyCheck readOnly, IWriteLimiter limiter, ReplyMemoryReserver replies,
-    DryRunProposals dryRuns, ServerOptions options)
+    DryRunProposals dryRuns, ReservedLockCheck locks, ServerOptions options)
 {
     public async ValueTask<WriteResult> ProposeAsync(
         Call call, ByteString name, TableCommand command, long sessionRevision, CallDeadline deadline)
     {
-        ServedTable table = gate.GetWritable(tables.Get(name));
+        ServedTable table = gate.GetWritable(await freezes.GetLatestAsync(name, deadline));
         await readOnly.ThrowIfReadOnlyAsync(table, deadline);
         readOnly.ThrowIfForbidden(table, command);
+        freezes.ThrowIfFrozen(table);
         // Check the session again: while the write waited, the table might have been replaced, or the session's revision discarded.
         sessions.ThrowIfReplaced(call, name, table);
         sessions.ThrowIfDiscarded(call, name, sessionRevision);
@@ -31,10 +32,13 @@ internal sealed class LeaderSiteWrites(
         RequestValidation.ThrowIfOverLimits(command, table.RequestLimits);
         if (command is TxnCommand or RevokeLeaseCommand)
             await leases.AuthorizeAsync(call, table, command, deadline);
+        if (command is RevokeLeaseCommand revoke && await EndsOnlyReservationAsync(call, table, revoke.Id, deadline))
+            return new WriteResult(table.Header(), new AcceptedResult(reader.Revision));
         if (call.HasEtcdSemantics || !command.IsGoCompatible())
             await gate.EnsureFirstRevisionAsync(table, deadline);
         if (command is TxnCommand txn)
         {
+            locks.ThrowIfTakesReservedLock(table, txn);
             await cost.ThrowIfTooLargeAsync(reader, txn, deadline);
             SortedReads.ThrowIfPastUnavailable(txn, reader);
         }
@@ -52,6 +56,7 @@ internal sealed class LeaderSiteWrites(
         await dryRuns.EndIfDryRunAsync(call, table.Group, command, deadline);
         // The checks above can wait for seconds. If this node has heard of a new leader site since, the write would be discarded.
         gate.ThrowUnlessWritable(table);
+        CatalogueVersion admittedAt = freezes.ThrowIfFrozen(table);
         call.BeginStage(CallStage.Commit);
         ProposalOutcome outcome =
             await gate.AwaitAndConfirmWitnessLeaseAsync(table.Group.ProposeAsync(origins.Stamp(command, call), deadline.Token), deadline);
@@ -61,9 +66,14 @@ internal sealed class LeaderSiteWrites(
             PutResult or DeleteRangeResult or AcceptedResult => outcome.Result,
             _ => throw RaftErrors.FromProposal(outcome, deadline),
         };
+        freezes.ThrowIfFrozenSince(table, admittedAt);
         await readOnly.ThrowIfMayBeDiscardedAsync(table, deadline);
         return new WriteResult(table.Header(result.Revision), result);
     }
+
+    /// <summary>A restored table can have a lease that has also reserved locks. Both must end then.</summary>
+    private async ValueTask<bool> EndsOnlyReservationAsync(Call call, ServedTable table, long lease, CallDeadline deadline) =>
+        await locks.TryRevokeAsync(call, table, lease, deadline) && table.Group.Reader.ReadLease(lease) is null;
 
     /// <summary>These reads run after the transaction is applied, so an error must tell the client that it took effect.</summary>
     private async ValueTask<TxnResult> AddPastReadsAsync(ServedTable table, TxnCommand txn, TxnResult txnResult, CallDeadline deadline)

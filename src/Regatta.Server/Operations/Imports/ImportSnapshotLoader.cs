@@ -20,7 +20,7 @@ namespace Regatta.Server.Operations.Imports;
 /// </summary>
 internal sealed partial class ImportSnapshotLoader(
     TableImports imports, PrefilledTableCreator creator, TableCatalogue catalogue, IGroupHost groups, CallDeadlinePool deadlines,
-    ServerOptions options, ILogger<ImportSnapshotLoader> logger)
+    TableFreezer freezer, ServerOptions options, ILogger<ImportSnapshotLoader> logger)
 {
     private const int MaxSourceIdLength = 128;
 
@@ -49,10 +49,16 @@ internal sealed partial class ImportSnapshotLoader(
         if (first is { Revision: 1 } and ({ More: true } or { Keys.Count: > 0 }))
             throw ServerError.Invalid(
                 "an import at revision 1 must have no keys, because revision 1 is an empty etcd store").ToException();
+        // Check first, so that a mistaken command does not freeze a table that is in use.
+        await catalogue.CatchUpAsync(cancellationToken);
+        if (await CheckReplaceableAsync(catalogue.Find(first.Table), first.Restarts, cancellationToken) is { } error)
+            throw error.ToException();
+        await using TableFreeze freeze = await freezer.BeginAsync([first.Table], cancellationToken);
         PrefilledTableSpec table = new(
             first.Table, first.Revision, new TableImport(first.Source, Finished: 0),
-            (restore, group) => FillAsync(restore, group, ReadPagesAsync(first, receive, cancellationToken), cancellationToken),
-            existing => CheckReplaceableAsync(existing, first.Restarts, cancellationToken));
+            (restore, group) => FillAsync(restore, group, ReadPagesAsync(first, receive, freeze, cancellationToken), cancellationToken),
+            existing => CheckReplaceableAsync(existing, first.Restarts, cancellationToken))
+        { Freeze = freeze };
         long incarnation = await creator.CreateAsync(table, cancellationToken);
         LogLoaded(first.Table, first.Source, first.Revision);
         return new ImportStatus { Incarnation = incarnation, Revision = first.Revision, Source = first.Source };
@@ -114,12 +120,12 @@ internal sealed partial class ImportSnapshotLoader(
     }
 
     private async IAsyncEnumerable<IReadOnlyList<ImportedRecord>> ReadPagesAsync(
-        ImportLoadRequest first, Func<CancellationToken, Task<ImportLoadRequest>> receive,
+        ImportLoadRequest first, Func<CancellationToken, Task<ImportLoadRequest>> receive, TableFreeze freeze,
         [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         Limits limits = options.LimitsOf(first.Table);
         ByteString lastKey = ByteString.Empty;
-        for (ImportLoadRequest page = first; ; page = await receive(cancellationToken))
+        for (ImportLoadRequest page = first; ; page = await freeze.AwaitClientAsync(receive(cancellationToken)))
         {
             List<ImportedRecord> records = new(page.Keys.Count);
             foreach (ImportedKey key in page.Keys)

@@ -15,11 +15,12 @@ internal sealed partial class TableInstaller(
     ILogger<TableInstaller> logger)
 {
     /// <summary>Installs files as a hidden table, breaks its history, and gives it its name. The caller must be authorized.</summary>
+    /// <param name="freeze">Must cover the table that is replaced, unless this is a dry run.</param>
     /// <param name="customize">Adds the caller's own steps and checks.</param>
     /// <returns>The table's incarnation number, or 0 for a dry run.</returns>
     public async Task<long> InstallAsync(
-        RestoreTable table, ISnapshotFileSet files, Action reauthorize, Func<PrefilledTableSpec, PrefilledTableSpec> customize,
-        CancellationToken cancellationToken)
+        RestoreTable table, ISnapshotFileSet files, TableFreeze freeze, Action reauthorize,
+        Func<PrefilledTableSpec, PrefilledTableSpec> customize, CancellationToken cancellationToken)
     {
         string name = table.Name;
         SnapshotManifest manifest = files.Manifest;
@@ -45,7 +46,8 @@ internal sealed partial class TableInstaller(
                 return null;
             }
 
-            return customize(CreateSpec(table, files, firstRevision, reauthorize, cancellationToken));
+            PrefilledTableSpec spec = CreateSpec(table, files, firstRevision, reauthorize, cancellationToken);
+            return customize(spec with { Freeze = table.DryRun ? null : freeze });
         }
     }
 

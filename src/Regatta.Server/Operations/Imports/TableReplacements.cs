@@ -17,13 +17,13 @@ namespace Regatta.Server.Operations.Imports;
 
 /// <summary>
 /// Serves <c>regatta import --replace</c>: builds a table's files from sorted records, and restores the table from them. Until the last
-/// record has come, only this node's scratch directory changes. Thread-safe.
+/// record has come, only this node's scratch directory changes, and the table is frozen. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0089.</remarks>
 internal sealed class TableReplacements(
     TableImports imports, TableInstaller installer, IRestoreGuard guard, TableCatalogue catalogue, IGroupHost groups,
     HistoryBreakProposer breaks, IWriteLimiter limiter, ReadScheduler scheduler, CallDeadlinePool deadlines, ServerOptions options,
-    PrefilledTableCreator creator, TimeProvider time)
+    PrefilledTableCreator creator, TableFreezer freezer, TimeProvider time)
 {
     /// <summary>Each build holds the index and filter of one file in memory.</summary>
     private const int MaxConcurrentBuilds = 4;
@@ -39,6 +39,8 @@ internal sealed class TableReplacements(
     {
         ReplaceTable table = first.Table;
         CatalogueTable? old = await CheckAndFindTargetAsync(call, table, cancellationToken);
+        await using TableFreeze freeze =
+            table.DryRun ? freezer.None() : await freezer.JoinOrBeginAsync(table.Name, table.Freeze, cancellationToken);
         MissingKeyCounter? missing = null;
         if (old is not null && table.MaxDeletePercent < 100)
             missing = await CreateMissingKeyCounterAsync(call, old);
@@ -55,7 +57,7 @@ internal sealed class TableReplacements(
         else
         {
             await using ISnapshotFileSet files = await BuildAsync(records.Revision, ReadPagesAsync(cancellationToken), cancellationToken);
-            (reply.Incarnation, reply.Revision) = await InstallAsync(call, table.Name, old, records, files, cancellationToken);
+            (reply.Incarnation, reply.Revision) = await InstallAsync(call, table.Name, old, records, files, freeze, cancellationToken);
         }
 
         reply.Records = records.Count;
@@ -67,11 +69,12 @@ internal sealed class TableReplacements(
         {
             if (!first.Last)
                 await accept(reply.Clone());
-            for (ReplaceRequest request = first; ; request = await receive(token))
+            for (ReplaceRequest request = first; ; request = await freeze.AwaitClientAsync(receive(token)))
             {
                 long bytesBefore = records.TotalBytes;
                 List<ImportedRecord> page = records.ValidateAndConvert(request);
                 ThrowIfOutdated(table.Name, old, catalogue.Find(table.Name), records);
+                freeze.ThrowIfEnded();
                 if (missing is not null)
                     await missing.CountThroughPageAsync(page, request.Last, token);
                 if (!table.DryRun && page.Count > 0)
@@ -150,14 +153,14 @@ internal sealed class TableReplacements(
     }
 
     private async Task<(long Incarnation, long Revision)> InstallAsync(
-        Call call, string name, CatalogueTable? old, ReplacementRecordValidator records, ISnapshotFileSet files,
+        Call call, string name, CatalogueTable? old, ReplacementRecordValidator records, ISnapshotFileSet files, TableFreeze freeze,
         CancellationToken cancellationToken)
     {
         long revision = 0;
         await ThrowIfReadOnlyAsync(catalogue.Find(name), cancellationToken);
         long incarnation = await installer.InstallAsync(
-            new RestoreTable { Name = name, Replace = true }, files, () => imports.Admit(call, name, isAudited: false), Customize,
-            cancellationToken);
+            new RestoreTable { Name = name, Replace = true }, files, freeze, () => imports.Admit(call, name, isAudited: false),
+            Customize, cancellationToken);
         return (incarnation, revision);
 
         PrefilledTableSpec Customize(PrefilledTableSpec plan)

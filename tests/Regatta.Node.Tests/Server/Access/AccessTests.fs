@@ -90,6 +90,7 @@ let private requiredRights =
           "Backup.Copy", "read"
           "Backup.Restore", "admin"
           "Backup.Replace", "admin"
+          "Backup.Freeze", "admin"
           "Backup.CopyCatalogue", "read everything"
           "Backup.RestoreAccess", "admin"
           "Maintenance.Backup", "read"
@@ -221,6 +222,7 @@ let private request (message: MessageDescriptor) : IMessage =
         | FieldType.Bytes, ("key" | "name") -> field.Accessor.SetValue(filled, Bytes.text "a")
         | FieldType.String, ("name" | "who") when message.Name <> "HealthCheckRequest" -> field.Accessor.SetValue(filled, "t")
         | FieldType.String, ("tables" | "table") when not field.IsRepeated -> field.Accessor.SetValue(filled, "t")
+        | FieldType.String, "tables" when message.Name = "FreezeRequest" -> (filled :?> FreezeRequest).Tables.Add "t"
         | FieldType.Message, "create" ->
             field.Accessor.SetValue(filled, CreateWatch(WatchId = 1L, Table = Bytes.text "t", Key = Bytes.text "a"))
         | FieldType.Message, "table" when message.Name = "ReplaceRequest" -> field.Accessor.SetValue(filled, ReplaceTable(Name = "t"))

@@ -324,7 +324,8 @@ let private locks (run: Run) (_: int64) =
         let! waiter = grant eu
         let waiting = fullStatusOf (lock asia "door" waiter)
         do! run.Begin()
-        let! discarded = grant eu
+        // After a restore or an import, the next caller waits for this lease.
+        let! discarded = Replacing.grantLease eu 30L
         let! lostToken = lock eu "gate" discarded
         let! _ = run.Break()
         do! sleep 10_000.

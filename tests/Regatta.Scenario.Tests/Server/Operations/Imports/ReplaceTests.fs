@@ -78,12 +78,12 @@ let private refusals =
         })
 
 let private historyBreak =
-    simulated "the new keys get a revision above all writes during the upload, and leases end" (fun fleet ->
+    simulated "the new keys get a revision above all earlier writes, and leases end" (fun fleet ->
         task {
             let! node = fleet.Leader()
-            let! finish = beginReplace node (Metadata())
             let! lease = Etcd.Lease.LeaseClient(node.Etcd).LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 600L), withTestTimeout ())
             let! lost = node.Put("a", "old", lease.ID)
+            let! finish = beginReplace node (Metadata())
             let! status = finish true [ "a" ]
             Expect.equal status.StatusCode StatusCode.OK status.Detail
             let! read = Etcd.KV.KVClient(node.Etcd).RangeAsync(Etcd.RangeRequest(Key = bytes "a"), withTestTimeout ())

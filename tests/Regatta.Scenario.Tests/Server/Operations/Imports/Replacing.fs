@@ -71,3 +71,16 @@ let beginReplace (node: Node) (headers: Grpc.Core.Metadata) =
                     return! fullStatusOf (call.ResponseStream.MoveNext CancellationToken.None)
                 }
     }
+
+let grantLease (node: Node) (ttl: int64) =
+    task {
+        let! lease = Etcd.Lease.LeaseClient(node.Etcd).LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = ttl), withTestTimeout ())
+        return lease.ID
+    }
+
+/// A way to the node's API that is slow enough for a test to act between the steps of a command.
+let linkToClients (fleet: Fleet) (node: Node) =
+    let link = fleet.Link()
+    link.ForwardTo(Some node.Ports.Clients)
+    link.Delay(TimeSpan.FromMilliseconds 700.)
+    link
