@@ -24,6 +24,7 @@ let private scenario (specifications: Specification list) (world: World) (plan: 
         let oracle = Oracle(fleet, lineage)
         let team = if plan.Has Feature.Releases then Some(Releases.Team(fleet, oracle)) else None
         let forks, lostWrites = Forks(fleet, oracle), LostWrites(fleet, oracle)
+        let replacements = Replacements(fleet, lineage)
         let routes, models = Routes(fleet, oracle), ModelClients(fleet, lineage)
         let shell name line = fleet.Run(fleet.Sites |> List.find (fun site -> site.Name = name), line)
         let operator = Operator(fleet.Sites |> List.map _.Name, shell, (fun () -> journal.Seconds), world.Scheduler.Random)
@@ -60,7 +61,7 @@ let private scenario (specifications: Specification list) (world: World) (plan: 
         let applications =
             new Applications(fleet.Endpoints, fleet.Tokens, journal.History, plan.Seed, slowdown, plan.Has Feature.Witnesses)
 
-        let holdLeases ttl = fleet.Repeat(1.0, stop.Token, LeaseClient.holdLease ttl fleet lineage stop.Token)
+        let holdLeases ttl = fleet.Repeat(1.0, stop.Token, LeaseClient.holdLease ttl fleet lineage replacements stop.Token)
         let leases = Task.WhenAll(holdLeases LeaseClient.shortTtl, holdLeases LeaseClient.longTtl)
         let clients = Task.WhenAll(models.Start stop.Token, moving.Start stop.Token, caches.Start stop.Token, leases)
 
@@ -89,6 +90,7 @@ let private scenario (specifications: Specification list) (world: World) (plan: 
         lostWrites.GrantExemptions()
         journal.RunDeferred()
         if agrees.Value then lostWrites.Check(Answers.writes fleet models)
+        replacements.Check(Answers.writes fleet models)
         Answers.check fleet oracle models nemesis.Revocations
     }
 

@@ -165,7 +165,8 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
                         let from = if start.At > first.At then start else first
                         journal.Exemptions.Grant(AsynchronousReplication, final.Table, (from.Revision, last.Revision), (from.At, last.At))
 
-    /// Each acknowledged write must be in the final table, unless the operator has restored that from a backup. The sites must agree.
+    /// Each acknowledged write must be in the final table, unless the operator has restored that from a backup afterwards.
+    /// `Replacements` checks the writes during a restore. The sites must agree.
     member _.Check(writes: Answer list) =
         let final = lineage.At(oracle.Leader, Layout.permanentTable).Value
         let kept = HashSet final.Ancestry
