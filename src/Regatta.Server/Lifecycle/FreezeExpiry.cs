@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using Regatta.Core;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
 
@@ -36,8 +37,9 @@ internal sealed partial class FreezeExpiry(
             bool isOrphan = freeze.Epoch < catalogue.Epoch.Number || freezer.HasAbandoned(freeze);
             if (!hasExpired && !isOrphan)
                 continue;
-            await catalogue.Group.ProposeAsync(TableFreezes.CreateExpireCommand(freeze.Id, modRevision), stopping);
-            LogExpired(freeze.NodeId);
+            TxnCommand expiry = TableFreezes.CreateExpireCommand(freeze.Id, modRevision);
+            if ((await catalogue.Group.ProposeAsync(expiry, stopping)).Result is TxnResult { Succeeded: true })
+                LogExpired(freeze.NodeId);
         }
 
         foreach (PendingRestore restore in FindUnfrozenRestores())
