@@ -24,7 +24,8 @@ internal sealed partial class RollbackCheck(DiskPosition disk, SiteMembers membe
 
     private static readonly TimeSpan ReportTimeout = TimeSpan.FromSeconds(1);
 
-    private readonly ConcurrentDictionary<long, Lazy<Task>> _checksByPeer = new();
+    private readonly Lock _gate = new();
+    private readonly ConcurrentDictionary<long, Task> _checksByPeer = new();
     private readonly ConcurrentDictionary<long, (object? Connection, long Position)> _reportsByPeer = new();
     private readonly TaskCompletionSource _found = NewSignal();
     private readonly CancellationTokenSource _stopping = new();
@@ -76,16 +77,20 @@ internal sealed partial class RollbackCheck(DiskPosition disk, SiteMembers membe
     public async ValueTask DisposeAsync()
     {
         await _stopping.CancelAsync().ConfigureAwait(false);
-        await Task.WhenAll(_checksByPeer.Values.Select(static check => check.Value)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await Task.WhenAll(_checksByPeer.Values).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         _stopping.Dispose();
     }
 
     private static TaskCompletionSource NewSignal() => new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    private Task GetCheck(long peer) =>
-        _checksByPeer.GetOrAdd(peer, static (id, self) => self.CreateCheck(id), this).Value;
-
-    private Lazy<Task> CreateCheck(long peer) => new(() => CheckAsync(peer));
+    private Task GetCheck(long peer)
+    {
+        if (_checksByPeer.TryGetValue(peer, out Task? check))
+            return check;
+        // Without the lock, two callers could each start a check.
+        lock (_gate)
+            return _checksByPeer.GetOrAdd(peer, static (id, self) => self.CheckAsync(id), this);
+    }
 
     private async Task CheckAsync(long peer)
     {
