@@ -1,3 +1,4 @@
+using Google.Protobuf.Collections;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
@@ -48,7 +49,7 @@ internal static class SitePromotionPlanText
     ];
 
     /// <summary>Gives each site a line. In a large fleet, sites in the same state share one, and losses come first.</summary>
-    private static IEnumerable<string> DescribeSites(IList<AskedSite> sites)
+    private static IEnumerable<string> DescribeSites(RepeatedField<AskedSite> sites)
     {
         if (sites.Count <= MaxSiteLines)
             return sites.Select(static site => $"site {site.Name}{DescribeState(site)}");
@@ -64,7 +65,7 @@ internal static class SitePromotionPlanText
         return lines;
     }
 
-    private static IEnumerable<string> DescribeWarnings(IList<AskedSite> sites) =>
+    private static IEnumerable<string> DescribeWarnings(RepeatedField<AskedSite> sites) =>
         sites.SelectMany(static site => site.Warnings, static (site, warning) => (Site: site, Warning: warning))
             .GroupBy(entry => (entry.Warning, Name: sites.Count <= MaxSiteLines ? entry.Site.Name : ""), static entry => entry.Site)
             .Select(static alike => $"warning: {DescribeGroup([.. alike])}: {alike.Key.Warning}");

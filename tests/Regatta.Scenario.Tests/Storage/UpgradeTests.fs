@@ -116,7 +116,7 @@ let private migration =
     testCase "a migration accepts the key of revision 1, which a table that had no etcd port can have" (fun () ->
         let convert (created: int64) =
             let key = V1Ext.ImportedKey(Kv = Mvcc.KeyValue(Key = bytes "tea", CreateRevision = created, ModRevision = 2L, Version = 2L))
-            Regatta.Server.Operations.Imports.ImportedKeyConverter.ToRecord(key, 2L, Regatta.Core.Limits.Default)
+            Regatta.Server.Operations.Imports.ImportedKeyConverter.ToRecord(key, 2L, Regatta.Core.Admission.Limits.Default)
 
         Expect.equal (convert 1L).Record.Header.CreateRevision 1L "the key's first revision"
         Expect.throwsT<Regatta.Server.ServerException> (fun () -> convert 0L |> ignore) "revision 0")
