@@ -11,6 +11,7 @@ using Regatta.Server.Features.Releases.Guards;
 using Regatta.Server.Features.Releases.Judging;
 using Regatta.Server.Features.Releases.Records;
 using Regatta.Server.Features.Releases.Steps;
+using Regatta.Server.Kv;
 using Regatta.Server.Leadership;
 using Regatta.Tables;
 
@@ -24,7 +25,7 @@ internal sealed class ReleaseOperations(
     ReleaseAuthorizer access, ReleaseRouter router, ServedTables served, StagedTables staged, ReleaseStateCommitter decisions,
     RingTableUpdater rings, DraftComparison drafts, ReleaseQueries queries, WriteGate gate, ReleaseAdmission admission,
     ExternalCheckRunner checks, StagedTableRestoreGuard restores, TableCatalogue catalogue, Authorizer authorizer,
-    ReleaseStarter starter, ISchemaEvaluator evaluator, TimeProvider time)
+    ReleaseStarter starter, ISchemaEvaluator evaluator, FreezeCheck freezes, TimeProvider time)
 {
     // Not shared with the drafts, so that a reader's dry runs cannot delay a hotfix.
     private readonly SchemaGuard _schemaGuard = new(evaluator);
@@ -295,7 +296,11 @@ internal sealed class ReleaseOperations(
         return router.RunAtLeaderSiteAsync(call, name, request, async (table, deadline) =>
         {
             ReleaseStepAuthor actor = ActorOf(call) with { CanReadValues = access.CanReadValues(call, name) };
+            // A restore would discard a new release. The steps that stop or undo one must always work.
+            CatalogueVersion? admittedAt = request is StartReleaseRequest ? freezes.ThrowIfFrozen(table) : null;
             Decision decision = await decisions.CommitAsync(table, actor, ApplyStepAsync, deadline);
+            if (admittedAt is not null)
+                freezes.ThrowIfFrozenSince(table, admittedAt.Value);
             await rings.UpdateAllAsync(table, decision, deadline);
             if (request is HotfixRequest or RollbackRequest)
                 await restores.AbortRunningRestoreAsync(table, deadline);

@@ -150,6 +150,20 @@ let private races =
             do! node.ExpectContent("default", "a=1 kill/x=on")
         })
 
+let private startDuringRestore =
+    simulated "no release starts while its table is restored" (fun fleet ->
+        task {
+            let! node = fleet.Leader(named "lab")
+            let! _ = node.Put("a", "1")
+            do! node.Init(twoRings ())
+            do! run node [ "kv put a 2 -t default@draft" ]
+            let start = lazy (node.Run "release start default --yes")
+            let! error = restoreInterruptedBy node (fun () -> start.Value)
+            Expect.equal error "none" "the restore"
+            let! refused = start.Value
+            Expect.stringContains refused.Errors "is being restored or replaced" "the start"
+        })
+
 let private orphanDraft =
     simulated "no copy of another table becomes the draft or a ring of a table that is not staged" (fun fleet ->
         task {
@@ -214,4 +228,12 @@ let private renamedCopy =
 let tests =
     testList
         "restore onto a staged table"
-        [ beforeInit; otherSources; olderDecision; races; orphanDraft; ownDraft; leasesInDraft; renamedCopy ]
+        [ beforeInit
+          otherSources
+          olderDecision
+          races
+          startDuringRestore
+          orphanDraft
+          ownDraft
+          leasesInDraft
+          renamedCopy ]
