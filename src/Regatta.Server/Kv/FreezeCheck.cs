@@ -13,11 +13,13 @@ namespace Regatta.Server.Kv;
 /// </remarks>
 internal sealed class FreezeCheck(TableCatalogue catalogue, TableFreezes freezes, ServedTables tables, ReconciledTables reconciled)
 {
-    /// <summary>Looks a table up. Catches up if it is frozen, so that a write is not refused right after the switch.</summary>
+    /// <summary>Looks a table up. Catches up if it is frozen or replaced, so that a write is not refused right after the switch.</summary>
     public ValueTask<ServedTable> GetLatestAsync(ByteString name, CallDeadline deadline)
     {
+        // In this order, because the freeze can end before this node serves the new table.
+        bool isSettled = freezes.All.IsEmpty && reconciled.IsCurrent;
         ServedTable table = tables.Get(name);
-        return freezes.FindOfGroup(table.Group.GroupId) is null ? new(table) : CatchUpAndGetAsync(name, deadline);
+        return isSettled || IsStillWritable(table.Group.GroupId) ? new(table) : CatchUpAndGetAsync(name, deadline);
     }
 
     /// <returns>The value to pass to <see cref="ThrowIfFrozenSince"/>.</returns>
