@@ -47,7 +47,6 @@ internal sealed class BackupStreamer(
             using (CallDeadline deadline = deadlines.Start(call))
                 await table.Group.ReadBarrierOrThrowAsync(deadline);
             (ISnapshotFileSet copy, TableFiles files) = await source.OpenCopyAsync(table, token);
-            files.WasOpen = !access.IsAccessControlEnabled;
             await using (copy)
             {
                 await SendAsync(new CopyResponse { Files = files });

@@ -13,7 +13,8 @@ using Regatta.Tables.Snapshots;
 namespace Regatta.Server.Features.Backups;
 
 internal sealed class LiveBackupSource(
-    ServerOptions options, ServedTables served, TableCatalogue catalogue, IGroupHost groups, ReadFreshnessGate freshness) : IBackupSource
+    ServerOptions options, ServedTables served, TableCatalogue catalogue, IGroupHost groups, ReadFreshnessGate freshness,
+    Authorizer access) : IBackupSource
 {
     public string? NodeName => options.EffectiveNodeName;
 
@@ -73,6 +74,7 @@ internal sealed class LiveBackupSource(
         // PurgedThrough promises that the copy contains no history up to that revision, so use the lower of the values from before and
         // after copying. In between, a purge might have finished, or installing a snapshot might have brought purged history back.
         files.PurgedThrough = (ulong)Math.Min(purgedThrough, groups.Purges.GetPurgedRevision(table.Group.GroupId) ?? 0);
+        files.WasOpen = !access.IsAccessControlEnabled;
         if (freshness.IsStalenessMeasurable)
             files.StalenessMs = staleness is { } age ? (ulong)ReadFreshnessGate.CeilingMs(age) : BackedUpTable.UnknownStaleness;
         return (copy, files);
