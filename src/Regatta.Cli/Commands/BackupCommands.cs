@@ -81,7 +81,7 @@ internal static class BackupCommands
             {
                 throw new CommandException(
                     ExitCode.Failed, string.Join("; ", backups.Unreadable.Select(static backup => backup.Problem)),
-                    "these backups cannot be restored with this build and key; delete them only if they are damaged");
+                    "these backups cannot be read with this build and key; if they are encrypted, pass their key with --encryption-key-file");
             }
 
             return ExitCode.Ok;

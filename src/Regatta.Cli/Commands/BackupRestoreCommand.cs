@@ -226,7 +226,9 @@ internal static class BackupRestoreCommand
         if (steps.Any(static step => step.ReplacesExisting))
         {
             plan.Add("each table refuses writes until it is replaced; locks then wait until its old leases could have ended");
-            plan.Add("writes made since the backup will be lost; to save them, run `regatta backup create` first");
+            // In the same place, the new backup would be the latest, and this command would restore that one.
+            plan.Add("writes made since the backup will be lost; to save them, first make a backup in another place: "
+                + $"`regatta backup create before-restore{run.SuggestedFlags.CurrentFlagsText}`");
         }
 
         return plan;

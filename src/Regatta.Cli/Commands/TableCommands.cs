@@ -3,6 +3,7 @@ using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
+using Regatta.Security;
 
 namespace Regatta.Cli.Commands;
 
@@ -112,10 +113,12 @@ internal static class TableCommands
         string leaderText = followedTable is { Following.LeaderRevision: > 0 and var revision }
             ? $", last seen at revision {revision}"
             : "";
+        string export = $"regatta export {UntrustedText.ShellArgument(table + "-before-adopt.jsonl")} "
+            + $"-t {UntrustedText.ShellArgument(table)} --consistency site{run.SuggestedFlags.CurrentFlagsText}";
         return
         [
             $"replace table {table} of this site, which has {localKeys}, with the leader site's{leaderText}",
-            $"changes that exist only at this site will be lost; save them first with `regatta export -t {table} --consistency local`",
+            $"changes that exist only at this site will be lost; save them first with `{export}`",
         ];
     }
 }

@@ -65,5 +65,5 @@ internal static class EmptyValueCheck
         symbol is NodeConfigFlag or { Hidden: true } or { Name: "--message" } || Allowed.Contains((command.FullName(), symbol.Name));
 
     private static CommandException Refuse(string name) =>
-        CommandException.UsageError($"{name} is empty", $"{Hint}; give {name} a value, or leave it out");
+        CommandException.UsageError($"{name} is empty", $"{Hint}, and give {name} a value");
 }

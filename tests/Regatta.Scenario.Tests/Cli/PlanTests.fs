@@ -23,7 +23,9 @@ let private plans =
                   "kv del --prefix a", "1 key "
                   $"table revert default --to {revision - 2L}", "delete 2 keys"
                   $"backup restore {location} --replace", $"3 keys at revision {revision}"
+                  $"backup restore {location} --replace", "`regatta backup create before-restore --endpoints "
                   "table adopt default", "3 keys"
+                  "table adopt default", "`regatta export default-before-adopt.jsonl -t default --consistency site --endpoints "
                   "node remove 1", "remove node 1" ] do
                 let! refused = node.Run command
                 Expect.equal refused.Code ExitCode.Usage command

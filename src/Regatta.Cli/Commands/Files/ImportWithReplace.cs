@@ -70,7 +70,7 @@ internal sealed class ImportWithReplace(WholeTableImport import, ReplaceResponse
                 : $"up to {import.MaxDeletePercent} % of its keys may be deleted",
             "the table refuses writes during the import; its history, watches and leases end",
             "locks then wait until the old leases could have ended",
-            "to be able to undo this, run `regatta backup create` first",
+            $"to be able to undo this, first run `regatta backup create before-import{_invocation.SuggestedFlags.CurrentFlagsText}`",
         ];
     }
 

@@ -1,5 +1,6 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
+using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
 using Regatta.Server.Catalogue;
@@ -119,9 +120,11 @@ internal sealed partial class PromotionCampaign(WitnessLease lease, WitnessPollF
         string problem = $"cannot reach a majority of the witnesses ({string.Join("; ", poll.Problems())}); {NotPromotedMessage}";
         if (poll.HasLostMajority)
             return ServerError.FailedPrecondition($"{problem}. The cause is that {WitnessVotePoller.LostMajorityMessage}");
+        const string Command = "regatta site promote --force --without-witnesses";
         return ServerError.FailedPrecondition(
             $"{problem}. Restore the connection to the witnesses, or promote a site that reaches them. If they are lost for good, "
-                + "run `regatta site promote --force --without-witnesses`; two sites might then accept writes at the same time");
+                + $"and you accept that two sites might take writes at the same time, run `{Command}`")
+            .With(ErrorDetails.CommandKey, Command);
     }
 
     [LoggerMessage(LogLevel.Warning, "Site lease reserved for a forced promotion: no other site accepts writes")]

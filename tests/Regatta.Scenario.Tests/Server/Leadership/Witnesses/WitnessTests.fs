@@ -145,7 +145,7 @@ let private overridden =
         task {
             let! eu, us, asia = startWithWitnesses fleet
             do! Task.WhenAll(eu.Stop() :> Task, asia.Stop())
-            do! us.Run forceCommand |> expectFailure "--without-witnesses"
+            do! us.Run forceCommand |> expectFailure "--without-witnesses --yes --endpoints "
             let unplanned = V1Ext.Site.SiteClient(us.V1).PromoteAsync(V1Ext.PromoteRequest(Force = true), withTestTimeout ())
             do! expectStatus StatusCode.FailedPrecondition "a promotion without a plan" unplanned.ResponseAsync
             let! plan = us.Run $"{forceCommand} --without-witnesses --dry-run" |> output
