@@ -25,13 +25,13 @@ internal sealed class HealthAdvisor(SuggestedConnectionFlags hints)
                 $"regatta site promote --force --dry-run{leaderOptions}");
         }
 
-        // The finding of a leader site that holds writes has both commands. Until the operator has chosen, no other advice works.
+        // While the leader site holds writes, no other advice works.
         bool isHolding = leaderSite?.Findings.Any(static other => other is { Kind: Kind.Diverged, HasEpoch: true }) == true;
-        if (finding.Kind == Kind.Diverged && isHolding && !site.Leads)
+        if (finding.Kind == Kind.Diverged && isHolding)
         {
             return (
-                "The leader site holds writes until you keep or discard the newer data. See what it would fetch",
-                $"regatta site promote --force --dry-run{leaderOptions}");
+                "To keep the newer data, run this without --dry-run. To discard it instead, also add --skip-sites '*'",
+                $"regatta site promote --force --dry-run{(site.Leads && isLocalSite ? hints.CurrentFlagsText : leaderOptions)}");
         }
 
         if (finding is { Kind: Kind.Diverged, Table: "" } && !site.Leads)

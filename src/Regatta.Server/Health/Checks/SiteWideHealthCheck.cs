@@ -131,7 +131,8 @@ internal sealed class SiteWideHealthCheck(
             nodes.ByNode.SelectMany(static node => node.Value.Findings, static (node, finding) => (node.Key, finding));
         foreach (IGrouping<string, (long Node, HealthFinding Finding)> group in all.GroupBy(static entry => entry.Finding.Message))
         {
-            (long firstNode, HealthFinding finding) = group.First();
+            // A node that holds writes also reports that text as the reason why it is not ready. Other sites look for the epoch.
+            (long firstNode, HealthFinding finding) = group.MaxBy(static entry => entry.Finding.HasEpoch);
             long[] ids = [.. group.Select(static entry => entry.Node).Distinct().Order()];
             string nodeNames = $"{(ids.Length == 1 ? "node" : "nodes")} {string.Join(", ", ids)}";
             yield return new HealthFinding(finding)

@@ -15,6 +15,7 @@ internal static class HealthServices
         .Add<DiskFindings>()
         .Add<ClockFindings>()
         .Add<AccessFindings>()
+        .AddAs<IReportPart, FreezeWarnings>()
         .Add<NodeReadiness>()
         .Add<SiteHealthQueries>()
         .Add<TablePositionTracker>()

@@ -68,6 +68,8 @@ let private advised (node: Node) (choice: string) =
         let text = Regex.Unescape status.Output
         let found = Regex.Match(text, $"To {choice} [^`]*`regatta ([^`]+)` at the leader site")
         Expect.isTrue found.Success text
+        Expect.stringContains text "To keep the newer data, run this without --dry-run" "the advice"
+        Expect.isFalse (text.Contains "promote this site to keep") $"conflicting advice: {text}"
         return $"{found.Groups[1].Value} --yes"
     }
 

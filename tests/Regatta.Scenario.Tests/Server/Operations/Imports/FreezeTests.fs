@@ -59,6 +59,7 @@ let private refusals =
                 Expect.stringContains put.Errors frozenMessage "a put of the command"
                 do! node.Run "kv get a --consistency global" |> succeeds
 
+            do! untilPrints "writes to default are refused" (fun () -> home[2].Run "status")
             let! revert = home[1].Run $"table revert default --to {revision} --yes"
             Expect.stringContains revert.Errors frozenMessage "a revert"
             let! status = finish true [ "a" ]
