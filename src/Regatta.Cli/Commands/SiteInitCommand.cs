@@ -48,7 +48,8 @@ internal static class SiteInitCommand
         string access = admin is null
             ? "The site will have no access rules, which a node with TLS refuses: in that case, run this again with --admin NAME."
             : $"Only {admin} will have access.";
-        run.Context.StandardError.WriteLine($"The node of {path} creates the site as soon as it and its peers run. {access}");
+        run.Context.StandardError.WriteLine(
+            $"The node of {path} creates the site as soon as it and its peers run, if it has the site's lowest node ID. {access}");
     }
 
     /// <summary>The node may get further options as flags, so these need not be complete.</summary>

@@ -83,6 +83,10 @@ public sealed partial class NodeDirectory
             throw new StorageRefusedException($"{root} belongs to a follower site, which needs no `regatta site init`.");
         if (identity.State != NodeState.New)
             throw new StorageRefusedException($"{root} already belongs to a site, so its node needs no further step. Nothing was changed.");
+        // A node that has started knows its peers, even if the command cannot see its options.
+        if (identity.InitialNodeIds is [var first, ..] && first != identity.NodeId)
+            throw new StorageRefusedException(
+                $"{root} belongs to node {identity.NodeId}, but only node {first} creates the site: run `regatta site init` there.");
     }
 
     // Looks at the files first, because a starting node can write its identity at any moment.

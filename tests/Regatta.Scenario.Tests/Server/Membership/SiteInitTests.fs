@@ -72,6 +72,7 @@ let private threeNodes =
             site |> List.iter _.Launch()
             do! waitsWith "run `regatta site init` at node 1" site[2]
             do! waitsWith "2 of 2 other nodes answer" site[0]
+            do! init site[1] "" |> expectFailure "only node 1 creates the site"
             do! init site[0] "" |> succeeds
             let! _ = Task.WhenAll [ for node in site -> node.WaitForReady() ]
             do! site[1].Run "kv put a kept" |> succeeds
