@@ -4,8 +4,8 @@ using Regatta.Server.Kv.Reads;
 namespace Regatta.Server.Operations.Imports;
 
 /// <summary>
-/// Counts the keys of a table that a sorted stream of records lacks. No view stays open between time slices, because the client decides
-/// how long the stream takes. Not thread-safe.
+/// Counts the keys of a table that a sorted stream of records lacks. Keys with a lease do not count, because no export has them. No view
+/// stays open between time slices, because the client decides how long the stream takes. Not thread-safe.
 /// </summary>
 internal sealed class MissingKeyCounter(ITableReader table, ReadScheduler scheduler)
 {
@@ -37,9 +37,8 @@ internal sealed class MissingKeyCounter(ITableReader table, ReadScheduler schedu
                 ReadOnlySpan<byte> key = cursor.Key;
                 while (index < page.Count && page[index].Record.Key.Span.SequenceCompareTo(key) < 0)
                     index++;
-                ScannedKeyCount++;
-                if (index == page.Count || !page[index].Record.Key.Span.SequenceEqual(key))
-                    MissingCount++;
+                if (cursor.Header.LeaseId == 0)
+                    Count(isMissing: index == page.Count || !page[index].Record.Key.Span.SequenceEqual(key));
                 units -= WorkUnitsPerKey + key.Length + cursor.Value.Length;
                 if (units > 0)
                     continue;
@@ -50,5 +49,12 @@ internal sealed class MissingKeyCounter(ITableReader table, ReadScheduler schedu
             _nextKey = end;
             return true;
         }
+    }
+
+    private void Count(bool isMissing)
+    {
+        ScannedKeyCount++;
+        if (isMissing)
+            MissingCount++;
     }
 }

@@ -46,6 +46,9 @@ let private massDelete =
             do! waitForVersion 5000 1500 [ node ]
             do! node.Run(replaceCommand fleet 0 0 + " --max-delete-percent 100") |> succeeds
             do! node.Run(replaceCommand fleet 3 1) |> succeeds
+            // No export has a key with a lease, so the input does not lack it.
+            do! node.Run "kv put session open --ttl 1h" |> succeeds
+            do! node.Run(replaceCommand fleet 3 1) |> succeeds
             do! waitForVersion 3 1 [ node ]
             do! waitForCleanup node
         })
