@@ -109,6 +109,9 @@ public sealed record ClientOptions
     public static ClientOptions Of(string endpoints)
     {
         ArgumentNullException.ThrowIfNull(endpoints);
+        // A password can contain a comma, and the error for its first part would quote that.
+        if (endpoints.Contains('@', StringComparison.Ordinal))
+            throw new FormatException(Endpoint.UserInfoError);
         List<Endpoint> parsedEndpoints = [];
         foreach (string text in endpoints.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries))
         {

@@ -11,6 +11,8 @@ public sealed record Endpoint(string Host, int Port)
 {
     private const string SyntaxHint = "HOST:PORT, http://HOST:PORT or https://HOST:PORT, such as 127.0.0.1:8443";
 
+    internal const string UserInfoError = $"an endpoint cannot have a user name or password; write {SyntaxHint}";
+
     private const string HttpsPrefix = "https://";
 
     private const string HttpPrefix = "http://";
@@ -47,7 +49,7 @@ public sealed record Endpoint(string Host, int Port)
         int colon = rest.LastIndexOf(':');
         // The text might have a password, so do not quote it.
         if (rest.Contains('@'))
-            error = $"an endpoint cannot have a user name or password; write {SyntaxHint}";
+            error = UserInfoError;
         else if (colon <= 0 || !int.TryParse(rest[(colon + 1)..], NumberStyles.None, CultureInfo.InvariantCulture, out int port)
             || port is 0 or > 65535
             || ParseHost(rest[..colon]) is not { } host)

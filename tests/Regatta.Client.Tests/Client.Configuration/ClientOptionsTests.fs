@@ -46,6 +46,7 @@ let private mistakes =
           [ "no endpoints", ":Endpoints=", "Regatta: Endpoints is empty"
             "an endpoint without a port", ":Endpoints=a:1,b", "Regatta:Endpoints: \"b\" is not an endpoint"
             "a password in an endpoint", ":Endpoints=https://ann:secret@a:1", "cannot have a user name or password"
+            "a password with a comma in an endpoint", ":Endpoints=https://ann:secret,more@a:1", "cannot have a user name or password"
             "a token in a connection string", ":Endpoints=a:1;Token=secret", "must be a list of HOST:PORT"
             "a mistyped name", ":Tokne=secret", "Regatta:Tokne: there is no such option"
             "a timeout without a unit", ":Timeout=5", "Regatta:Timeout: must be a duration"
