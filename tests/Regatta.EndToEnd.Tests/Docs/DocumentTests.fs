@@ -50,7 +50,8 @@ let private preamble (endpoint: string) =
         [ "set -em"
           $"cd '{Build.repository}'"
           $"export PATH='{Path.GetDirectoryName Build.regatta}':\"$PATH\""
-          $"export no_proxy='*' REGATTA_TIMEOUT=60s REGATTA_ENDPOINTS='{endpoint}'"
+          "export no_proxy='*' REGATTA_TIMEOUT=60s"
+          if endpoint <> "" then $"export REGATTA_ENDPOINTS='{endpoint}'"
           "trap 'echo \"line $LINENO failed\" >&2' ERR"
           // Each job is a process group: `dotnet run` has children.
           "trap 'for job in $(jobs -p); do kill -KILL -- -$job 2> /dev/null || true; done' EXIT"

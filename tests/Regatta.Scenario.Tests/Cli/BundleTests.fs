@@ -25,8 +25,7 @@ let private secrets =
         task {
             let tls = SecuredFleet fleet
             let bundle, plan = fleet.Path "report.zip", fleet.Path "plan.yaml"
-            let issuer = [ "--access.oidc-issuer"; "https://user:planted-password@127.0.0.1:1"; "--access.oidc-client-id"; "app" ]
-            let! home = tls.Leader([ "--tables.names"; "default,flags"; "--tables.token"; "planted-token" ] @ issuer)
+            let! home = tls.Leader [ "--tables.names"; "default,flags"; "--tables.token"; "planted-token" ]
             let run line = tls.Run(home, line)
             let! token = run "access token create root" |> output
             let! invitation = tls.Invite(home, "shop")
@@ -66,7 +65,7 @@ let private secrets =
             let read name = (unzip bundle)[fileOf home name]
             Expect.isMatch (read "log.txt") @"Aborted.*\[redacted\]" "the log"
             Expect.stringContains (read "timeline.json") "ABORTED" "the timeline"
-            Expect.stringContains (read "status.json") "https://[redacted]@127.0.0.1:1" "the options"
+            Expect.stringContains (read "status.json") "**********" "the options"
             Expect.isMatch (read "metrics.txt") "\nregatta_build_info.*version=\"\\d" "the version"
 
             for metric in [ "cpu_seconds_total"; "max_fds"; "threads"; "virtual_memory_bytes" ] do

@@ -22,13 +22,13 @@ open Regatta.Tables.Tests.RemoteSite
 let private table = 7L
 let private incarnation = GroupRuns.incarnation
 
-/// A site whose table has a few revisions, and a leader site that is far ahead.
+/// A follower site whose table has a few revisions, and a leader site that is far ahead.
 let private withLaggingSite (body: HostedSite -> RemoteSite -> int64 -> Task<unit>) =
     task {
         use directory = new TemporaryDirectory()
         use remote = new RemoteSite(incarnation, Seed.current)
         remote.Write 30
-        use site = new HostedSite(directory.Path)
+        use site = new HostedSite(directory.Path, Role = Regatta.Storage.DataDirectory.NodeRole.Follower)
         do! site.Start table
         let! leader = site.WaitForLeader(table, site.Ids)
 

@@ -77,13 +77,16 @@ type HostedSite(root: string, count: int64, engine: ConsensusEngine) =
 
     /// Disks keep synced data. The specification does not cover restored copies, so traces are not checked for them.
     member val HasDurableDisks = true with get, set
+
+    /// A leader site quarantines its own writes if another site's snapshot lacks them, and ends the reads of that copy.
+    member val Role = NodeRole.Leader with get, set
     member _.PathOf(id: int64) = pathOf id
     member _.Node(id: int64) = nodes[id]
 
     /// Completes when the node belongs to the site: for the first ones, when enough of them are there.
     member site.StartNode(id: int64) =
         task {
-            let directory = NodeDirectory.OpenOrCreate(pathOf id, NodeRole.Leader, id)
+            let directory = NodeDirectory.OpenOrCreate(pathOf id, site.Role, id)
             let others = SiteOptions(Name = "north", Members = addresses, ListenAddress = addresses[id])
             progress[id] <- StartupStatus()
 

@@ -109,6 +109,8 @@ let private lateTable =
             let! third = fleet.Follower(leader, named "third")
             let! next = fleet.Follower leader
             do! waitForReachable next "third"
+            // A registration that came later would be delayed instead of the table.
+            do! leader.Run "status --wait 30s" |> succeeds
 
             // The new table is in the site's log, but is committed only after the catch-up.
             next.DelayCommits("catalogue", System.TimeSpan.FromSeconds 4.0)
@@ -462,6 +464,8 @@ let private lossWindow =
                 do! follower.WaitForRevision revision
 
             do! waitForReachable next "third"
+            // A site knows its staleness only after the leader site has confirmed a revision.
+            do! next.Run "kv get key --max-staleness 5s" |> succeeds
             leader.Freeze()
             let frozenAt = now ()
             let! plan = V1Ext.Site.SiteClient(next.V1).PlanPromotionAsync(V1Ext.PlanPromotionRequest(), withTestTimeout ())

@@ -42,7 +42,7 @@ let init (fleet: Fleet) (node: Node) (plan: string) = succeeds (node.Run $"relea
 /// The leader site `lab`, whose table was staged with the content pay=100.
 let labWith (fleet: Fleet) (plan: string) =
     task {
-        let! node = fleet.Leader(named "lab")
+        let! node = fleet.Leader(named "lab" @ [ "--releases.allowed-hosts"; "127.0.0.1" ])
         let! _ = node.Put("pay", "100")
         do! init fleet node plan
         return node
