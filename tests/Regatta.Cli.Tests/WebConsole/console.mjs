@@ -270,7 +270,7 @@ const steps = {
     await page.unrouteAll()
     await page.goto(`${url}#/backups`)
     await row('north Unknown')
-    await api('v1ext.Site/Promote', { force: true })
+    await api('v1ext.Site/Promote', { force: true, oldLeaderStopped: true })
     await link('Timeline').click()
     await row('south became the leader site Forced')
     await page.getByLabel('Show').selectOption('Elections')

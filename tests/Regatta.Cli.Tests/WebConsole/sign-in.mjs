@@ -113,7 +113,7 @@ const steps = {
       confirm(regatta('bob', eu, 'login')).then(run => run.fails(/access_denied/)),
     ])
     await regatta('mallory', eu, 'table list').fails(/no access rule names you/)
-    await regatta('alice', eu, "kv get greeting --token ''").fails(/identify yourself/)
+    await regatta('alice', eu, "kv get greeting --token ''").fails(/--token is empty/)
     await asRoot(eu, 'access token create oidc:alice').fails(/reserved for sign-in/)
     assert.equal(statSync('alice/regatta/sign-ins.json').mode & 0o77, 0)
   },

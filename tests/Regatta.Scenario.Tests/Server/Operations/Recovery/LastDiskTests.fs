@@ -191,7 +191,8 @@ let private withOtherSites =
     onRealNodes "site recover keeps a follower site a follower, and a leader site takes what other sites have" (fun fleet ->
         task {
             let! other = fleet.Leader()
-            let follows = [ "--replication.leader-address"; other.Link.Address ]
+            // Without a name, the lost nodes of the first recovery would count as a silent standby in the second.
+            let follows = named "us" @ [ "--replication.leader-address"; other.Link.Address ]
             let site = fleet.Site("follower", 3, follows)
             do! startAll site
             let! _ = site[2].Put("a", "1")
