@@ -91,6 +91,8 @@ let rec buildMessage
 let requestsOf (values: Map<string, string>) (method: MethodDescriptor) =
     // A put cannot have both a lease and a TTL.
     let values = if method.Name = "Put" then values.Remove "lease" else values
+    // In other messages, this field is a count.
+    let values = if method.Name = "Freeze" then values.Add("tables", values["table"]) else values
 
     let choices =
         [ for oneof in method.InputType.Oneofs do

@@ -157,7 +157,7 @@ let private everyCall =
 
             let values =
                 Map
-                    [ for field in [ "table"; "tables"; "name"; "wanted_tables" ] -> field, "default"
+                    [ for field in [ "table"; "name"; "wanted_tables" ] -> field, "default"
                       for field in [ "leader_index"; "start_revision"; "watch_id"; "credit" ] -> field, "1"
                       for field in [ "lease"; "id"; "ID"; "TTL"; "ttl_seconds" ] -> field, "1"
                       for field in [ "site"; "by" ] -> field, String(char 0, 16)

@@ -51,7 +51,7 @@ let private walk =
 
             let values =
                 Map
-                    [ for field in [ "table"; "tables"; "name" ] -> field, "default"
+                    [ for field in [ "table"; "name" ] -> field, "default"
                       for field in [ "watch_id"; "lease"; "id"; "ID"; "TTL"; "ttl_seconds"; "revision" ] -> field, "1"
                       yield "key", "key" ]
 
