@@ -54,7 +54,7 @@ let private steps =
       "import", LeaderSite, "{dir}/dump"
       "kv txn", LeaderSite, "{dir}/txn"
       "kv del", LeaderSite, "key --prev-kv"
-      "table revert", LeaderSite, "default --to 1 --dry-run"
+      "table revert", LeaderSite, "default --to 1 --dry-run --show-values"
       "table revert", LeaderSite, "default --to 1 --yes"
       "table log", LeaderSite, "default"
       "table purge", LeaderSite, "table-{format} --through 0 --dry-run"

@@ -193,9 +193,12 @@ internal sealed class IncomingGrpcCall : Call
 
     public static string? BearerTokenOf(IHeaderDictionary headers)
     {
-        if ((string?)headers.Authorization is { } header && header.StartsWith(BearerScheme, StringComparison.OrdinalIgnoreCase))
+        if ((string?)headers.Authorization is not { } header)
+            return null;
+        if (header.StartsWith(BearerScheme, StringComparison.OrdinalIgnoreCase))
             return header[BearerScheme.Length..];
-        return null;
+        // HTTP drops the space before an empty token. Such a caller must not get the rights of its certificate.
+        return header.AsSpan().Equals(BearerScheme.AsSpan().TrimEnd(), StringComparison.OrdinalIgnoreCase) ? "" : null;
     }
 
     /// <summary>

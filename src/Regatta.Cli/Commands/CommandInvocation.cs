@@ -33,10 +33,11 @@ internal sealed class CommandInvocation(ParseResult parsed, CommonCliOptions com
 
     public bool HasOutputFormat => Get(common.OutputFormatOption) is not null;
 
-    public bool AsksForValues => Get(common.ShowValuesFlag);
-
     public bool HasExplicitTimeout =>
         IsSpecified(common.Timeout) || context.Environment.GetValueOrDefault("REGATTA_TIMEOUT") is { Length: > 0 };
+
+    /// <summary>Values can be secrets, and what does not go to a terminal usually goes to a log.</summary>
+    public bool PlanShowsValues(bool isTerminal) => Get(common.ShowValuesFlag) || (isTerminal && !HasOutputFormat);
 
     public bool IsSpecified(Option option) => parsed.GetResult(option) is { Implicit: false };
 

@@ -152,19 +152,23 @@ internal sealed class CommonCliOptions(CommandContext context)
             return ExitCode.Ok;
         });
 
-    /// <exception cref="CommandException">An option's value is invalid.</exception>
-    public ClientOptions GetClientOptions(ParseResult parsed)
+    /// <exception cref="CommandException">An endpoint is invalid.</exception>
+    public static ClientOptions ParseEndpoints(string endpoints)
     {
-        ClientOptions options;
         try
         {
-            options = ClientOptions.Of(parsed.GetValue(Endpoints)!);
+            return ClientOptions.Of(endpoints);
         }
         catch (FormatException e)
         {
             throw CommandException.UsageError("--endpoints: " + e.Message, "write HOST:PORT,HOST:PORT...");
         }
+    }
 
+    /// <exception cref="CommandException">An option's value is invalid.</exception>
+    public ClientOptions GetClientOptions(ParseResult parsed)
+    {
+        ClientOptions options = ParseEndpoints(parsed.GetValue(Endpoints)!);
         TimeSpan timeout = DurationArgument.Parse(parsed.GetValue(Timeout)!, "--timeout");
         string bearer = parsed.GetValue(BearerToken) is { Length: > 0 } token ? token : ReadTokenFile(parsed.GetValue(TokenFile) ?? "");
         if (bearer.Any(character => character is < ' ' or > '~'))
@@ -248,7 +252,15 @@ internal sealed class CommonCliOptions(CommandContext context)
         && !parsed.RootCommandResult.Children.OfType<CommandResult>()
             .Any(static group => CommandsUsingExternalServers.Contains(group.Command.Name));
 
-    private static string ReadTokenFile(string file) => file.Length > 0 ? FileArgumentReader.ReadText(file).Trim() : "";
+    // Without a token, the command would run with the rights of the certificate.
+    private static string ReadTokenFile(string file)
+    {
+        if (file.Length == 0)
+            return "";
+        if (FileArgumentReader.ReadText(file).Trim() is { Length: > 0 } token)
+            return token;
+        throw CommandException.UsageError($"the token file {file} is empty", "save the output of `regatta access token create` in it");
+    }
 
     // Loads the saved connection settings that --context selects. The parser has not checked that option yet, and might not have
     // computed its default, so read its word or its environment variable directly.

@@ -24,12 +24,12 @@ internal sealed class KeyDiffReport(CommandInvocation run, KeyFolder folder, IRe
     {
         if (confirmation.IsDryRun(run))
         {
-            await PrintAsync(PlanShowsValues(run.Context.OutputIsTerminal));
+            await PrintAsync(run.PlanShowsValues(run.Context.OutputIsTerminal));
         }
         else
         {
             bool isTerminal = run.Context.IsStderrTerminal;
-            run.Context.StandardError.Write(FormatDiff(isTerminal, PlanShowsValues(isTerminal)));
+            run.Context.StandardError.Write(FormatDiff(isTerminal, run.PlanShowsValues(isTerminal)));
             if (prompt)
                 return await confirmation.ConfirmAsync(run, plan, "yes", token);
         }
@@ -42,9 +42,6 @@ internal sealed class KeyDiffReport(CommandInvocation run, KeyFolder folder, IRe
         ("created", Count(ChangeKind.Create)), ("updated", Count(ChangeKind.Update)), ("deleted", Count(ChangeKind.Delete)));
 
     private int Count(ChangeKind kind) => changes.Count(change => change.Kind == kind);
-
-    // Values can be secrets, and what does not go to a terminal usually goes to a log.
-    private bool PlanShowsValues(bool isTerminal) => run.AsksForValues || (isTerminal && !run.HasOutputFormat);
 
     private Task PrintAsync(bool withValues)
     {

@@ -33,6 +33,8 @@ internal static class LockCommand
         };
         return common.SetAction(common.WithClientOptions(command), async (run, token) =>
         {
+            if (run.Get(program) is ["", ..])
+                throw CommandException.UsageError("COMMAND is empty", EmptyValueCheck.Hint);
             await using HeldLock heldLock = await run.Client.Leases.LockAsync(
                 run.Table, ByteString.CopyFromUtf8(run.Get(name)), LeaseArguments.ParseTtlSeconds(run.Get(ttl), "--ttl"), token);
             using CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(token, heldLock.Lost);

@@ -31,6 +31,8 @@ internal static class SavedContextCommands
                 Cacert = GetExplicitPath(parsed, common.CaCertificateFile),
                 TokenFile = GetExplicitPath(parsed, common.TokenFile),
             };
+            if (newContext.Endpoints is { } endpoints)
+                CommonCliOptions.ParseEndpoints(endpoints);
             // If no endpoints were given, merge the new settings into the existing context. Replacing it would drop its endpoints, and
             // later commands would silently go to localhost.
             if (newContext.Endpoints is null && newContext != new SavedContext()

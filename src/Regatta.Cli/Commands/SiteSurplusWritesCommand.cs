@@ -22,7 +22,7 @@ internal static class SiteSurplusWritesCommand
             "Show writes that this site accepted or replicated, but later discarded because the current leader site or its restored "
                 + "disks did not have them, so that you can decide which to reapply. Changes to tables, access rules and tokens are listed "
                 + "under $catalogue. After a promotion, revocations are reapplied automatically. The node keeps these writes until you "
-                + "delete the directory shown by `regatta status`.")
+                + "delete the directory shown by `regatta status` at this site.")
         {
             table,
         };

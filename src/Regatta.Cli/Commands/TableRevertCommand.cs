@@ -29,7 +29,7 @@ internal static class TableRevertCommand
                 + "prints a plan and asks for confirmation; --dry-run lists the keys. Keys written while the command runs keep their new "
                 + "values, and keys that have or had a lease are skipped.")
         {
-            name, key, to, like, escaped, common.WriteMessageOption, common.SessionFileOption,
+            name, key, to, like, escaped, common.WriteMessageOption, common.SessionFileOption, common.ShowValuesFlag,
         };
         ConfirmationPrompt confirmation = new(command);
         return common.SetAction(command, (run, token) =>
@@ -119,8 +119,22 @@ internal static class TableRevertCommand
         ];
     }
 
+    private static string NameChange(Difference difference) => difference switch
+    {
+        { Now: null } => "create",
+        { Then: null } => "delete",
+        _ => "update",
+    };
+
     private static Task PrintDifferencesAsync(CommandInvocation run, Difference[] differences)
     {
+        if (!run.PlanShowsValues(run.Context.OutputIsTerminal))
+        {
+            return run.PrintRowsAsync(
+                KeyDiffReport.OutputColumns,
+                differences.Select(static object?[] (difference) => [NameChange(difference), (difference.Now ?? difference.Then).Key]));
+        }
+
         OutputFormat format = run.GetFormat(OutputFormat.Table);
         return run.PrintRowsAsync(["key", "now", "then"], differences.Select(difference => (object?[])
         [

@@ -1,3 +1,4 @@
+using System.Text.RegularExpressions;
 using Regatta.Cli.Commands;
 using Regatta.Protocol.V1Ext;
 using Regatta.Security;
@@ -9,9 +10,12 @@ namespace Regatta.Cli.Health;
 /// Suggests what to do about a problem that <c>regatta status</c> found. The suggested commands are read-only, and can be pasted into a
 /// shell as they are.
 /// </summary>
-internal sealed class HealthAdvisor(SuggestedConnectionFlags hints)
+internal sealed partial class HealthAdvisor(SuggestedConnectionFlags hints)
 {
     private const string RecheckCommand = "status --wait 1m";
+
+    /// <summary>Adds the connection options to the commands in a warning. Without them they could reach another deployment.</summary>
+    public string CompleteCommands(string warning) => LocalCommandPattern().Replace(warning, command => command + hints.CurrentFlagsText);
 
     /// <param name="isLocalSite">True if the finding is about the site that the CLI is connected to.</param>
     /// <param name="leaderSite">The leader site's health report, or null if the leader site is unknown.</param>
@@ -59,7 +63,9 @@ internal sealed class HealthAdvisor(SuggestedConnectionFlags hints)
             Kind.LimitReached => ("Add nodes or memory, or raise the limit. To see the busiest clients", "top --once"),
             Kind.Quota => ("Delete keys, or raise the quota", "limit list table-size"),
             Kind.Diverged when finding.Table.Length == 0 => ("See what a promotion would do", "site promote --force --dry-run"),
-            Kind.Diverged => ("To take the leader site's data", $"table adopt {UntrustedText.ShellArgument(finding.Table)} --dry-run"),
+            Kind.Diverged => (
+                "To take the leader site's data, see the plan, which also says how to save this site's",
+                $"table adopt {UntrustedText.ShellArgument(finding.Table)} --dry-run"),
             Kind.Witnesses => ("See which witnesses answer", "site witnesses"),
             Kind.StandbyUnreachable => ("Check firewalls and replication.advertise-address", "node config"),
             Kind.ClockSkew => ("Correct the wrong clock, for example with NTP, then", RecheckCommand),
@@ -85,4 +91,7 @@ internal sealed class HealthAdvisor(SuggestedConnectionFlags hints)
         string options = finding.Kind is Kind.SiteSilent or Kind.NoReport ? hints.ForSite(endpoint) : hints.ForNode(endpoint, isLocalSite);
         return (advice, $"regatta {command}{options}");
     }
+
+    [GeneratedRegex("`regatta [^`]+(?=`(?! at the leader site))", RegexOptions.CultureInvariant, matchTimeoutMilliseconds: 1000)]
+    private static partial Regex LocalCommandPattern();
 }

@@ -108,7 +108,7 @@ internal sealed class StatusCommand(CommandInvocation run, HealthAdvisor advisor
     private Task PrintAsync(HealthResponse health)
     {
         foreach (string warning in health.Warnings)
-            run.Warn(warning);
+            run.Warn(advisor.CompleteCommands(warning));
         HealthStatusView view = new(health, advisor);
         return run.GetFormat(OutputFormat.Table) switch
         {

@@ -18,7 +18,7 @@ internal static partial class EnvironmentSettings
         List<RawNodeSetting> settings = [];
         foreach (OptionDefinition option in OptionCatalog.All)
         {
-            if (option.EnvironmentNames.FirstOrDefault(IsSet) is { } variable)
+            if (option.EnvironmentNames.FirstOrDefault(environment.ContainsKey) is { } variable)
                 settings.Add(new RawNodeSetting(option.Name, environment[variable], "environment variable " + variable));
         }
         return new SettingsLayer(settings, [.. GetUnknownVariableErrors(environment)])
@@ -26,13 +26,13 @@ internal static partial class EnvironmentSettings
             GoSettings =
             [
                 .. GoRegattaSettings.Replacements.SelectMany(
-                    setting => OptionDefinition.GetEnvironmentNames([setting.Key]).Where(IsSet),
+                    setting => OptionDefinition.GetEnvironmentNames([setting.Key]).Where(IsRequested),
                     static (setting, variable) => new UnsupportedGoSetting("environment variable " + variable, setting.Value)),
             ],
         };
 
-        // Go Regatta takes an empty variable as not set. Otherwise an empty TABLES.TOKEN would remove the token of the file.
-        bool IsSet(string variable) => environment.TryGetValue(variable, out string? value)
+        // Go Regatta takes an empty variable as not set, so it asks for nothing that is missing here.
+        bool IsRequested(string variable) => environment.TryGetValue(variable, out string? value)
             && (value.Length > 0 || variable.StartsWith(Prefix, StringComparison.Ordinal));
     }
 

@@ -29,7 +29,10 @@ let private reverting =
                     let! _ = outputOf (run arguments)
                     ()
 
-                let! output = rows (run [ "table"; "revert"; "default"; "--to"; "2"; "--dry-run"; "-o"; "simple" ])
+                let dryRun = [ "table"; "revert"; "default"; "--to"; "2"; "--dry-run"; "-o"; "simple" ]
+                let! plan = rows (run dryRun)
+                Expect.equal plan [ [ "update"; "a" ]; [ "create"; "b" ]; [ "delete"; "c" ] ] "no values in a pipe"
+                let! output = rows (run (dryRun @ [ "--show-values" ]))
                 Expect.equal output [ [ "a"; "2"; "1" ]; [ "b"; "-"; "1" ]; [ "c"; "3"; "-" ] ] "key, now and then"
                 let! reverted = outputOf (run [ "table"; "revert"; "default"; "--to"; "2"; "--yes" ])
                 Expect.equal reverted "revision 6\nchanged 3\nskipped 0\nas_of_revision 2\n" "one revision"

@@ -69,6 +69,9 @@ let private mistakes directory =
       [ "export"; at "full" ] @ unreachable, ExitCode.Usage, "one file per key, use --dir"
       [ "export"; at "none/file" ] @ unreachable, ExitCode.Failed, "its directory does not exist"
       [ "kv"; "get"; "a"; "--endpoints"; "0.0.0.0:8443" ], ExitCode.Usage, "use an address of the node's machine, such as 127.0.0.1:8443"
+      [ "table"; "list"; "--token-file"; at "file" ] @ unreachable, ExitCode.Usage, $"""the token file {at "file"} is empty"""
+      [ "lock"; "job" ] @ unreachable @ [ "--"; "" ], ExitCode.Usage, "COMMAND is empty"
+      [ "context"; "set"; "prod"; "--endpoints"; "http://ann:secret@127.0.0.1:1" ], ExitCode.Usage, "--endpoints: "
       [ "table"; "list"; "--token"; "two\nlines" ] @ unreachable, ExitCode.Usage, "--token"
       [ "table"; "list"; "--token"; "schlüssel" ] @ unreachable, ExitCode.Usage, "--token" ]
 

@@ -65,7 +65,8 @@ let private precedence =
               let accepted =
                   [ for option in OptionCatalog.All do
                         let name = option.Name
-                        let sources = [ flags [ name, "" ]; environment [ option.EnvironmentNames[0], "" ]; yaml [ $"{name}: ''" ] ]
+                        let variables = [ for variable in option.EnvironmentNames -> environment [ variable, "" ] ]
+                        let sources = [ flags [ name, "" ]; yaml [ $"{name}: ''" ] ] @ variables
                         if not (List.forall (isRefused name) sources) then name ]
 
               let protections = Regex @"^(tls\.(?!join-ca)|backup\.|audit\.|webhook\.)|token|filename|auth|allowed|members|insecure"
@@ -290,11 +291,9 @@ let private ofGoRegatta =
                       Expect.stringEnds (List.exactlyOne (sourcesOf layer)) $": {name}" line
                       Expect.isEmpty layer.Errors line)
 
-          testCase "in an empty variable is not set, and leaves the file's value" (fun () ->
-              let settings =
-                  resolve [ yaml [ "Tables: {Token: secret}" ]; environment [ "TABLES.TOKEN", ""; "API.ALLOWED-CN", "" ]; dataDir ]
-
-              Expect.equal (settings.Options.TablesToken, settings.Errors.Count) ("secret", 0) "the token")
+          testCase "in an empty variable is an error only if it exists here" (fun () ->
+              let settings = resolve [ environment [ "TABLES.TOKEN", ""; "API.ALLOWED-CN", "" ]; dataDir ]
+              Expect.stringContains (Seq.exactlyOne settings.Errors) "TABLES.TOKEN: tables.token is empty" "the token")
 
           testCaseTask "that is missing here is listed with all others in one error, without its value" (fun () ->
               task {

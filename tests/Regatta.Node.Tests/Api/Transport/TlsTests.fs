@@ -211,6 +211,9 @@ let private json =
                 let! created = access.CreateTokenAsync(Regatta.Protocol.V1Ext.CreateTokenRequest(Who = "alice"))
                 let! authenticated = read (Some created.Token)
                 Expect.equal authenticated 200 "with a token"
+                let headers = Microsoft.AspNetCore.Http.HeaderDictionary()
+                headers["authorization"] <- "Bearer"
+                Expect.equal (Regatta.Api.Transport.IncomingGrpcCall.BearerTokenOf headers) "" "an empty token is not the lack of one"
             }))
 
 let private onlyNodes =

@@ -264,7 +264,8 @@ let private reminder =
                 task {
                     let! status = node.Run "status --wait 60s"
                     Expect.equal status.Code 0 status.Output
-                    return status.Errors.Contains "`regatta site witnesses eu,asia,us`"
+                    let asksAt (place: string) = status.Errors.Contains $"`regatta site witnesses eu,asia,us{place}"
+                    return asksAt " --endpoints " || asksAt "` at the leader site"
                 }
 
             let expectAsks (expected: bool) (node: Node) = eventually $"status asks: {expected}" ((=) expected) (fun () -> asks node)
