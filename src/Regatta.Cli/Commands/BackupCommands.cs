@@ -81,7 +81,8 @@ internal static class BackupCommands
             {
                 throw new CommandException(
                     ExitCode.Failed, string.Join("; ", backups.Unreadable.Select(static backup => backup.Problem)),
-                    "these backups cannot be read with this build and key; if they are encrypted, pass their key with --encryption-key-file");
+                    "these backups cannot be read with this build and key; "
+                        + "if they are encrypted, pass their key with --encryption-key-file");
             }
 
             return ExitCode.Ok;
