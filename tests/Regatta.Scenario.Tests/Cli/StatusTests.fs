@@ -20,7 +20,7 @@ let private silentSite =
             let! successor = fleet.Follower(home, named "shop")
             let! status = home.Run "status --wait 1m"
             Expect.stringContains status.Errors "another site named 'shop' is silent" status.Output
-            do! home.Run(Regex.Match(status.Errors, "`regatta (.*)`").Groups[1].Value + " --yes") |> succeeds
+            do! home.Run(Regex.Match(status.Errors, "`regatta (.*) --endpoints .+`").Groups[1].Value + " --yes") |> succeeds
             let! status = home.Run "status --wait 1m"
             Expect.equal (status.Code, status.Errors) (0, "") "after the advice was followed"
             do! Trees.writeAndReplicate home [ successor ]
