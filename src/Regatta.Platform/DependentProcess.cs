@@ -8,11 +8,13 @@ namespace Regatta.Platform;
 /// <remarks>
 /// On Linux, <see cref="ProcessStartInfo.KillOnParentExit"/> ends only the program itself, so <c>sh -c 'a; b'</c> would leave <c>a</c>
 /// running. macOS lacks it. A process group of its own would cut the program off from the terminal. So a shell waits on a pipe that only
-/// this process writes to, and kills the tree if that pipe closes too early.
+/// this process writes to, and kills the tree if that pipe closes too early. This process can die after the program has started and before
+/// the shell has its id. On Linux, the shell then finds the program by a variable in its environment.
 /// </remarks>
 public sealed class DependentProcess : IAsyncDisposable
 {
     private const string ShellPath = "/bin/sh";
+    private const string MarkVariable = "_REGATTA_WATCHDOG";
 
     // Each process is stopped before its children are listed, so that it starts no further ones.
     private const string WatchdogScript = """
@@ -26,8 +28,11 @@ public sealed class DependentProcess : IAsyncDisposable
           fi
         }
         end() { kill -s STOP "$1"; for child in $(children "$1"); do end "$child"; done; kill -s KILL "$1"; }
-        read -r program || exit
-        read -r finished || end "$program"
+        if read -r program; then
+          read -r finished || end "$program"
+        else
+          for file in $(grep -l "$1" /proc/[0-9]*/environ); do file=${file#/proc/}; end "${file%/environ}"; done
+        fi
         """;
 
     private readonly Process? _watchdog;
@@ -46,7 +51,9 @@ public sealed class DependentProcess : IAsyncDisposable
         }
 
         string script = WatchdogScript.ReplaceLineEndings("\n");
-        Process watchdog = Process.Start(new ProcessStartInfo(ShellPath, ["-c", script]) { RedirectStandardInput = true })!;
+        string mark = Guid.NewGuid().ToString("N");
+        startInfo.Environment[MarkVariable] = mark;
+        Process watchdog = Process.Start(new ProcessStartInfo(ShellPath, ["-c", script, "sh", mark]) { RedirectStandardInput = true })!;
         try
         {
             Process process = ChildProcess.Start(startInfo);
