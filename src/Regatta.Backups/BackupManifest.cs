@@ -66,7 +66,8 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
         DateTimeOffset createdAt, string? node, ImmutableArray<BackedUpTable> tables, BackedUpCatalogue? catalogue)
     {
         ulong staleness = tables.Max(static table => table.StalenessMs) ?? 0;
-        return new BackupManifest(StorageVersion.Current, createdAt, node, tables)
+        int version = tables.Max(static table => table.FormatVersion) ?? StorageVersion.Oldest;
+        return new BackupManifest(version, createdAt, node, tables)
         {
             Catalogue = catalogue,
             AsOf = staleness < (ulong)createdAt.ToUnixTimeMilliseconds()
@@ -193,6 +194,10 @@ public sealed record BackedUpTable(
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public IReadOnlyList<string>? RestoredFrom { get; init; }
 
+    /// <summary>The storage version of the files, or null for <see cref="StorageVersion.Oldest"/>.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public int? FormatVersion { get; init; }
+
     [JsonIgnore]
     public long Bytes => Files.Sum(static file => file.Bytes);
 
@@ -211,6 +216,7 @@ public sealed record BackedUpTable(
         Epoch = files.Epoch,
         PurgedThrough = files.PurgedThrough,
         IsChecked = files.IsChecked,
+        FormatVersion = files.FormatVersion == StorageVersion.Oldest ? null : files.FormatVersion,
         RestoredFrom = files.RestoredFrom.Count > 0 ? [.. files.RestoredFrom.Select(ToHex)] : null,
     };
 
@@ -224,7 +230,7 @@ public sealed record BackedUpTable(
             ChainHash = FromHex(ChainHash),
             LogIndex = LogIndex,
             LogTerm = LogTerm,
-            FormatVersion = StorageVersion.Current,
+            FormatVersion = FormatVersion ?? StorageVersion.Oldest,
             RestoredFrom = { RestoredFrom?.Select(FromHex) ?? [] },
         };
         message.Files.AddRange(

@@ -39,6 +39,9 @@ public readonly record struct AppliedState(long Index, long Term, long Revision,
     /// </summary>
     public bool IsPendingDeleteOrReplace { get; init; }
 
+    /// <summary>The storage version that a build needs to read this copy of the table. <c>Equals</c> ignores it.</summary>
+    public int FormatVersion { get => Math.Max(field, StorageVersion.Oldest); init; }
+
     /// <inheritdoc cref="LeaseClock.ScopeOf"/>
     public long GetLeaseScope() => LeaseClock.ScopeOf(Incarnation, Epoch, Break);
 

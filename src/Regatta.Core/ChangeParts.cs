@@ -13,4 +13,7 @@ public enum ChangeParts
     /// copies of them.
     /// </summary>
     All,
+
+    /// <summary>Like <see cref="All"/>, but a value that is stored apart from its key is not read, and is empty in the records.</summary>
+    AllWithoutLargeValues,
 }

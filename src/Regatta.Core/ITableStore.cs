@@ -1,3 +1,5 @@
+using Regatta.Core.Queries;
+
 namespace Regatta.Core;
 
 /// <summary>
@@ -139,6 +141,13 @@ public interface ITableReader
     IChangeReader OpenChanges(long from, ChangeParts parts);
 
     /// <summary>
+    /// Reads the part of a revision that would hold one version of a key. If <paramref name="revision"/> is the version's own, that is
+    /// among its puts, otherwise among its copies of replaced values. <see cref="PreviousValueLookup"/> uses this.
+    /// </summary>
+    KeyVersions ReadVersions(long revision, ReadOnlySpan<byte> key, long modRevision) =>
+        KeyVersions.ReadWhole(this, revision, modRevision);
+
+    /// <summary>
     /// Samples that map the changelog's revisions to times, oldest first. Every minute that had writes has at least one sample, except
     /// possibly the latest.
     /// </summary>
@@ -177,7 +186,20 @@ public interface ITableBatch : IDisposable
     /// <summary>The counter to which the writer adds this batch's change in table size. Null if the table's size is not tracked.</summary>
     TableSizeCounter? SizeDelta => null;
 
+    /// <summary>
+    /// The length from which a value is stored apart from its key. Null if the store keeps all values inline, and all changelog records
+    /// whole. If it is set, the writer must follow it in <see cref="RecordHeader.SeparateValueBytes"/>, and may append pieces.
+    /// </summary>
+    int? MinSeparateValueBytes => null;
+
     void Put(ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value);
+
+    /// <summary>Says that a separate value was overwritten or deleted. Call this before a put that overwrites it.</summary>
+    /// <param name="lastUse">
+    /// The last revision whose changelog records refer to the value, or 0 if none does. The store deletes the value with that revision.
+    /// </param>
+    void ReleaseValue(ReadOnlySpan<byte> key, in RecordHeader replaced, long lastUse) =>
+        throw new NotSupportedException("This store has no separate values.");
 
     void Delete(ReadOnlySpan<byte> key);
 
@@ -223,4 +245,9 @@ public interface ITableBatch : IDisposable
 
     /// <summary>Appends a record that <c>ChangeCodec</c> has encoded to the changelog. <c>StoredChange</c> explains the parts.</summary>
     void AppendChange(long revision, int part, ReadOnlySpan<byte> record);
+
+    /// <summary>Appends one piece of a changelog record, or the index of a revision's pieces. See <c>ChangePiece</c>.</summary>
+    /// <param name="separateBytes">The length of the separate values that the piece refers to. They count as part of the changelog.</param>
+    void AppendPiece(long revision, int part, int piece, ReadOnlySpan<byte> bytes, long separateBytes) =>
+        throw new NotSupportedException("This store keeps changelog records whole.");
 }

@@ -20,6 +20,16 @@ public interface ITableView : IDisposable
     /// <summary>Looks one key up; the value is copied out and stays valid.</summary>
     bool TryGet(ReadOnlySpan<byte> key, out RecordHeader header, out ReadOnlyMemory<byte> value);
 
+    /// <summary>Returns the length of a key's value, or null if the key does not exist. Reads no large value of a current record.</summary>
+    int? GetValueLength(ReadOnlySpan<byte> key)
+    {
+        if (!TryGetHeader(key, out RecordHeader header))
+            return null;
+        if (header.SeparateValueBytes > 0)
+            return header.SeparateValueBytes;
+        return TryGet(key, out _, out ReadOnlyMemory<byte> value) ? value.Length : null;
+    }
+
     /// <summary>
     /// Opens a cursor over the records in a range, in key order. A range that ends before its start has no records. Dispose the cursor
     /// before the view.
@@ -45,18 +55,34 @@ public interface ITableCursor : IDisposable
     /// </summary>
     bool MoveNext();
 
-    /// <summary>Like <see cref="MoveNext"/>, but can be faster, because only <see cref="Key"/> is valid afterwards.</summary>
-    /// <param name="bytes">About how many bytes were read.</param>
-    bool MoveNextKey(out int bytes)
+    /// <summary>Like <see cref="MoveNext"/>, but does a bounded amount of work, and reports it.</summary>
+    /// <param name="isKeyOnly">If true, the step can be faster, and only <see cref="Key"/> is valid afterwards.</param>
+    /// <param name="bytes">About how many bytes the cursor has read since the previous step, values that were asked for included.</param>
+    CursorStep Advance(bool isKeyOnly, out long bytes)
     {
         bool found = MoveNext();
         bytes = found ? Key.Length + Value.Length : 0;
-        return found;
+        return found ? CursorStep.Record : CursorStep.End;
     }
 
     ReadOnlySpan<byte> Key { get; }
 
     RecordHeader Header { get; }
 
+    /// <summary>A large or old value is read only when this is called.</summary>
     ReadOnlySpan<byte> Value { get; }
+
+    /// <summary>The length of <see cref="Value"/>. Reads no large value of a current record.</summary>
+    int ValueLength => Header.SeparateValueBytes is > 0 and var bytes ? bytes : Value.Length;
+}
+
+public enum CursorStep
+{
+    /// <summary>The range has no more records.</summary>
+    End,
+
+    Record,
+
+    /// <summary>The cursor has passed a key that the view does not contain. Only <see cref="ITableCursor.Key"/> is valid.</summary>
+    Skipped,
 }

@@ -4,6 +4,17 @@ public readonly record struct RecordHeader(long CreateRevision, long ModRevision
 {
     /// <summary>The id of the key's lease, or 0 if it has none.</summary>
     public long LeaseId { get; init; }
+
+    /// <summary>
+    /// The length of the value if the store keeps it apart from the key, otherwise 0. Only the headers of current records have it.
+    /// <c>Equals</c> ignores it, because it can differ between nodes.
+    /// </summary>
+    public int SeparateValueBytes { get; init; }
+
+    public bool Equals(RecordHeader other) =>
+        (CreateRevision, ModRevision, Version, LeaseId) == (other.CreateRevision, other.ModRevision, other.Version, other.LeaseId);
+
+    public override int GetHashCode() => HashCode.Combine(CreateRevision, ModRevision, Version, LeaseId);
 }
 
 /// <summary>A key with its value. <see cref="Value"/> is empty if only keys were requested.</summary>

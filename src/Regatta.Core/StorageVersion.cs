@@ -4,9 +4,13 @@ namespace Regatta.Core;
 public static class StorageVersion
 {
     /// <summary>
-    /// The version that this build writes. Raise it if an older build would misread the new data, and keep reading all earlier versions.
+    /// The newest version, which a node writes once all nodes and sites can read it. Raise it if an older build would misread the new data,
+    /// and keep reading all earlier versions.
     /// </summary>
-    public const int Current = 12;
+    public const int Current = 13;
+
+    /// <summary>From this version on, large values are stored apart from their keys, and long changelog records in pieces.</summary>
+    public const int SeparateValues = 13;
 
     /// <summary>The version of the first release candidate. Never raise it. Earlier data is migrated through a running node.</summary>
     public const int Oldest = 12;

@@ -23,7 +23,7 @@ public sealed class TableSizeCounter
     /// <summary>Whether counting was stopped because the size is no longer needed. Writes then no longer update this counter.</summary>
     public bool IsStopped { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
-    public static long SizeOfRecord(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => (long)RecordOverhead + key.Length + value.Length;
+    public static long SizeOfRecord(int keyBytes, int valueBytes) => (long)RecordOverhead + keyBytes + valueBytes;
 
     public void Add(long bytes) => Interlocked.Add(ref _bytes, bytes);
 

@@ -48,6 +48,12 @@ public sealed record StorageOptions
     /// </summary>
     public long ChangelogMarkBytes { get; init; } = MiB;
 
+    /// <summary>
+    /// The length from which a value is stored once, apart from its key. The second lookup costs a shorter value more than it saves. 1 byte
+    /// to 1 GiB.
+    /// </summary>
+    public int MinSeparateValueBytes { get; init; } = 16 << 10;
+
     /// <exception cref="ArgumentOutOfRangeException">A value is out of its range.</exception>
     internal void Validate()
     {
@@ -59,6 +65,7 @@ public sealed record StorageOptions
         CheckRange(CompactionThreads, 1, 64, nameof(CompactionThreads));
         CheckRange(FlushThreads, 1, 64, nameof(FlushThreads));
         CheckRange(ChangelogMarkBytes, 1 << 10, 1 << 30, nameof(ChangelogMarkBytes));
+        CheckRange(MinSeparateValueBytes, 1, 1 << 30, nameof(MinSeparateValueBytes));
     }
 
     private static void CheckRange(long value, long min, long max, string name)

@@ -11,11 +11,6 @@ namespace Regatta.Tables;
 public sealed record GroupSpec(long GroupId, string Name, Incarnation Incarnation)
 {
     /// <summary>
-    /// Whether the table supports reads at earlier revisions (<see cref="ITableReader.OpenViewAt"/>), at a small extra cost per write.
-    /// </summary>
-    public bool KeepsHistory { get; init; }
-
-    /// <summary>
     /// Whether the node serves the table right after its start, without first checking its copy against the Raft leader's. See
     /// <c>IGroupHost.CanServeLocalCopy</c>.
     /// </summary>

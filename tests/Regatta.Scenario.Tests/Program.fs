@@ -15,6 +15,7 @@ let private tests =
       OtherDeploymentTests.tests
       CallCostTests.tests
       ArrivalTests.tests
+      LargeValueTests.tests
       ForcedPromotionTests.tests
       ConsentTests.tests
       FallbackTests.tests

@@ -24,6 +24,7 @@ let private all =
           StagingTests.tests
           KeyHistoryTests.tests
           PurgeTests.tests
+          LargeValueTests.tests
           Tier.medium EtcdModelTests.tests
           ConcurrencyTests.tests
           Tier.medium CorruptionTests.tests

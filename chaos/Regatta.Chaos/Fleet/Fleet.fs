@@ -119,9 +119,9 @@ type Fleet
               "--limits.max-key-bytes"
               "1KiB"
               "--limits.max-value-bytes"
-              "2KiB"
+              "17KiB"
               "--limits.page-bytes"
-              "4KiB" ]
+              "20KiB" ]
 
         let command = if node.Site = 0 then "leader" else "follower"
         let start = Launch.node command (node.Node + 1) data ports[node] addresses (replicationArgs @ commonArgs)

@@ -5,15 +5,15 @@ open System
 open System.IO
 
 let private largestTableFile (host: Host) =
-    DirectoryInfo(Path.Combine(host.DataDirectory, "tables")).EnumerateFiles("*.sst", SearchOption.AllDirectories)
-    |> Seq.filter (fun file -> file.Length > 10_000L)
+    DirectoryInfo(Path.Combine(host.DataDirectory, "tables")).EnumerateFiles("*", SearchOption.AllDirectories)
+    |> Seq.filter (fun file -> (file.Extension = ".sst" || file.Extension = ".blob") && file.Length > 10_000L)
     |> Seq.sortByDescending _.Length
     |> Seq.tryHead
 
 /// A scrub pauses 19 times as long as it has worked. On a busy machine it would need minutes for the files before this one.
 let private resumeScrubAt (host: Host) (file: FileInfo) =
     let group = Path.GetRelativePath(Path.Combine(host.DataDirectory, "tables"), file.FullName).Split('/')[0]
-    let number = int64 (file.Name.Replace(".sst", ""))
+    let number = int64 (Path.GetFileNameWithoutExtension file.Name)
     File.WriteAllText(Path.Combine(host.DataDirectory, "scrub.json"), $"""{{"group":{group},"file":{number - 1L}}}""")
 
 /// Starts the node as a supervisor would, until it has got rid of the file.

@@ -9,7 +9,7 @@ let private key number = Client.key $"many/{number:D3}"
 let private keyCount = 120
 
 /// All values together exceed a page, and thirty of them do not.
-let private padding = String.replicate 40 "x"
+let private padding = String.replicate 400 "x"
 
 let private fill (client: Client) =
     let first = client.Rng.Next keyCount

@@ -21,7 +21,8 @@ let registers =
 
                     let request =
                         match client.Rng.Next 20 with
-                        | roll when roll < 8 -> Request.Write(Command.Put { Key = key; Value = Client.value client ""; PrevKv = roll < 3 })
+                        | roll when roll < 8 ->
+                            Request.Write(Command.Put { Key = key; Value = Client.valueOfAnySize client; PrevKv = roll < 3 })
                         | roll when roll < 10 -> Request.Write(Command.Delete { Range = KeyRange.single key; PrevKv = true; Count = true })
                         | _ -> Client.read (KeyRange.single key)
 

@@ -51,7 +51,7 @@ internal sealed class ImportDiffPlan : IDisposable
         while (_hasCurrentInputRecord && _sortedInput.Current.Key.Span.SequenceCompareTo(stored.Key.Span) < 0)
             AddCreate(token);
         bool isInInput = _hasCurrentInputRecord && _sortedInput.Current.Key.Span.SequenceEqual(stored.Key.Span);
-        long bytes = TableSizeCounter.SizeOfRecord(stored.Key.Span, stored.Value.Span);
+        long bytes = TableSizeCounter.SizeOfRecord(stored.Key.Length, stored.Value.Length);
         StoredBytes += bytes;
         if (stored.Lease != 0)
             SkippedLeasedKeyCount++;
@@ -90,7 +90,7 @@ internal sealed class ImportDiffPlan : IDisposable
     private void AddPut(in ImportRecord record, long replacedBytes)
     {
         Puts.Append(record);
-        _growthBytes += TableSizeCounter.SizeOfRecord(record.Key.Span, record.Value.Span) - replacedBytes;
+        _growthBytes += TableSizeCounter.SizeOfRecord(record.Key.Length, record.Value.Length) - replacedBytes;
         PeakGrowthBytes = Math.Max(PeakGrowthBytes, _growthBytes);
         if (record.Key.Length > LongestKey.Bytes)
             LongestKey = (record.Key.Length, record.InputLine);

@@ -39,9 +39,9 @@ public sealed class RangeCostEstimator(ITableView view, IReadOnlyList<KeyRange> 
             _cursor ??= view.Scan(ranges[_nextRange]);
             if (_cursor.MoveNext())
             {
-                (int keyBytes, int valueBytes) = (_cursor.Key.Length, _cursor.Value.Length);
+                (int keyBytes, int valueBytes) = (_cursor.Key.Length, _cursor.ValueLength);
                 WeightedKeyCount += 1 + (keyBytes / KeyBytesPerWeightUnit) + (valueBytes / ValueBytesPerWeightUnit);
-                work.ChargeRecord(keyBytes, valueBytes);
+                work.ChargeRecord(_cursor);
                 continue;
             }
             _cursor.Dispose();

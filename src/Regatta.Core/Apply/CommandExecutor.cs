@@ -342,16 +342,15 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
 
     private KeyRecord? Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, bool wantPrevious, long lease = 0)
     {
-        Batch.SizeDelta?.Add(TableSizeCounter.SizeOfRecord(key.Span, value.Span) - SizeOf(key.Span));
+        Batch.SizeDelta?.Add(TableSizeCounter.SizeOfRecord(key.Length, value.Length) - SizeOf(key.Span));
         KeyRecord? previous = wantPrevious ? Find(key) : null;
-        RecordHeader header = view.Put(key, value, lease, out RecordHeader replaced);
-        Batch.Put(key.Span, header, value.Span);
+        RecordHeader header = view.Put(key, value, lease, value.Length >= Batch.MinSeparateValueBytes, out RecordHeader replaced);
         if (replaced.ModRevision != 0)
-            AddToKeyHistory(key.Span, replaced);
+            KeepOldVersion(key.Span, replaced, cursor: null);
+        Batch.Put(key.Span, header, value.Span);
         if ((replaced.LeaseId | lease) != 0)
             Leases.MoveKey(key, replaced.LeaseId, lease, Batch, removeIfEmpty: _isApplyingReplicated);
         _changes.Put(key, value, header, replaced.ModRevision, lease == 0 ? 0 : Leases.TtlOf(lease));
-        SavePreviousValue(key.Span, replaced.ModRevision);
         return previous;
     }
 
@@ -383,11 +382,10 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
         if (!view.Delete(key, out RecordHeader replaced))
             return new DeletedRecords(0, []);
         Batch.Delete(key.Span);
-        AddToKeyHistory(key.Span, replaced);
+        KeepOldVersion(key.Span, replaced, cursor: null);
         if (replaced.LeaseId != 0)
             Leases.MoveKey(key, replaced.LeaseId, 0, Batch, removeIfEmpty: _isApplyingReplicated);
         _changes.Delete(key, replaced.ModRevision);
-        SavePreviousValue(key.Span, replaced.ModRevision);
         return new DeletedRecords(1, previous is null ? [] : [previous]);
     }
 
@@ -411,13 +409,11 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
                     cursor.Key.CopyTo(_lastDeletedKey.Reserve(cursor.Key.Length));
                 }
 
-                AddToKeyHistory(cursor.Key, cursor.Header);
+                KeepOldVersion(cursor.Key, cursor.Header, cursor);
                 if (cursor.Header.LeaseId != 0)
                     Leases.MoveKey(cursor.Key.ToArray(), cursor.Header.LeaseId, 0, Batch, removeIfEmpty: _isApplyingReplicated);
                 _changes.AddRemovedKey(cursor.Key, cursor.Header.ModRevision, Batch, Revision);
-                if (cursor.Header.ModRevision < _saveValuesBeforeRevision)
-                    _changes.SavePreviousValue(cursor.Key, cursor.Header, cursor.Value, Batch, Revision);
-                Batch.SizeDelta?.Add(-TableSizeCounter.SizeOfRecord(cursor.Key, cursor.Value));
+                Batch.SizeDelta?.Add(-TableSizeCounter.SizeOfRecord(cursor.Key.Length, cursor.ValueLength));
                 previous?.Add(RecordCopy.Of(cursor.Key, cursor.Header, cursor.Value));
             }
         }
@@ -431,32 +427,8 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
         return new DeletedRecords(count, previous?.DrainToImmutable() ?? []);
     }
 
-    /// <summary>
-    /// Adds an overwritten or deleted version of a key to the key's history, for reads at past revisions. A version that was both written
-    /// and replaced in the current revision is skipped, because no such read can see it.
-    /// </summary>
-    private void AddToKeyHistory(ReadOnlySpan<byte> key, in RecordHeader replaced)
-    {
-        if (_keepsHistory && replaced.ModRevision < Revision)
-            Batch.RecordOldVersion(key, Revision, replaced);
-    }
-
-    /// <summary>
-    /// Copies a key's previous value to the changelog if it was written before revision <c>_saveValuesBeforeRevision</c>. The original
-    /// changelog record of such an old value might soon be compacted.
-    /// </summary>
-    /// <param name="prevModRevision">Mod revision of the overwritten or deleted record, or 0 if the key did not exist.</param>
-    private void SavePreviousValue(ReadOnlySpan<byte> key, long prevModRevision)
-    {
-        // TryGetFromStore ignores the writes in the current batch. That is safe, because a value older than revision
-        // _saveValuesBeforeRevision is already in the store.
-        if (prevModRevision != 0 && prevModRevision < _saveValuesBeforeRevision
-            && view.TryGetFromStore(key, out RecordHeader header, out ReadOnlyMemory<byte> value))
-            _changes.SavePreviousValue(key, header, value.Span, Batch, Revision);
-    }
-
     private long SizeOf(ReadOnlySpan<byte> key) =>
-        view.TryGet(key, out _, out ReadOnlyMemory<byte> value) ? TableSizeCounter.SizeOfRecord(key, value.Span) : 0;
+        ((ITableView)view).GetValueLength(key) is { } valueBytes ? TableSizeCounter.SizeOfRecord(key.Length, valueBytes) : 0;
 
     private KeyRecord? Find(ReadOnlyMemory<byte> key)
     {

@@ -65,6 +65,13 @@ internal sealed class OverlayCursor : ITableCursor
         return _hasStoredRecord;
     }
 
+    public CursorStep Advance(bool isKeyOnly, out long bytes)
+    {
+        bool found = MoveNext();
+        bytes = found ? Key.Length + (Header.SeparateValueBytes > 0 ? 0 : Value.Length) : 0;
+        return found ? CursorStep.Record : CursorStep.End;
+    }
+
     public void Dispose() => _storedCursor.Dispose();
 
     /// <summary>Advances to the next stored record, skipping each deleted range with a single seek.</summary>

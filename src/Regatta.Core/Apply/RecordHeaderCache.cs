@@ -7,7 +7,7 @@ namespace Regatta.Core.Apply;
 /// docs/design/decisions/0010.
 /// </summary>
 /// <remarks>
-/// Each table has its own instance, but all instances share one pool of memory. The pool grows on demand to 13 MiB, enough for 131,072 keys
+/// Each table has its own instance, but all instances share one pool of memory. The pool grows on demand to 14 MiB, enough for 131,072 keys
 /// of up to 63 bytes. An instance is not thread-safe, but different instances can be used concurrently.
 /// </remarks>
 internal sealed class RecordHeaderCache

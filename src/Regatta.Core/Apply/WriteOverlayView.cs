@@ -42,15 +42,17 @@ internal sealed class WriteOverlayView : ITableView
 
     /// <param name="lease">The key's new lease, or 0 for none.</param>
     /// <param name="replaced">The header of the overwritten record, or default if the key is new.</param>
-    public RecordHeader Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long lease, out RecordHeader replaced)
+    public RecordHeader Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long lease, bool isSeparate, out RecordHeader replaced)
     {
         int slot = _pending.GetOrAddSlot(key, out bool isPending);
         ref PendingRecord record = ref _pending[slot];
         bool exists = isPending ? record.Exists : TryGetStoredHeader(key.Span, out record.Header);
         replaced = exists ? record.Header : default;
-        record.Header = exists
-            ? record.Header with { ModRevision = Revision, Version = record.Header.Version + 1, LeaseId = lease }
-            : new RecordHeader(Revision, Revision, 1) { LeaseId = lease };
+        record.Header = new RecordHeader(exists ? replaced.CreateRevision : Revision, Revision, replaced.Version + 1)
+        {
+            LeaseId = lease,
+            SeparateValueBytes = isSeparate ? value.Length : 0,
+        };
         record.Value = value;
         record.Exists = true;
         return record.Header;

@@ -60,18 +60,13 @@ public static class ChangeCodec
     /// Returns the preceding revision if the record is a history break or a release, and null otherwise. These two kinds of record store it
     /// because they skip revision numbers.
     /// </summary>
-    public static long? ReadPreviousRevision(ReadOnlySpan<byte> record)
-    {
-        const int MaxVarintBytes = 10;
-        if (record.Length > HeaderBytes
-            && record[HeaderBytes..EndOfChanges(record)] is [HistoryBreakTag or StagedReleaseTag, .. var fields])
-            return new ByteReader(fields[..Math.Min(fields.Length, MaxVarintBytes)].ToArray(), "Changelog record").ReadNonNegative();
-        return null;
-    }
+    public static long? ReadPreviousRevision(ReadOnlySpan<byte> record) =>
+        record.Length > HeaderBytes ? ReadPreviousRevisionOfChanges(record[HeaderBytes..EndOfChanges(record)]) : null;
 
     /// <summary>Part 0, which holds the revision's changes, always matches.</summary>
     public static bool MatchesFilter(int part, ReadOnlySpan<byte> record, ChangeParts parts) =>
-        part == 0 || parts == ChangeParts.All || (parts == ChangeParts.WithRemovedKeys && record is [Format, ..]);
+        part == 0 || parts is ChangeParts.All or ChangeParts.AllWithoutLargeValues
+        || (parts == ChangeParts.WithRemovedKeys && record is [Format, ..]);
 
     /// <summary>Returns an empty array for any other kind of changelog record.</summary>
     public static ImmutableArray<KeyRecord> ReadPreviousValues(ReadOnlyMemory<byte> part)
@@ -81,11 +76,7 @@ public static class ChangeCodec
         var reader = new ByteReader(part[1..], "Changelog part");
         var records = ImmutableArray.CreateBuilder<KeyRecord>();
         while (reader.Remaining > 0)
-        {
-            ReadOnlyMemory<byte> key = reader.ReadBytes();
-            ReadOnlyMemory<byte> value = reader.ReadBytes();
-            records.Add(new KeyRecord(key, RecordHeaderEncoding.Read(ref reader), value));
-        }
+            records.Add(ReadPreviousValue(ref reader));
 
         return records.DrainToImmutable();
     }
@@ -117,6 +108,32 @@ public static class ChangeCodec
 
     public static bool ContinuesChain(ChainHash previous, long revision, ReadOnlyMemory<byte> record) =>
         ReadChainHash(record) == ChainHash.Next(previous, revision, record.Span[HeaderBytes..EndOfChanges(record.Span)]);
+
+    internal static long? ReadPreviousRevisionOfChanges(ReadOnlySpan<byte> changes)
+    {
+        const int MaxVarintBytes = 10;
+        if (changes is [HistoryBreakTag or StagedReleaseTag, .. var fields])
+            return new ByteReader(fields[..Math.Min(fields.Length, MaxVarintBytes)].ToArray(), "Changelog record").ReadNonNegative();
+        return null;
+    }
+
+    /// <summary>Decodes the put of part 0, or the copy of a replaced value in another part, with which the bytes start.</summary>
+    internal static KeyRecord ReadVersion(ReadOnlyMemory<byte> bytes, long revision, int part)
+    {
+        var reader = new ByteReader(bytes, "Changelog piece");
+        if (part > 0)
+            return ReadPreviousValue(ref reader);
+        if (ReadChange(ref reader) is Change.Put put)
+            return new KeyRecord(put.Key, put.HeaderAt(revision), put.Value);
+        throw reader.CorruptionError("a put is expected");
+    }
+
+    private static KeyRecord ReadPreviousValue(ref ByteReader reader)
+    {
+        ReadOnlyMemory<byte> key = reader.ReadBytes();
+        ReadOnlyMemory<byte> value = reader.ReadBytes();
+        return new KeyRecord(key, RecordHeaderEncoding.Read(ref reader), value);
+    }
 
     private static int EndOfChanges(ReadOnlySpan<byte> record)
     {

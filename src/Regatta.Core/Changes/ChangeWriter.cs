@@ -28,11 +28,16 @@ internal sealed class ChangeWriter
     private const int HashPrefixBytes = ChainHash.SizeInBytes + sizeof(long);
     private const int RecordOffset = HashPrefixBytes - ChangeCodec.HeaderBytes;
 
-    private readonly ByteWriter _record = new(8192);
+    private readonly ByteWriter _record = new(8192, isPooled: true);
     private readonly ByteWriter _removedKeys = new(1024);
-    private readonly ByteWriter _previousValues = new(1024);
+    private readonly ByteWriter _previousValues = new(1024, isPooled: true);
+    private readonly PieceWriter _pieces = new();
+    private readonly VersionSlots _puts;
+    private readonly VersionSlots _copies;
     private int _changeCount;
     private int _partCount;
+
+    public ChangeWriter() => (_puts, _copies) = (new VersionSlots(_record, RecordOffset), new VersionSlots(_previousValues, 0));
 
     /// <summary>Bytes of overwritten or deleted records copied to the changelog in the current write batch.</summary>
     public long PreviousValueBytes { get; private set; }
@@ -49,6 +54,7 @@ internal sealed class ChangeWriter
     public void Begin(ChainHash previous, long revision)
     {
         _record.Reset();
+        _puts.Clear();
         _changeCount = 0;
         _partCount = 0;
         Span<byte> hashPrefix = _record.Reserve(HashPrefixBytes);
@@ -60,6 +66,7 @@ internal sealed class ChangeWriter
     /// <param name="leaseTtl">The TTL of the key's lease, in seconds. Ignored if the key has no lease.</param>
     public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, in RecordHeader header, long prevModRevision, long leaseTtl)
     {
+        int start = _record.Length;
         _record.WriteByte(header.LeaseId == 0 ? ChangeCodec.PutTag : ChangeCodec.LeasedPutTag);
         if (header.LeaseId != 0)
         {
@@ -67,14 +74,16 @@ internal sealed class ChangeWriter
             _record.WriteVarint((ulong)leaseTtl);
         }
 
-        _record.WriteBytes(key.Span);
-        _record.WriteBytes(value.Span);
+        _puts.Write(start, key.Span, value.Span, header);
         _record.WriteVarint((ulong)header.CreateRevision);
         _record.WriteVarint((ulong)header.Version);
         if (header.Version > 1)
             _record.WriteVarint((ulong)prevModRevision);
         _changeCount++;
     }
+
+    /// <summary>Says that a change replaces a put of the same revision. No lookup finds that put, and its value stays in the record.</summary>
+    public void ReplaceOwnPut(ReadOnlySpan<byte> key) => _puts.MarkReplaced(key);
 
     public void Delete(ReadOnlyMemory<byte> key, long prevModRevision)
     {
@@ -85,21 +94,24 @@ internal sealed class ChangeWriter
     }
 
     /// <summary>Copies an overwritten or deleted record to the changelog, so that its old value stays readable.</summary>
-    public void SavePreviousValue(
+    /// <param name="value">Empty if the value is separate. The changelog then only refers to it.</param>
+    /// <returns>False if the batch has reached <see cref="MaxPreviousValueBytesPerBatch"/>.</returns>
+    public bool TrySavePreviousValue(
         ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value, ITableBatch batch, long revision)
     {
         if (PreviousValueBytes > MaxPreviousValueBytesPerBatch)
-            return;
-        PreviousValueBytes += key.Length + value.Length;
+            return false;
+        PreviousValueBytes += key.Length + value.Length + header.SeparateValueBytes;
         if (_previousValues.Length == 0)
             _previousValues.WriteByte(ChangeCodec.PreviousValuesFormat);
-        _previousValues.WriteBytes(key);
-        _previousValues.WriteBytes(value);
+        _copies.Write(_previousValues.Length, key, value, header);
         _previousValues.WriteVarint((ulong)header.CreateRevision);
         _previousValues.WriteVarint((ulong)header.ModRevision);
         RecordHeaderEncoding.WriteVersionAndLease(_previousValues, header);
-        if (_previousValues.Length >= RemovedKeysChunkBytes)
-            AppendPart(_previousValues, batch, revision);
+        // A reader gets a part together with its separate values, so one of these ends the part.
+        if (_previousValues.Length >= PieceWriter.PieceBytes || header.SeparateValueBytes > 0)
+            AppendPreviousValues(batch, revision);
+        return true;
     }
 
     /// <summary>Records a key that the current range delete removes. The keys are added to the batch in chunks.</summary>
@@ -155,7 +167,7 @@ internal sealed class ChangeWriter
     public ChainHash End(CommandOrigin? origin, ITableBatch batch, long revision)
     {
         if (_previousValues.Length > 0)
-            AppendPart(_previousValues, batch, revision);
+            AppendPreviousValues(batch, revision);
         var chain = new ChainHash(XxHash128.HashToUInt128(_record.Written));
         if (origin is not null)
         {
@@ -168,8 +180,21 @@ internal sealed class ChangeWriter
         Span<byte> header = _record.SliceWritten(RecordOffset, ChangeCodec.HeaderBytes);
         header[0] = origin is null ? ChangeCodec.Format : ChangeCodec.OriginFormat;
         chain.WriteTo(header[1..]);
-        batch.AppendChange(revision, 0, _record.Written[RecordOffset..]);
+        if (batch.MinSeparateValueBytes is null)
+            batch.AppendChange(revision, 0, _record.Written[RecordOffset..]);
+        else
+            _pieces.AppendChanges(batch, revision, _record.Written[RecordOffset..], _puts.GetVersions());
         return chain;
+    }
+
+    private void AppendPreviousValues(ITableBatch batch, long revision)
+    {
+        if (batch.MinSeparateValueBytes is null)
+            batch.AppendChange(revision, ++_partCount, _previousValues.Written);
+        else
+            _pieces.AppendCopies(batch, revision, ++_partCount, _previousValues.Written, _copies.GetVersions());
+        _previousValues.Reset();
+        _copies.Clear();
     }
 
     private void AppendPart(ByteWriter part, ITableBatch batch, long revision)

@@ -1,14 +1,19 @@
+using System.Buffers;
 using System.Buffers.Binary;
 
 namespace Regatta.Core.Codecs;
 
 /// <summary>A growing, reusable buffer into which the encoders write bytes, varints and byte strings. Not thread-safe.</summary>
-internal sealed class ByteWriter(int initialCapacity)
+/// <param name="isPooled">Whether large buffers are rented from the shared pool. If so, <see cref="Detach"/> must not be called.</param>
+internal sealed class ByteWriter(int initialCapacity, bool isPooled = false)
 {
     /// <summary>
-    /// <c>Reset</c> drops a buffer that has grown beyond this size. Every table has its own buffers, so large ones would add up.
+    /// <c>Reset</c> gives up a buffer that has grown beyond this size. Every table has its own buffers, so large ones would add up.
     /// </summary>
-    private const int MaxRetainedCapacity = 256 << 10;
+    private const int MaxRetainedCapacity = 64 << 10;
+
+    /// <summary>The pool keeps what it gets, so it gets no buffer that is rarely needed.</summary>
+    private const int MaxPooledCapacity = 2 << 20;
 
     private byte[] _buffer = new byte[initialCapacity];
 
@@ -20,7 +25,7 @@ internal sealed class ByteWriter(int initialCapacity)
     {
         Length = 0;
         if (_buffer.Length > MaxRetainedCapacity)
-            _buffer = new byte[initialCapacity];
+            ReplaceBuffer(new byte[initialCapacity]);
     }
 
     /// <summary>Returns the written bytes without copying them. The writer must not be used afterwards.</summary>
@@ -65,6 +70,18 @@ internal sealed class ByteWriter(int initialCapacity)
         long requiredBytes = (long)Length + count;
         if (requiredBytes > Array.MaxLength)
             throw new InvalidOperationException($"A record of {requiredBytes} bytes is larger than memory can hold in one piece.");
-        Array.Resize(ref _buffer, (int)Math.Min(Array.MaxLength, Math.Max(requiredBytes, 2L * _buffer.Length)));
+        int capacity = (int)Math.Min(Array.MaxLength, Math.Max(requiredBytes, 2L * _buffer.Length));
+        byte[] grown = IsPooled(capacity) ? ArrayPool<byte>.Shared.Rent(capacity) : new byte[capacity];
+        Written.CopyTo(grown);
+        ReplaceBuffer(grown);
     }
+
+    private void ReplaceBuffer(byte[] next)
+    {
+        if (IsPooled(_buffer.Length))
+            ArrayPool<byte>.Shared.Return(_buffer);
+        _buffer = next;
+    }
+
+    private bool IsPooled(int capacity) => isPooled && capacity is > MaxRetainedCapacity and <= MaxPooledCapacity;
 }

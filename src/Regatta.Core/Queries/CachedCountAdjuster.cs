@@ -16,8 +16,9 @@ internal sealed class CachedCountAdjuster(ITableView view, ITableReader table, C
     private readonly int _revisionDirection = Math.Sign(view.Revision - baseline.Revision);
 
     // Null once all changes are included. A read of only some parts could skip an unbounded number of others.
-    private IChangeReader? _changes =
-        baseline.Revision == view.Revision ? null : table.OpenChanges(Math.Min(baseline.Revision, view.Revision) + 1, ChangeParts.All);
+    private IChangeReader? _changes = baseline.Revision == view.Revision
+        ? null
+        : table.OpenChanges(Math.Min(baseline.Revision, view.Revision) + 1, ChangeParts.AllWithoutLargeValues);
     private ITableCursor? _skippedKeys;
 
     public CachedKeyCount Baseline => baseline;
@@ -36,10 +37,11 @@ internal sealed class CachedCountAdjuster(ITableView view, ITableReader table, C
             }
 
             _skippedKeys ??= view.Scan(KeyRange.Interval(baseline.Keys.Start, start));
-            if (!_skippedKeys.MoveNextKey(out int bytes))
+            CursorStep step = _skippedKeys.Advance(isKeyOnly: true, out long bytes);
+            if (step == CursorStep.End)
                 return true;
             work.ChargeSkip(bytes);
-            Count--;
+            Count -= step == CursorStep.Record ? 1 : 0;
         }
 
         return Count is null;
@@ -57,7 +59,7 @@ internal sealed class CachedCountAdjuster(ITableView view, ITableReader table, C
             case ChangelogRead.Records { Items: var parts }:
                 foreach (StoredChange part in parts)
                 {
-                    work.ChargeRecord(0, part.Record.Length);
+                    work.ChargeRecord(part.Record.Length);
                     if (part.Revision > _endRevision)
                         _changes = null;
                     else

@@ -29,12 +29,16 @@ public sealed class EtcdRangeReader(ITableView view, EtcdRangeQuery selection, l
     {
         while (!work.IsExhausted)
         {
-            if ((TotalCount is not null && !IsWithinLimit(_matchCount)) || !_cursor.MoveNext())
+            if (TotalCount is not null && !IsWithinLimit(_matchCount))
                 return true;
+            CursorStep step = work.Advance(_cursor);
+            if (step == CursorStep.End)
+                return true;
+            if (step == CursorStep.Skipped)
+                continue;
+
             _scannedKeyCount++;
-            bool isIncluded = !selection.CountOnly && selection.Matches(_cursor.Header) && IsWithinLimit(++_matchCount);
-            work.ChargeRecord(_cursor.Key.Length, isIncluded && NeedsValues(selection) ? _cursor.Value.Length : 0);
-            if (isIncluded)
+            if (!selection.CountOnly && selection.Matches(_cursor.Header) && IsWithinLimit(++_matchCount))
                 AddCurrentRecord();
         }
 

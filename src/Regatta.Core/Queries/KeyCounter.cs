@@ -61,8 +61,11 @@ public sealed class KeyCounter(ITableView view, KeyRange keys) : IIncrementalQue
             turn.ChargeSeek();
         ITableCursor cursor = _cursor ??= view.Scan(keys.IsSingle ? keys : keys.StartingAt(_nextKey));
         long scannedCount = 0;
-        for (; !turn.IsExhausted && cursor.MoveNextKey(out int bytes); scannedCount++)
+        while (!turn.IsExhausted && cursor.Advance(isKeyOnly: true, out long bytes) is not CursorStep.End and var step)
+        {
             turn.ChargeSkip(bytes);
+            scannedCount += step == CursorStep.Record ? 1 : 0;
+        }
         // The fields change only now, so that they agree even if the cursor throws.
         _hasEnded = !turn.IsExhausted || keys.IsSingle;
         if (!_hasEnded)

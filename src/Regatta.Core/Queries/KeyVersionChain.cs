@@ -29,7 +29,7 @@ internal sealed class KeyVersionChain(ITableReader table, ReadOnlyMemory<byte> k
         _nextRevision = 0;
         if (revision == 0 || Revisions.Count == MaxLength)
             return false;
-        ChangelogRead read = table.OpenChanges(revision, ChangeParts.ChangesAndOrigin).Read(1);
+        ChangelogRead read = table.OpenChanges(revision, ChangeParts.AllWithoutLargeValues).Read(1);
         if (read is ChangelogRead.Compacted)
             LastUnsearchedRevision = 0;
         if (FindFirstPut(read, revision) is not { } put)

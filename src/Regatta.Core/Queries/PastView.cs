@@ -7,7 +7,8 @@ namespace Regatta.Core.Queries;
 /// <param name="currentView">A view at a later revision. It is disposed with this one.</param>
 /// <param name="scanReplaced">
 /// Opens a cursor over the old records in a key range, in key order. For each key, the cursor yields the first record that was overwritten
-/// or deleted after <paramref name="revision"/>. It may include keys that were created after that revision; this view skips them.
+/// or deleted after <paramref name="revision"/>. It may include keys that were created after that revision; this view skips them. It
+/// may report other keys as <see cref="CursorStep.Skipped"/>.
 /// </param>
 public sealed class PastView(ITableView currentView, long revision, Func<KeyRange, ITableCursor> scanReplaced) : ITableView
 {
@@ -44,9 +45,10 @@ public sealed class PastView(ITableView currentView, long revision, Func<KeyRang
     /// </summary>
     private sealed class PastCursor(ITableCursor live, ITableCursor replaced, long revision) : ITableCursor
     {
-        private bool _hasLiveRecord;
-        private bool _hasReplacedRecord;
-        private bool _isStarted;
+        private CursorStep _liveStep;
+        private CursorStep _replacedStep;
+        private bool _isLiveDue = true;
+        private bool _isReplacedDue = true;
         private bool _isOnReplaced;
 
         public ReadOnlySpan<byte> Key => ActiveCursor.Key;
@@ -59,52 +61,41 @@ public sealed class PastView(ITableView currentView, long revision, Func<KeyRang
 
         public bool MoveNext()
         {
-            while (Step())
-            {
-                if (ActiveCursor.Header.ModRevision <= revision)
-                    return true;
-            }
-
-            return false;
+            CursorStep step;
+            do
+                step = Advance(isKeyOnly: false, out _);
+            while (step == CursorStep.Skipped);
+            return step == CursorStep.Record;
         }
 
-        public bool MoveNextKey(out int bytes)
+        /// <summary>Advances to the next key of either cursor. If a key has both a current and an old record, uses the old one.</summary>
+        public CursorStep Advance(bool isKeyOnly, out long bytes)
         {
-            bytes = 0;
-            if (!MoveNext())
-                return false;
-            // The value of a replaced record would have to be looked up in the changelog.
-            bytes = Key.Length + (_isOnReplaced ? 0 : live.Value.Length);
-            return true;
+            (long liveBytes, long replacedBytes) = (0, 0);
+            if (_isLiveDue)
+                _liveStep = live.Advance(isKeyOnly: false, out liveBytes);
+            if (_isReplacedDue)
+                _replacedStep = replaced.Advance(isKeyOnly: false, out replacedBytes);
+            bytes = liveBytes + replacedBytes;
+            if (_liveStep == CursorStep.End && _replacedStep == CursorStep.End)
+                return CursorStep.End;
+
+            int order = (_liveStep, _replacedStep) switch
+            {
+                (CursorStep.End, _) => 1,
+                (_, CursorStep.End) => -1,
+                _ => live.Key.SequenceCompareTo(replaced.Key),
+            };
+            (_isLiveDue, _isReplacedDue) = (order <= 0, order >= 0);
+            _isOnReplaced = order > 0 || (order == 0 && _replacedStep == CursorStep.Record);
+            bool hasRecord = !_isOnReplaced || _replacedStep == CursorStep.Record;
+            return hasRecord && Header.ModRevision <= revision ? CursorStep.Record : CursorStep.Skipped;
         }
 
         public void Dispose()
         {
             live.Dispose();
             replaced.Dispose();
-        }
-
-        /// <summary>
-        /// Advances to the next key among both the current records and the old (overwritten or deleted) ones. If a key has both kinds of
-        /// record, uses the old one.
-        /// </summary>
-        private bool Step()
-        {
-            if (!_isStarted || !_isOnReplaced)
-                _hasLiveRecord = live.MoveNext();
-            if (!_isStarted || _isOnReplaced)
-                _hasReplacedRecord = replaced.MoveNext();
-            _isStarted = true;
-            int order = (_hasLiveRecord, _hasReplacedRecord) switch
-            {
-                (true, true) => live.Key.SequenceCompareTo(replaced.Key),
-                (false, true) => 1,
-                (_, false) => -1,
-            };
-            if (order == 0)
-                _hasLiveRecord = live.MoveNext();
-            _isOnReplaced = order >= 0;
-            return _hasLiveRecord || _hasReplacedRecord;
         }
     }
 }

@@ -1,85 +1,81 @@
-using System.Collections.Immutable;
-using Regatta.Core.Changes;
-
 namespace Regatta.Core.Queries;
 
 /// <summary>Looks up the old value of an overwritten or deleted key in the changelog. Not thread-safe.</summary>
 /// <remarks>
 /// It first tries the revision that wrote the value. If that was compacted, it uses the copy that was saved when the value was replaced
-/// (see <see cref="ITableStore.SaveValuesBeforeRevision"/>). The most recently read revisions are cached, because many lookups often need
-/// the same ones.
+/// (see <see cref="ITableStore.SaveValuesBeforeRevision"/>). The versions that were read with it are cached, because the next lookups often
+/// need them.
 /// </remarks>
-/// <param name="openChanges">Opens a changelog reader that starts at the given revision.</param>
-public sealed class PreviousValueLookup(Func<long, ChangeParts, IChangeReader> openChanges)
+/// <param name="getTable">Returns the table, whose store can be replaced between two lookups.</param>
+public sealed class PreviousValueLookup(Func<ITableReader> getTable)
 {
-    private const int PageBytes = 64 << 10;
+    private const int MaxCachedBytes = 512 << 10;
 
-    private readonly Dictionary<ReadOnlyMemory<byte>, KeyRecord> _cachedOldRecords = new(KeyComparer.Instance);
-    private ImmutableArray<Change> _cachedChanges = [];
-    private long _cachedChangesRevision;
-    private long _cachedOldRecordsRevision;
-    private long _cachedChangesBytes;
-    private long _cachedOldRecordsBytes;
+    /// <summary>The memory of a cached version, without its key and value.</summary>
+    private const int EntryBytes = 160;
+
+    private readonly Dictionary<Version, KeyRecord> _cache = [];
+
+    /// <summary>The reads whose versions are all in the cache: the revision, and whether its puts or its copies were read.</summary>
+    private readonly HashSet<(long Revision, bool IsOwn)> _wholeReads = [];
 
     public long BytesRead { get; private set; }
 
-    /// <summary>The size of the cached changelog records.</summary>
-    public long CachedBytes => _cachedChangesBytes + _cachedOldRecordsBytes;
+    /// <summary>The memory that the cache uses. It exceeds half a MiB only by the last read.</summary>
+    public long CachedBytes { get; private set; }
 
     /// <param name="modRevision">The revision that wrote the record.</param>
     /// <param name="replacingRevision">The later revision that overwrote or deleted the record.</param>
-    /// <returns>The old record, or null if the changelog no longer has it.</returns>
+    /// <returns>The old record, or null if the changelog no longer has it. It can share its memory with other records.</returns>
     /// <exception cref="TableClosedException">The table was closed.</exception>
     /// <exception cref="InvalidDataException">The changelog is damaged.</exception>
     public KeyRecord? Find(ReadOnlyMemory<byte> key, long modRevision, long replacingRevision)
     {
-        if (modRevision != _cachedChangesRevision)
-            _cachedChanges = Read(modRevision);
-        _cachedChangesRevision = modRevision;
-        for (int i = _cachedChanges.Length - 1; i >= 0; i--)
-        {
-            if (_cachedChanges[i] is Change.Put put && put.Key.Span.SequenceEqual(key.Span))
-                return new KeyRecord(put.Key, put.HeaderAt(modRevision), put.Value);
-        }
-
-        if (replacingRevision != _cachedOldRecordsRevision)
-            LoadOldRecords(replacingRevision);
-        _cachedOldRecordsRevision = replacingRevision;
-        return _cachedOldRecords.GetValueOrDefault(key);
+        Version version = new(key, modRevision);
+        return _cache.GetValueOrDefault(version) ?? Load(modRevision, version) ?? Load(replacingRevision, version);
     }
 
     public void ClearCache()
     {
-        (_cachedChangesRevision, _cachedOldRecordsRevision, _cachedChanges, _cachedChangesBytes, _cachedOldRecordsBytes) = (0, 0, [], 0, 0);
-        _cachedOldRecords.Clear();
+        Clear();
+
         // A watch would otherwise keep the room for its largest revision for as long as it is open.
-        _cachedOldRecords.TrimExcess();
+        _cache.TrimExcess();
+        _wholeReads.TrimExcess();
     }
 
-    private ImmutableArray<Change> Read(long revision)
+    private KeyRecord? Load(long revision, Version version)
     {
-        _cachedChangesBytes = 0;
-        if (openChanges(revision, ChangeParts.ChangesAndOrigin).Read(1) is not ChangelogRead.Records { Items: [var record, ..] })
-            return [];
-        _cachedChangesBytes = record.Record.Length;
-        BytesRead += _cachedChangesBytes;
-        return ChangeCodec.Read(record.Record).Changes;
+        (long, bool) read = (revision, revision == version.ModRevision);
+        if (_wholeReads.Contains(read))
+            return null;
+
+        KeyVersions versions = getTable().ReadVersions(revision, version.Key.Span, version.ModRevision);
+        BytesRead += versions.Bytes;
+        if (versions.Bytes == 0)
+            return null;
+
+        if (CachedBytes > MaxCachedBytes)
+            Clear();
+        CachedBytes += versions.Bytes + ((versions.Records.Length + 1L) * EntryBytes);
+        if (versions.IsWhole)
+            _wholeReads.Add(read);
+        foreach (KeyRecord record in versions.Records)
+            _cache[new Version(record.Key, record.Header.ModRevision)] = record;
+        return _cache.GetValueOrDefault(version);
     }
 
-    private void LoadOldRecords(long revision)
+    private void Clear()
     {
-        _cachedOldRecords.Clear();
-        _cachedOldRecordsBytes = 0;
-        IChangeReader changes = openChanges(revision, ChangeParts.All);
-        while (changes.Read(PageBytes) is ChangelogRead.Records { Items: var parts } && parts[0].Revision == revision)
-        {
-            foreach (StoredChange part in parts.Where(part => part.Revision == revision && part.Part > 0))
-            {
-                BytesRead += part.Record.Length;
-                _cachedOldRecordsBytes += part.Record.Length;
-                foreach (KeyRecord saved in ChangeCodec.ReadPreviousValues(part.Record))
-                    _cachedOldRecords[saved.Key] = saved;
-            }
-        }
+        _cache.Clear();
+        _wholeReads.Clear();
+        CachedBytes = 0;
+    }
+
+    private readonly record struct Version(ReadOnlyMemory<byte> Key, long ModRevision)
+    {
+        public bool Equals(Version other) => ModRevision == other.ModRevision && Key.Span.SequenceEqual(other.Key.Span);
+
+        public override int GetHashCode() => KeyComparer.Instance.GetHashCode(Key) ^ ModRevision.GetHashCode();
     }
 }

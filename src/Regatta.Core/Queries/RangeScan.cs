@@ -52,7 +52,7 @@ internal sealed class RangeScan : IDisposable
                 return IsFinished = true;
             if (!_query.CountOnly)
             {
-                if (!budget.TryAdmit(_cursor.Key.Length, _query.KeysOnly ? 0 : _cursor.Value.Length))
+                if (!budget.TryAdmit(_cursor.Key.Length, _query.KeysOnly ? 0 : _cursor.ValueLength))
                     return true;
                 _records.Add(CopyCurrentRecord());
             }
@@ -82,14 +82,9 @@ internal sealed class RangeScan : IDisposable
     {
         while (!_isCursorAtEnd && !work.IsExhausted)
         {
-            if (!_cursor.MoveNext())
-            {
-                _isCursorAtEnd = true;
-                return false;
-            }
-
-            work.ChargeRecord(_cursor.Key.Length, _cursor.Value.Length);
-            if (Matches(_cursor.Header))
+            CursorStep step = work.Advance(_cursor);
+            _isCursorAtEnd = step == CursorStep.End;
+            if (step == CursorStep.Record && Matches(_cursor.Header))
                 return true;
         }
 

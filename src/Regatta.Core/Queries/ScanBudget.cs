@@ -23,7 +23,20 @@ internal struct ScanBudget(long units)
     public void Charge(long work) => Remaining -= work;
 
     /// <summary>Deducts the cost of passing one record without decoding it.</summary>
-    public void ChargeSkip(int bytes) => Remaining -= (RecordCost / 2) + bytes;
+    public void ChargeSkip(long bytes) => Remaining -= (RecordCost / 2) + bytes;
 
-    public void ChargeRecord(int keyBytes, int valueBytes, int compares = 0) => Remaining -= RecordCost + keyBytes + valueBytes + compares;
+    public void ChargeRecord(long bytes) => Remaining -= RecordCost + bytes;
+
+    /// <summary>Deducts the cost of the cursor's record, without its value if that is separate.</summary>
+    public void ChargeRecord(ITableCursor cursor) =>
+        ChargeRecord(cursor.Key.Length + cursor.ValueLength - cursor.Header.SeparateValueBytes);
+
+    /// <summary>Advances the cursor, and deducts the work that it reports.</summary>
+    public CursorStep Advance(ITableCursor cursor)
+    {
+        CursorStep step = cursor.Advance(isKeyOnly: false, out long bytes);
+        if (step != CursorStep.End)
+            ChargeRecord(bytes);
+        return step;
+    }
 }

@@ -11,11 +11,11 @@ public static class SizeScan
     {
         ArgumentNullException.ThrowIfNull(cursor);
         ArgumentNullException.ThrowIfNull(counter);
-        for (ScanBudget work = new(units); !work.IsExhausted; work.ChargeRecord(cursor.Key.Length, cursor.Value.Length))
+        for (ScanBudget work = new(units); !work.IsExhausted; work.ChargeRecord(cursor))
         {
             if (counter.IsInvalid || !cursor.MoveNext())
                 return true;
-            counter.Add(TableSizeCounter.SizeOfRecord(cursor.Key, cursor.Value));
+            counter.Add(TableSizeCounter.SizeOfRecord(cursor.Key.Length, cursor.ValueLength));
         }
 
         return false;

@@ -112,7 +112,7 @@ internal sealed class TxnCompareEvaluator : IDisposable
                 ? _view.TryGet(key.Span, out _lastLookupHeader, out _lastLookupValue)
                 : _view.TryGetHeader(key.Span, out _lastLookupHeader);
             work.ChargeSeek();
-            work.ChargeRecord(key.Length, _lastLookupValue.Length);
+            work.ChargeRecord(key.Length + _lastLookupValue.Length);
         }
 
         if (compare.Target == CompareTarget.Count)
@@ -154,10 +154,11 @@ internal sealed class TxnCompareEvaluator : IDisposable
                 return _nextCompare == _overlapGroupEnd;
             }
 
-            if (!DeactivateEnded(_cursor.Key) || !ActivateStarted(_cursor.Key) || !MatchesAllActive(_cursor))
+            if (!DeactivateEnded(_cursor.Key) || !ActivateStarted(_cursor.Key) || !MatchesAllActive(_cursor, ref work))
                 return false;
             _scannedCount++;
-            work.ChargeRecord(_cursor.Key.Length, _cursor.Value.Length, _activeCompares.Count);
+            work.ChargeRecord(_cursor);
+            work.Charge(_activeCompares.Count);
         }
 
         return null;
@@ -235,12 +236,14 @@ internal sealed class TxnCompareEvaluator : IDisposable
             _minRangeEnd = range.End;
     }
 
-    private bool MatchesAllActive(ITableCursor cursor)
+    private bool MatchesAllActive(ITableCursor cursor, ref ScanBudget work)
     {
         RecordHeader header = cursor.Header;
-        ReadOnlySpan<byte> value = cursor.Value;
         foreach (ref readonly Compare compare in CollectionsMarshal.AsSpan(_activeCompares))
         {
+            bool needsValue = compare.Target == CompareTarget.Value;
+            ReadOnlySpan<byte> value = needsValue ? cursor.Value : default;
+            work.Charge(needsValue ? header.SeparateValueBytes : 0);
             if (!Matches(compare, header, value))
                 return false;
         }

@@ -167,6 +167,7 @@ internal static class ServerServiceRegistration
         .AddLoop<StoredLeaderAddresses>(static addresses => addresses.RunAsync)
         .AddLoop<NodeStallMonitor>(static monitor => monitor.RunAsync)
         .AddLoop<SiteHealthReporter>(static reporter => reporter.RunAsync)
+            .AddLoop<StorageUpgrade>(static upgrade => upgrade.RunAsync)
         .AddLoop<PeerReportSync>(static reports => reports.RunAsync)
         .AddLoop<ElectionLog>(static elections => elections.RunAsync)
         .AddLoop<RecentMetrics>(static metrics => metrics.RunAsync);

@@ -6,14 +6,13 @@ using Regatta.Core.Queries;
 namespace Regatta.Server.Events;
 
 /// <summary>Looks up the <c>prev_kv</c> of watch events in the changelog, unless it was compacted. Not thread-safe.</summary>
-/// <param name="openChanges">Opens a changelog reader that starts at the given revision.</param>
 /// <remarks>
 /// A snapshot with a different history can replace the table at any time, so a lookup can return a value from the wrong history. After a
 /// lookup, the caller must check that this has not happened.
 /// </remarks>
-internal sealed class PreviousValueReader(Func<long, ChangeParts, IChangeReader> openChanges)
+internal sealed class PreviousValueReader(Func<ITableReader> getTable)
 {
-    private readonly PreviousValueLookup _pastValues = new(openChanges);
+    private readonly PreviousValueLookup _pastValues = new(getTable);
 
     // Caches the last revision that was loaded, because several changes of one transaction often need the same revision.
     private long _cachedRevision;
@@ -70,7 +69,7 @@ internal sealed class PreviousValueReader(Func<long, ChangeParts, IChangeReader>
     {
         if (revision == _cachedRevision)
             return true;
-        if (openChanges(revision, ChangeParts.ChangesAndOrigin).Read(1) is not ChangelogRead.Records { Items: [var record, ..] })
+        if (getTable().OpenChanges(revision, ChangeParts.ChangesAndOrigin).Read(1) is not ChangelogRead.Records { Items: [var record, ..] })
             return false;
         _cachedChanges = ChangeCodec.Read(record.Record).Changes;
         _cachedRevision = revision;

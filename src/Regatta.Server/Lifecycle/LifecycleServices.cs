@@ -1,5 +1,6 @@
 using Microsoft.Extensions.DependencyInjection;
 using Regatta.Server.Composition;
+using Regatta.Server.Health;
 using Regatta.Server.Peers;
 
 namespace Regatta.Server.Lifecycle;
@@ -14,6 +15,8 @@ internal static class LifecycleServices
         .Add<PrefilledTableCreator>()
         .Add<TableFreezer>()
         .Add<FreezeExpiry>()
+        .Add<StorageUpgrade>()
+        .AddAs<IReportPart, StorageVersionReports>()
         .Add<HeldLockSurvey>()
         .Add<LockReservationExpiry>()
         .AddAs<IPeerRequestHandler, TableDeletionFence>();

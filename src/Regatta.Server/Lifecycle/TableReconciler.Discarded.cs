@@ -44,7 +44,7 @@ internal sealed partial class TableReconciler
         using ITableView view = reader.OpenView();
         foreach (CatalogueTable table in CatalogueState.Read(view).TablesIncludingRestores)
             yield return table;
-        PreviousValueLookup past = new(reader.OpenChanges);
+        PreviousValueLookup past = new(() => reader);
         foreach (WatchEvent change in DiscardedWriteReader.Read(reader, 1, view.Revision))
         {
             if (change.Key.Span.StartsWith(CatalogueKeys.TablePrefix.Span) && change.PreviousModRevision > 0

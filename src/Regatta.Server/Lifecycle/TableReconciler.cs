@@ -198,10 +198,7 @@ internal sealed partial class TableReconciler(
     // Uses the final name even if the table is still hidden during a restore. The Raft group is not restarted when the restore ends, and
     // it uses this name to label any writes that it discards.
     private GroupSpec CreateSpec(CatalogueTable table) =>
-        new(table.GroupId, table.FinalName, new Incarnation(catalogue.HistoryId, table.IncarnationNumber))
-        {
-            KeepsHistory = options.HasEtcdPort(table.FinalName),
-        };
+        new(table.GroupId, table.FinalName, new Incarnation(catalogue.HistoryId, table.IncarnationNumber));
 
     private async Task<ServedTable> StartAsync(CatalogueTable table, bool skipDivergenceCheck, CancellationToken cancellationToken)
     {

@@ -3,6 +3,7 @@ using System.Globalization;
 using System.Text;
 using Regatta.Core;
 using Regatta.Storage.Files;
+using Regatta.Storage.Rocks;
 using Regatta.Storage.Stores;
 
 namespace Regatta.Storage.DataDirectory;
@@ -134,7 +135,7 @@ public sealed partial class NodeDirectory : IDisposable
     {
         string root = Path.Combine(ScratchPath, "clone");
         foreach (string source in (string[])[LogPath, TablesPath])
-            DurableFile.CloneTree(source, Path.Combine(root, Path.GetFileName(source)), static file => Path.GetExtension(file) == ".sst");
+            DurableFile.CloneTree(source, Path.Combine(root, Path.GetFileName(source)), TableDatabase.IsDataFile);
         File.WriteAllBytes(IdentityPath(root), NodeIdentityFile.Encode(Identity));
         return OpenStopped(root);
     }
@@ -156,9 +157,15 @@ public sealed partial class NodeDirectory : IDisposable
     {
         AcceptCopiedDirectory();
         Guid storeId = predecessorEpoch is null ? Guid.NewGuid() : SiteEpoch.RecoveredSiteId(Guid.NewGuid(), now);
-        UpdateIdentity(old =>
-            new NodeIdentity(old.Role, old.NodeId, old.HistoryId, storeId, NodeState.Member, []) { PredecessorEpoch = predecessorEpoch });
+        UpdateIdentity(old => new NodeIdentity(old.Role, old.NodeId, old.HistoryId, storeId, NodeState.Member, [])
+        {
+            PredecessorEpoch = predecessorEpoch,
+            FormatVersion = old.FormatVersion,
+        });
     }
+
+    /// <summary>Makes the node write <see cref="StorageVersion.Current"/> from now on. Durable when it returns.</summary>
+    public void UpgradeFormat() => UpdateIdentity(static identity => identity with { FormatVersion = StorageVersion.Current });
 
     /// <summary>Durable when it returns.</summary>
     public void SetConfiguredAddress(string address) => UpdateIdentity(identity => identity with { ConfiguredAddress = address });

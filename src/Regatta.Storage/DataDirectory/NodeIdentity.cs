@@ -76,6 +76,9 @@ public sealed record NodeIdentity(NodeRole Role, long NodeId, Guid HistoryId, Gu
     /// </summary>
     public SiteEpoch? PredecessorEpoch { get; init; }
 
+    /// <summary>The storage version in which the node writes its tables. Builds that cannot read it refuse the directory.</summary>
+    public int FormatVersion { get; init; } = StorageVersion.Oldest;
+
     /// <summary>
     /// Whether this site is the original leader site, which leads in epoch 0. Later epochs store the id of their leader site, but epoch 0
     /// does not, so callers check this property instead.
@@ -88,7 +91,7 @@ public sealed record NodeIdentity(NodeRole Role, long NodeId, Guid HistoryId, Gu
 
     private bool HasSameScalars(NodeIdentity other) =>
         (Role, NodeId, HistoryId, StoreId, State) == (other.Role, other.NodeId, other.HistoryId, other.StoreId, other.State)
-        && (ConfiguredAddress, PredecessorEpoch) == (other.ConfiguredAddress, other.PredecessorEpoch);
+        && (ConfiguredAddress, PredecessorEpoch, FormatVersion) == (other.ConfiguredAddress, other.PredecessorEpoch, other.FormatVersion);
 
     private bool HasSameLists(NodeIdentity other) =>
         Founders.AsSpan().SequenceEqual(other.Founders.AsSpan())

@@ -21,7 +21,7 @@ internal static class NodeIdentityFile
         using (var json = new Utf8JsonWriter(buffer, new JsonWriterOptions { Indented = true, NewLine = "\n" }))
         {
             json.WriteStartObject();
-            json.WriteNumber("formatVersion", StorageVersion.Current);
+            json.WriteNumber("formatVersion", identity.FormatVersion);
             json.WriteString("role", RoleName(identity.Role));
             json.WriteNumber("nodeId", identity.NodeId);
             json.WriteString("historyId", identity.HistoryId);
@@ -35,7 +35,7 @@ internal static class NodeIdentityFile
                 json.WriteString("succeeds", FormatEpoch(epoch));
             json.WriteString("address", identity.ConfiguredAddress);
             WriteNodes(json, identity);
-            json.WriteString("check", Checksum(identity, StorageVersion.Current));
+            json.WriteString("check", Checksum(identity));
             json.WriteEndObject();
         }
 
@@ -60,8 +60,9 @@ internal static class NodeIdentityFile
                 ConfiguredAddress = root.GetProperty("address").GetString() ?? "",
                 InitialNodeIds = ReadInitialNodeIds(root),
                 Nodes = ReadNodes(root),
+                FormatVersion = version,
             };
-            if (root.GetProperty("check").GetString() != Checksum(identity, version))
+            if (root.GetProperty("check").GetString() != Checksum(identity))
                 throw CorruptionError(path, null);
             return identity;
         }
@@ -132,10 +133,10 @@ internal static class NodeIdentityFile
         _ => throw new FormatException($"the field 'state' has the unknown value '{name}'"),
     };
 
-    private static string Checksum(NodeIdentity identity, int version)
+    private static string Checksum(NodeIdentity identity)
     {
         string fields = string.Join(
-            ' ', version, RoleName(identity.Role), identity.NodeId, identity.HistoryId, identity.StoreId,
+            ' ', identity.FormatVersion, RoleName(identity.Role), identity.NodeId, identity.HistoryId, identity.StoreId,
             StateName(identity.State), string.Join(',', identity.Founders),
             identity.PredecessorEpoch is { } epoch ? FormatEpoch(epoch) : "",
             identity.ConfiguredAddress, string.Join(',', identity.InitialNodeIds),

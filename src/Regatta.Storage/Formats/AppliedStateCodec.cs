@@ -41,7 +41,7 @@ internal static class AppliedStateCodec
     /// <param name="hasHistory">Whether the table keeps earlier versions of its keys (see <see cref="HistoryRecord"/>).</param>
     internal static ReadOnlySpan<byte> Encode(Span<byte> target, in AppliedState state, bool hasHistory = false)
     {
-        target[0] = StorageVersion.Current;
+        target[0] = (byte)state.FormatVersion;
         BinaryPrimitives.WriteInt64LittleEndian(target[1..], state.Index);
         BinaryPrimitives.WriteInt64LittleEndian(target[9..], state.Term);
         BinaryPrimitives.WriteInt64LittleEndian(target[17..], state.Revision);
@@ -82,6 +82,7 @@ internal static class AppliedStateCodec
             Break = new HistoryBreak(ReadInt64(record, 113), ReadInt64(record, 121), ReadInt64(record, 129)),
             Staging = new StagedRevisionScheme(record[138], ReadInt64(record, 139), ReadInt64(record, 147)),
             IsPendingDeleteOrReplace = record[155] == 1,
+            FormatVersion = record[0],
         };
         return true;
     }

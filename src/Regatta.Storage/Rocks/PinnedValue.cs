@@ -18,6 +18,9 @@ internal readonly unsafe ref struct PinnedValue
         Bytes = new ReadOnlySpan<byte>((void*)start, checked((int)length));
     }
 
+    /// <summary>RocksDB's pinnable slice, or 0 if nothing was found.</summary>
+    internal nint Handle => _slice;
+
     internal bool Found => _slice != 0;
 
     internal ReadOnlySpan<byte> Bytes { get; }

@@ -10,6 +10,8 @@ internal static unsafe class SstFileRewriter
     /// </summary>
     private const byte ForceLastLevel = 2;
 
+    private const int ForceBlobGarbageCollection = 0;
+
     /// <summary>
     /// Synchronously rewrites the files that have keys in [first, last]. A deleted record stays on disk if its deletion has not been
     /// flushed, or if a RocksDB snapshot can still see it.
@@ -17,12 +19,16 @@ internal static unsafe class SstFileRewriter
     /// <param name="first">
     /// The first key of the range. An empty span, here or in <paramref name="last"/>, leaves that end unbounded.
     /// </param>
+    /// <param name="blobShare">The share of the family's blob files, from the oldest, that are rewritten too. From 0 to 1.</param>
     /// <exception cref="StorageException">The compaction failed.</exception>
     internal static void Run(
-        nint database, string directory, nint family, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last, CancellationToken token)
+        nint database, string directory, nint family, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last, CancellationToken token,
+        double blobShare = 0)
     {
         nint options = rocksdb_compactoptions_create();
         rocksdb_compactoptions_set_bottommost_level_compaction(options, ForceLastLevel);
+        rocksdb_compactoptions_set_blob_garbage_collection_policy(options, ForceBlobGarbageCollection);
+        rocksdb_compactoptions_set_blob_garbage_collection_age_cutoff(options, blobShare);
         bool isDisabled = false;
         using (token.Register(Disable))
         {

@@ -27,6 +27,9 @@ public sealed class StorageEnvironment : IDisposable
     /// <summary>The clock that timestamps revisions, so that the changelog can be compacted by age.</summary>
     public TimeProvider Clock { get; }
 
+    /// <summary>Returns the storage version in which tables write their next batch. It must never decrease.</summary>
+    public Func<int> GetWriteVersion { get; init; } = static () => StorageVersion.Current;
+
     /// <summary>Bytes in the block cache.</summary>
     public long BlockCacheUsage => WithResources(static shared => shared.BlockCacheUsage);
 
@@ -35,6 +38,9 @@ public sealed class StorageEnvironment : IDisposable
 
     /// <summary>Whether RocksDB can abort the compactions that it starts by itself. Its library for Windows lacks that function.</summary>
     internal bool CanAbortCompactions { get; init; } = LibRocksDb.Exports(nameof(LibRocksDb.rocksdb_abort_all_compactions));
+
+    /// <inheritdoc cref="ITableBatch.MinSeparateValueBytes"/>
+    internal int? MinSeparateValueBytes => GetWriteVersion() >= StorageVersion.SeparateValues ? Options.MinSeparateValueBytes : null;
 
     internal PointReadCache PointReads { get; }
 

@@ -11,6 +11,7 @@ internal enum Family
     Data = 0,
     Changelog = 1,
     Meta = 2,
+    Values = 3,
 }
 
 /// <summary>
@@ -18,7 +19,7 @@ internal enum Family
 /// references are given out, and releasing the last one closes the database. Most members require the caller to keep the database open by
 /// holding a reference from <c>Pin</c> or <c>AddReference</c>.
 /// </summary>
-internal sealed unsafe class TableDatabase : SafeHandle
+internal sealed unsafe partial class TableDatabase : SafeHandle
 {
     private const int PersistedReadTier = 2;
     private const int UseLevelCompression = 0xff;
@@ -28,7 +29,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// </summary>
     private const int MinOpenFileLimitAtOpen = 20;
 
-    private readonly nint[] _families;
+    private readonly StorageEnvironment _environment;
     private readonly nint _writeOptions;
     private readonly nint _flushOptions;
     private readonly nint _persistedReadOptions;
@@ -38,19 +39,20 @@ internal sealed unsafe class TableDatabase : SafeHandle
     private int _maxOpenFiles;
     private volatile bool _isDisposed;
 
-    private TableDatabase(string directory, SharedResources shared, StorageOptions storageOptions, bool create, bool suspendCompactions)
+    private TableDatabase(string directory, SharedResources shared, StorageEnvironment environment, bool create, bool suspendCompactions)
         : base(0, ownsHandle: true)
     {
-        _families = new nint[TableDatabaseOptions.FamilyNames.Length];
+        _environment = environment;
         _openFiles = shared.OpenFiles;
-        int limit = _openFiles.AdjustMaxOpenFiles(this, create ? 0 : System.IO.Directory.GetFiles(directory, "*.sst").Length);
+        int limit = _openFiles.AdjustMaxOpenFiles(this, create ? 0 : System.IO.Directory.GetFiles(directory).Count(IsDataFile));
         _maxOpenFiles = limit < 0 ? limit : Math.Max(limit, MinOpenFileLimitAtOpen);
-        using var options = new TableDatabaseOptions(shared, storageOptions, create, _maxOpenFiles);
+        using var options = new TableDatabaseOptions(shared, environment.Options, create, _maxOpenFiles);
         if (suspendCompactions)
             options.SuspendCompactions();
+        string[] names = TableDatabaseOptions.ListFamilies(options.DatabaseOptions, directory);
+        _families = new nint[names.Length];
         nint database = rocksdb_open_column_families(
-            options.DatabaseOptions, directory, _families.Length, TableDatabaseOptions.FamilyNames, options.FamilyOptions, _families,
-            out nint error);
+            options.DatabaseOptions, directory, names.Length, names, options.FamilyOptions, _families, out nint error);
         if (error != 0)
         {
             _openFiles.Release(this);
@@ -69,6 +71,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
         try
         {
             LimitOpenFiles(limit);
+            ListBlobFiles().ForEach(file => BlobFiles.VerifyLength(directory, file));
         }
         catch
         {
@@ -107,7 +110,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     internal static TableDatabase Open(string directory, StorageEnvironment environment, bool create, bool suspendCompactions = false)
     {
         if (WalHeaderCheck.FindDamage(directory) is { } damage) throw RocksError.Corrupt(directory, damage);
-        return environment.WithResources(shared => new TableDatabase(directory, shared, environment.Options, create, suspendCompactions));
+        return environment.WithResources(shared => new TableDatabase(directory, shared, environment, create, suspendCompactions));
     }
 
     /// <exception cref="TableClosedException">The database is closed.</exception>
@@ -177,8 +180,11 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// <summary>Flushes all column families atomically and waits for completion. The caller must keep the database open.</summary>
     internal void Flush()
     {
-        rocksdb_flush_cfs(handle, _flushOptions, _families, _families.Length, out nint error);
-        if (error != 0) Throw(error);
+        lock (_familiesLock)
+        {
+            rocksdb_flush_cfs(handle, _flushOptions, _families, _families.Length, out nint error);
+            if (error != 0) Throw(error);
+        }
     }
 
     /// <summary>Moves an SST file into the data family. The caller must keep the database open.</summary>
@@ -228,19 +234,20 @@ internal sealed unsafe class TableDatabase : SafeHandle
         GetProperty(Family.Data, "rocksdb.oldest-snapshot-sequence") is > 0 and var oldest && oldest < sequence;
 
     /// <summary>
-    /// Rewrites all SST files to drop deleted and overwritten records. <see cref="CancelViews"/> cancels the rewrite. The caller must keep
+    /// Rewrites all SST and blob files to drop deleted and overwritten records. <see cref="CancelViews"/> cancels the rewrite. The caller must keep
     /// the database open.
     /// </summary>
     internal void RewriteFiles(CancellationToken cancellationToken)
     {
         using var linked = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Closing);
-        foreach (nint family in _families) SstFileRewriter.Run(handle, Directory, family, default, default, linked.Token);
+        foreach (nint family in _families) SstFileRewriter.Run(handle, Directory, family, default, default, linked.Token, blobShare: 1);
     }
 
     /// <summary>
     /// Lists the files in the database's directory that are obsolete or still being written. The caller must keep the database open.
     /// </summary>
-    internal HashSet<string> ListUnusedFiles() => SstFileRewriter.ListUnusedFiles(handle, Directory);
+    internal HashSet<string> ListUnusedFiles() =>
+        [.. SstFileRewriter.ListUnusedFiles(handle, Directory), .. ListUnusedBlobFiles()];
 
     /// <summary>Starts a new MANIFEST, which lists only the current files. The caller must keep the database open.</summary>
     /// <param name="flush">
@@ -260,7 +267,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     }
 
     /// <summary>A counter that increases with every flush and compaction. The caller must keep the database open.</summary>
-    internal long FilesVersion => Enum.GetValues<Family>().Sum(family => GetProperty(family, "rocksdb.current-super-version-number"));
+    internal long FilesVersion => SumProperty("rocksdb.current-super-version-number");
 
     /// <summary>The caller must keep the database open.</summary>
     internal List<LiveFile> ListFiles() => SstMergePicker.List(handle);

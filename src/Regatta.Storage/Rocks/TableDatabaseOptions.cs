@@ -3,13 +3,13 @@ using static Regatta.Storage.Rocks.LibRocksDb;
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// Builds and owns the native RocksDB options for opening one table's database: three column families that are flushed atomically, and no
+/// Builds and owns the native RocksDB options for opening one table's database: column families that are flushed atomically, and no
 /// WAL. Disposed as soon as the database is open.
 /// </summary>
 internal sealed class TableDatabaseOptions : IDisposable
 {
     /// <summary>RocksDB always creates "default", so user data goes there. Leaving it unused would waste memory in every table.</summary>
-    internal static readonly string[] FamilyNames = ["default", "changelog", "meta"];
+    internal static readonly string[] FamilyNames = ["default", "changelog", "meta", "values"];
 
     // RocksDB starts a new MANIFEST once the current one is larger than MaxManifestBytes and has grown by more than ManifestGrowthPercent.
     internal const int MaxManifestBytes = 4 << 20;
@@ -32,12 +32,28 @@ internal sealed class TableDatabaseOptions : IDisposable
         DatabaseOptions = CreateDatabaseOptions(create ? "true" : "false", maxOpenFiles);
         // The changelog is uncompressed at every level. Since its keys only increase, RocksDB can then move its files between levels
         // without rewriting them.
-        FamilyOptions = [CreateDataOptions(), CreateFamilyOptions(blockBytes: 32 << 10), CreateFamilyOptions(blockBytes: 4 << 10)];
+        FamilyOptions =
+        [
+            CreateDataOptions(), CreateFamilyOptions(blockBytes: 32 << 10), CreateFamilyOptions(blockBytes: 4 << 10), CreateValuesOptions(),
+        ];
     }
 
     internal nint DatabaseOptions { get; }
 
     internal nint[] FamilyOptions { get; }
+
+    /// <summary>
+    /// Returns the names of the families that a database has. It has the values family only once it has stored a separate value, so that
+    /// nodes of storage version 12 can open it until then.
+    /// </summary>
+    internal static string[] ListFamilies(nint options, string directory)
+    {
+        nint names = rocksdb_list_column_families(options, directory, out nuint count, out nint error);
+        rocksdb_list_column_families_destroy(names, count);
+        // Opening the database reports the same error.
+        if (error != 0) _ = RocksError.TakeMessage(error);
+        return (int)count > (int)Family.Values ? FamilyNames : FamilyNames[..(int)Family.Values];
+    }
 
     /// <summary>Makes the database open as <see cref="CompactionSwitch.Suspend"/> would leave it.</summary>
     internal void SuspendCompactions()
@@ -100,9 +116,15 @@ internal sealed class TableDatabaseOptions : IDisposable
         return options;
     }
 
+    // A flush writes the values to a blob file, and compactions then move only their addresses. Nothing iterates over this family: an
+    // iterator would load each value.
+    private nint CreateValuesOptions() => CreateFamilyOptions(
+        blockBytes: 4 << 10, $"block_based_table_factory.filter_policy=bloomfilter:{_options.FilterBitsPerKey}",
+        "enable_blob_files=true", "min_blob_size=0", "blob_file_size=64M");
+
     private nint CreateFamilyOptions(int blockBytes, params string[] extraOptions) => RocksOptions.Create(_shared.BlockCache, [
         $"write_buffer_size={_options.TableWriteBufferBytes}", "max_write_buffer_number=4",
-        // Keep arena blocks small: a table in use holds at least one for each of its three column families.
+        // Keep arena blocks small: a table in use holds at least one for each of its column families.
         "arena_block_size=32K",
         "compression=kNoCompression", "level_compaction_dynamic_level_bytes=true", "target_file_size_base=64M",
         "force_consistency_checks=true",

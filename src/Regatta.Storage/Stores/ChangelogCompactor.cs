@@ -1,5 +1,4 @@
 using Regatta.Core;
-using Regatta.Core.Changes;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
@@ -38,7 +37,7 @@ internal sealed class ChangelogCompactor
         Span<byte> start = stackalloc byte[ChangelogRecord.KeyBytes];
         ChangelogRecord.EncodeKey(start, first, 0);
         using (var records = new FamilyIterator(database, Family.Changelog, 0, start, default, bounded: false))
-            first = records.MoveNext() ? Math.Max(first, GetOldestReadableRevision(records, database.Directory)) : appliedRevision + 1;
+            first = records.MoveNext() ? Math.Max(first, GetOldestReadableRevision(new(database, records))) : appliedRevision + 1;
         VerifyEnd(database, first, appliedRevision);
         return new ChangelogCompactor(database, ChangelogSparseIndex.Load(database, environment, appliedRevision), first);
     }
@@ -170,9 +169,8 @@ internal sealed class ChangelogCompactor
     /// Returns the oldest readable revision, given the changelog's first record. Skipped revision numbers count as readable: if the record
     /// is a history break or release that jumps from 10 to 500, the result is 11.
     /// </summary>
-    private static long GetOldestReadableRevision(in FamilyIterator record, string directory) =>
-        ChangeCodec.ReadPreviousRevision(ChangelogRecord.Decode(record.Value, record.Key, directory)) + 1
-            ?? ChangelogRecord.DecodeKey(record.Key, directory).Revision;
+    private static long GetOldestReadableRevision(in ChangelogEntry record) =>
+        record.ReadPreviousRevision() + 1 ?? record.Position.Revision;
 
     private static long ReadFloor(TableDatabase database)
     {

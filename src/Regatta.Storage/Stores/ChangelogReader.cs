@@ -1,6 +1,5 @@
 using System.Collections.Immutable;
 using Regatta.Core;
-using Regatta.Core.Changes;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
@@ -62,35 +61,45 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
         while (records.MoveNext())
         {
             store.Database.ThrowIfClosing();
-            (long Revision, int Part) position = ChangelogRecord.DecodeKey(records.Key, store.Directory);
+            if (!ChangelogRecord.StartsRecord(records.Key)) continue;
+            ChangelogEntry entry = new(store.Database, records);
+            (long Revision, int Part) position = entry.Position;
+
             // Check that no record is missing. A revision is stored as an unknown number of parts, so accept either its next part or the
             // first part of the next revision.
             long next = hasRead ? expected.Revision + 1 : expected.Revision;
-            ReadOnlySpan<byte> record = ChangelogRecord.Decode(records.Value, records.Key, store.Directory);
             bool isExpected = position == expected || (hasRead && position == (next, 0));
-            bool isContiguous = isExpected || (position.Part == 0 && ChangeCodec.ReadPreviousRevision(record) < next);
+            bool isContiguous = isExpected || (position.Part == 0 && entry.ReadPreviousRevision() < next);
             if (!isContiguous)
             {
                 if (hasRead) (_nextRevision, _nextPart) = expected;
                 return;
             }
 
-            bool isIncluded = ChangeCodec.MatchesFilter(position.Part, record, parts);
-            bytes += isIncluded ? record.Length : 0;
-            skippedBytes += isIncluded ? 0 : record.Length;
-            if (items.Count > 0 && ((isIncluded && bytes > maxBytes) || skippedBytes > MaxSkippedBytes))
+            bool isIncluded = entry.Matches(parts);
+            bool withValues = isIncluded && parts != ChangeParts.AllWithoutLargeValues;
+            bytes += isIncluded ? entry.GetLength(withValues) : 0;
+            skippedBytes += isIncluded ? 0 : entry.GetLength(withValues);
+            bool isFull = items.Count > 0 && ((isIncluded && bytes > maxBytes) || skippedBytes > MaxSkippedBytes);
+            if (isFull || (isIncluded && !TryAdd(entry, withValues, items)))
             {
                 (_nextRevision, _nextPart) = position;
                 return;
             }
 
-            if (isIncluded) items.Add(new StoredChange(position.Revision, position.Part, record.ToArray()));
             expected = (position.Revision, position.Part + 1);
             hasRead = true;
         }
 
         // Resume at the next revision. The last one read cannot gain more records, because revisions are written atomically.
         if (hasRead) (_nextRevision, _nextPart) = (expected.Revision + 1, 0);
+    }
+
+    private static bool TryAdd(in ChangelogEntry entry, bool withValues, ImmutableArray<StoredChange>.Builder items)
+    {
+        if (entry.Read(withValues) is not { } record) return false;
+        items.Add(new StoredChange(entry.Position.Revision, entry.Position.Part, record));
+        return true;
     }
 
     private FamilyIterator Scan(long lastRevision)

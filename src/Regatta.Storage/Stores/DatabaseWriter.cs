@@ -31,6 +31,7 @@ internal sealed class DatabaseWriter(TableDatabase database, AppliedState flushe
     {
         try
         {
+            batch.WriteOverflow();
             database.Write(batch.Handle);
         }
         catch (StorageException e)

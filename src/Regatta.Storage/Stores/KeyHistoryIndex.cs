@@ -38,20 +38,13 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
     internal bool IsEnabled => StartRevision != long.MaxValue;
 
     /// <summary>
-    /// Turns the index of old key versions on or off when the table is opened. An existing index is reused if it is complete. The caller
-    /// must keep the database open.
+    /// Turns the index of old key versions on when the table is opened. An existing index is reused if it is complete. The caller must
+    /// keep the database open.
     /// </summary>
     /// <returns>True if the batch was changed and the caller must write it.</returns>
-    internal bool Open(bool isEnabled, long revision, TableBatch batch)
+    internal bool Open(long revision, TableBatch batch)
     {
         using PinnedValue stored = database.Get(Family.Meta, database.PointReadOptions, HistoryRecord.StartRevisionKey);
-        if (!isEnabled)
-        {
-            // The index is turned off, so it will miss the writes from now on. Delete its start revision, so that it is not considered
-            // complete if it is turned on again.
-            if (stored.Found) batch.DeleteRaw(Family.Meta, HistoryRecord.StartRevisionKey);
-            return stored.Found;
-        }
 
         // The index of old key versions may be incomplete if the table was written while the index was off, or was copied from another
         // table. In that case, restart the index at the current revision.

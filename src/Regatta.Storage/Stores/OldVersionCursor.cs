@@ -1,4 +1,5 @@
 using Regatta.Core;
+using Regatta.Core.Queries;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
@@ -10,10 +11,16 @@ namespace Regatta.Storage.Stores;
 /// </summary>
 internal sealed class OldVersionCursor : ITableCursor
 {
+    /// <summary>A seek costs about as much as stepping over this many records.</summary>
+    private const int MaxStepsBeforeSeek = 4;
+
+    /// <summary>What a seek or a point lookup costs, in bytes, beside those that it reads.</summary>
+    private const int LookupCost = 4 << 10;
+
     private readonly TableView _view;
     private readonly TableDatabase _database;
     private readonly long _revision;
-    private readonly Func<ReadOnlyMemory<byte>, long, long, ReadOnlyMemory<byte>> _readValue;
+    private readonly PreviousValueLookup _values;
     private readonly FamilyIterator _historyIterator;
     private byte[] _seekKey;
     private ReadOnlyMemory<byte> _key;
@@ -21,13 +28,14 @@ internal sealed class OldVersionCursor : ITableCursor
     private long _replacingRevision;
 
     private ReadOnlyMemory<byte>? _cachedValue;
+    private long _unreportedBytes;
+    private bool _isStarted;
+    private bool _isOnEntry;
     private bool _isDisposed;
 
-    /// <param name="readValue">Looks up an old value, given its key, the revision that wrote it and the revision that replaced it.</param>
-    internal OldVersionCursor(TableView view, TableDatabase database, KeyRange range, long revision,
-        Func<ReadOnlyMemory<byte>, long, long, ReadOnlyMemory<byte>> readValue)
+    internal OldVersionCursor(TableView view, TableDatabase database, KeyRange range, long revision, PreviousValueLookup values)
     {
-        (_view, _database, _revision, _readValue) = (view, database, revision, readValue);
+        (_view, _database, _revision, _values) = (view, database, revision, values);
         _seekKey = new byte[HistoryRecord.MaxKeyBytes(Math.Max(range.Start.Length, range.End.Length))];
         // Allocate on the heap rather than the stack, because the caller controls the key length.
         Span<byte> end = new byte[_seekKey.Length];
@@ -48,30 +56,37 @@ internal sealed class OldVersionCursor : ITableCursor
 
     public RecordHeader Header { get; private set; }
 
-    public ReadOnlySpan<byte> Value => (_cachedValue ??= _readValue(_key, Header.ModRevision, _replacingRevision)).Span;
+    /// <exception cref="RevisionCompactedException">The changelog no longer has the value.</exception>
+    public ReadOnlySpan<byte> Value => (_cachedValue ??= LookUpValue()).Span;
 
     public bool MoveNext()
     {
-        _database.ThrowIfClosing();
-        if (!_key.IsEmpty)
-            Seek(_key.Span, long.MaxValue);
-        while (_historyIterator.MoveNext())
-        {
-            byte[] key = HistoryRecord.DecodeUserKey(_historyIterator.Key);
-            _replacingRevision = HistoryRecord.DecodeRevision(_historyIterator.Key);
-            if (_replacingRevision <= _revision)
-            {
-                Seek(key, _revision + 1);
-                continue;
-            }
+        CursorStep step;
+        do
+            step = Advance(isKeyOnly: false, out _);
+        while (step == CursorStep.Skipped);
+        return step == CursorStep.Record;
+    }
 
-            _cachedValue = null;
-            _key = key;
+    public CursorStep Advance(bool isKeyOnly, out long bytes)
+    {
+        _database.ThrowIfClosing();
+        if (!_isStarted) (_isStarted, _isOnEntry) = (true, _historyIterator.MoveNext());
+        (bytes, _unreportedBytes) = (_unreportedBytes, 0);
+        if (!_isOnEntry) return CursorStep.End;
+
+        (_key, _cachedValue) = (HistoryRecord.DecodeUserKey(_historyIterator.Key), null);
+        bytes += _key.Length;
+        // An entry after the view's revision belongs to a write that is in progress.
+        bool isReplaced = TryMoveWithinKey(_revision + 1) && HistoryRecord.DecodeRevision(_historyIterator.Key) <= _view.Revision;
+        if (isReplaced)
+        {
+            _replacingRevision = HistoryRecord.DecodeRevision(_historyIterator.Key);
             Header = HistoryRecord.Decode(_historyIterator.Value, _historyIterator.Key, _database.Directory);
-            return true;
         }
 
-        return false;
+        _ = TryMoveWithinKey(long.MaxValue);
+        return isReplaced ? CursorStep.Record : CursorStep.Skipped;
     }
 
     public void Dispose()
@@ -82,10 +97,34 @@ internal sealed class OldVersionCursor : ITableCursor
         _view.OnCursorClosed();
     }
 
-    private void Seek(ReadOnlySpan<byte> key, long revision)
+    /// <summary>Moves to the current key's first entry at or after the revision.</summary>
+    /// <returns>False if there is none. The iterator is then after the key.</returns>
+    private bool TryMoveWithinKey(long revision)
     {
-        int maxKeyBytes = HistoryRecord.MaxKeyBytes(key.Length);
+        int maxKeyBytes = HistoryRecord.MaxKeyBytes(_key.Length);
         if (_seekKey.Length < maxKeyBytes) _seekKey = new byte[2 * maxKeyBytes];
-        _historyIterator.Seek(_seekKey.AsSpan(0, HistoryRecord.EncodeKey(_seekKey, key, revision)));
+        ReadOnlySpan<byte> target = _seekKey.AsSpan(0, HistoryRecord.EncodeKey(_seekKey, _key.Span, revision));
+        for (int steps = 0; _isOnEntry && _historyIterator.Key.SequenceCompareTo(target) < 0; steps++)
+        {
+            if (steps == MaxStepsBeforeSeek)
+            {
+                _historyIterator.Seek(target);
+                _unreportedBytes += LookupCost;
+            }
+
+            _isOnEntry = _historyIterator.MoveNext();
+        }
+
+        return _isOnEntry && _historyIterator.Key.StartsWith(target[..^sizeof(long)]);
+    }
+
+    private ReadOnlyMemory<byte> LookUpValue()
+    {
+        long bytesBefore = _values.BytesRead;
+        KeyRecord record = _values.Find(_key, Header.ModRevision, _replacingRevision)
+            ?? throw new RevisionCompactedException($"the changelog has lost a value of revision {Header.ModRevision}");
+        long bytesRead = _values.BytesRead - bytesBefore;
+        _unreportedBytes += bytesRead == 0 ? record.Value.Length : LookupCost + bytesRead;
+        return record.Value;
     }
 }

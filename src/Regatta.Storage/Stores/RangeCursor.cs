@@ -15,6 +15,10 @@ internal sealed unsafe class RangeCursor : ITableCursor
     private readonly FamilyIterator _iterator;
     private byte* _value;
     private int _valueLength;
+
+    /// <summary>The pinnable slice that holds the current record's separate value, or 0 if that was not asked for.</summary>
+    private nint _separateValue;
+    private long _unreportedBytes;
     private long _cacheFillBytesLeft;
     private bool _isOnRecord;
     private bool _isDisposed;
@@ -39,24 +43,33 @@ internal sealed unsafe class RangeCursor : ITableCursor
 
     public RecordHeader Header { get; private set; }
 
-    public ReadOnlySpan<byte> Value => _isOnRecord ? new(_value, _valueLength) : throw NotOnRecordError();
+    public ReadOnlySpan<byte> Value
+    {
+        get
+        {
+            if (!_isOnRecord)
+                throw NotOnRecordError();
+            if (_valueLength < Header.SeparateValueBytes)
+                LoadSeparateValue();
+            return new(_value, _valueLength);
+        }
+    }
 
     public bool MoveNext()
     {
         if (!Step(out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> record)) return false;
         Header = ValueRecord.Decode(record, key, _database.Directory, out ReadOnlySpan<byte> value);
-        // Keeping the pointer is safe: the value is in native memory, which stays valid until the iterator moves.
-        fixed (byte* start = value) _value = start;
-        _valueLength = value.Length;
+        SetValue(value);
+        _unreportedBytes += key.Length + value.Length;
         _isOnRecord = true;
         return true;
     }
 
-    public bool MoveNextKey(out int bytes)
+    public CursorStep Advance(bool isKeyOnly, out long bytes)
     {
-        _isOnRecord = Step(out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> record);
-        (bytes, _valueLength) = (key.Length + record.Length, 0);
-        return _isOnRecord;
+        bool found = isKeyOnly ? MoveNextKey() : MoveNext();
+        (bytes, _unreportedBytes) = (_unreportedBytes, 0);
+        return found ? CursorStep.Record : CursorStep.End;
     }
 
     public void Dispose()
@@ -64,14 +77,45 @@ internal sealed unsafe class RangeCursor : ITableCursor
         if (_isDisposed) return;
         _isDisposed = true;
         _isOnRecord = false;
+        ReleaseSeparateValue();
         _iterator.Dispose();
         _view.OnCursorClosed();
+    }
+
+    private bool MoveNextKey()
+    {
+        _isOnRecord = Step(out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> record);
+        (Header, _valueLength) = (default, 0);
+        _unreportedBytes += key.Length + record.Length;
+        return _isOnRecord;
+    }
+
+    // Keeping the pointer is safe: the value is in native memory, which stays valid until the cursor moves.
+    private void SetValue(ReadOnlySpan<byte> value)
+    {
+        fixed (byte* start = value) _value = start;
+        _valueLength = value.Length;
+    }
+
+    private void LoadSeparateValue()
+    {
+        SeparateValue value = _view.OpenSeparateValue(_iterator.Key, Header);
+        _separateValue = value.Record.Handle;
+        SetValue(value.Bytes);
+        _unreportedBytes += _valueLength;
+    }
+
+    private void ReleaseSeparateValue()
+    {
+        new PinnedValue(_separateValue).Dispose();
+        _separateValue = 0;
     }
 
     private bool Step(out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> record)
     {
         key = record = default;
         _isOnRecord = false;
+        ReleaseSeparateValue();
         _database.ThrowIfClosing();
         if (_cacheFillBytesLeft < 0 && !_isDisposed)
         {

@@ -9,7 +9,9 @@ namespace Regatta.Storage.Stores;
 /// Collects changes to one table in a RocksDB write batch, which the <c>TableStore</c> writes atomically. Disposing it returns it to the
 /// store for reuse.
 /// </summary>
-internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatch> returnToPool) : ITableBatch
+/// <param name="writeLock">The store's write lock. Null if the database has no store.</param>
+internal sealed unsafe partial class TableBatch(TableDatabase database, Action<TableBatch> returnToPool, Lock? writeLock = null)
+    : ITableBatch
 {
     /// <summary>Small, because even an idle table holds on to its batch.</summary>
     private const int MaxRetainedBytes = 128 << 10;
@@ -19,6 +21,7 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
 
     private byte[] _scratch = new byte[4096];
     private bool _inUse;
+    private bool _hasPieces;
 
     public TableSizeCounter? SizeDelta { get; internal set; }
 
@@ -36,7 +39,7 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
 
     internal long DeletionCount { get; private set; }
 
-    /// <summary>Changelog bytes in this batch, keys included.</summary>
+    /// <summary>Changelog bytes in this batch, keys and separate values included.</summary>
     internal long ChangelogBytes { get; private set; }
 
     /// <summary>The highest revision that this batch adds to the changelog, or 0 if it adds none.</summary>
@@ -48,7 +51,8 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     public void Put(ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value)
     {
         ThrowIfDisposed();
-        Span<byte> record = GetScratch(ValueRecord.HeaderBytes(header) + value.Length);
+        if (header.SeparateValueBytes > 0) PutSeparateValue(key, header, value);
+        Span<byte> record = GetScratch(ValueRecord.EncodedBytes(header, value));
         ValueRecord.Encode(record, key, header, value);
         PutRaw(Family.Data, key, record);
         ChangesKeysOrChangelog = true;
@@ -75,16 +79,6 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
         database.DeletedSinceCompaction.Add(last);
         ChangesKeysOrChangelog = true;
         DeletionCount += RangeDeleteWeight;
-    }
-
-    public void RecordOldVersion(ReadOnlySpan<byte> key, long revision, in RecordHeader replaced)
-    {
-        ThrowIfDisposed();
-        Span<byte> encodedKey = GetScratch(HistoryRecord.MaxKeyBytes(key.Length));
-        encodedKey = encodedKey[..HistoryRecord.EncodeKey(encodedKey, key, revision)];
-        Span<byte> record = stackalloc byte[HistoryRecord.RecordBytes];
-        HistoryRecord.Encode(record, encodedKey, replaced);
-        PutRaw(Family.Meta, encodedKey, record);
     }
 
     public void SetLease(long id, long ttl, long grantIndex)
@@ -133,26 +127,20 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
         else DeleteRaw(Family.Meta, encodedKey);
     }
 
-    public void AppendChange(long revision, int part, ReadOnlySpan<byte> record)
+    public void AppendChange(long revision, int part, ReadOnlySpan<byte> record) => Append(revision, part, 0, record, isPiece: false);
+
+    public void AppendPiece(long revision, int part, int piece, ReadOnlySpan<byte> bytes, long separateBytes)
     {
-        ThrowIfDisposed();
-        ArgumentOutOfRangeException.ThrowIfLessThan(revision, 1);
-        ArgumentOutOfRangeException.ThrowIfNegative(part);
-        Span<byte> key = stackalloc byte[ChangelogRecord.KeyBytes];
-        ChangelogRecord.EncodeKey(key, revision, part);
-        Span<byte> value = GetScratch(ChangelogRecord.HeaderBytes + record.Length);
-        ChangelogRecord.Encode(value, key, record);
-        PutRaw(Family.Changelog, key, value);
-        ChangesKeysOrChangelog = true;
-        ChangelogBytes += key.Length + value.Length;
-        LastRevision = Math.Max(LastRevision, revision);
-        FirstRevision = FirstRevision == 0 ? revision : Math.Min(FirstRevision, revision);
+        Append(revision, part, piece, bytes, isPiece: true);
+        ChangelogBytes += separateBytes;
+        _hasPieces = true;
     }
 
     public void Dispose()
     {
         if (!_inUse) return;
         _inUse = false;
+        EndOverflow();
         returnToPool(this);
     }
 
@@ -188,7 +176,8 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     internal void Begin()
     {
         rocksdb_writebatch_clear(Handle);
-        ChangesKeysOrChangelog = false;
+        ChangesKeysOrChangelog = ReleasesValues = _hasPieces = false;
+        MinSeparateValueBytes = database.MinSeparateValueBytes;
         ChangedLeases = null;
         DeletionCount = ChangelogBytes = LastRevision = FirstRevision = 0;
         _inUse = true;
@@ -203,6 +192,21 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     internal void Destroy() => rocksdb_writebatch_destroy(Handle);
 
     internal void ThrowIfDisposed() => ObjectDisposedException.ThrowIf(!_inUse, this);
+
+    private void Append(long revision, int part, int piece, ReadOnlySpan<byte> bytes, bool isPiece)
+    {
+        ThrowIfDisposed();
+        ArgumentOutOfRangeException.ThrowIfLessThan(revision, 1);
+        ArgumentOutOfRangeException.ThrowIfNegative(part);
+        Span<byte> key = ChangelogRecord.EncodePieceKey(stackalloc byte[ChangelogRecord.MaxKeyBytes], revision, part, piece);
+        Span<byte> value = GetScratch(ChangelogRecord.HeaderBytes + bytes.Length);
+        ChangelogRecord.Encode(value, key, bytes, isPiece);
+        PutRaw(Family.Changelog, key, value);
+        ChangesKeysOrChangelog = true;
+        ChangelogBytes += key.Length + value.Length;
+        LastRevision = Math.Max(LastRevision, revision);
+        FirstRevision = FirstRevision == 0 ? revision : Math.Min(FirstRevision, revision);
+    }
 
     private Span<byte> GetScratch(int bytes)
     {

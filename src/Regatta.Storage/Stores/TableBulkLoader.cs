@@ -43,9 +43,12 @@ public sealed class TableBulkLoader : IDisposable
     /// </param>
     public void Add(IEnumerable<ImportedRecord> records) => Write(batch =>
     {
-        foreach (((ReadOnlyMemory<byte> key, RecordHeader header, ReadOnlyMemory<byte> value), long ttl) in records)
+        Dictionary<ReadOnlyMemory<byte>, RecordHeader> batched = new(KeyComparer.Instance);
+        foreach (((ReadOnlyMemory<byte> key, RecordHeader given, ReadOnlyMemory<byte> value), long ttl) in records)
         {
-            if (!TryAppendToSst(key.Span, header, value.Span)) batch.Put(key.Span, header, value.Span);
+            RecordHeader header = given with { SeparateValueBytes = value.Length >= batch.MinSeparateValueBytes ? value.Length : 0 };
+            if (!TryAppendToSst(key.Span, header, value.Span)) PutUnsorted(batch, batched, new KeyRecord(key, header, value));
+            else if (header.SeparateValueBytes > 0) batch.PutSeparateValue(key.Span, header, value.Span);
             if (header.LeaseId == 0) continue;
             batch.SetLease(header.LeaseId, ttl, PlaceholderGrantIndex);
             batch.SetLeaseAttachment(header.LeaseId, key.Span, hasLease: true);
@@ -62,6 +65,7 @@ public sealed class TableBulkLoader : IDisposable
         // shares.
         ChainHash chain = ChainHash.Next(ChainHash.Seed(_incarnation), revision, Guid.NewGuid().ToByteArray());
         AppliedState state = new(0, 0, revision, _incarnation, chain) { Epoch = epoch, Break = historyBreak };
+        if (_database.HasValuesFamily) state = state with { FormatVersion = StorageVersion.SeparateValues };
         Write(batch => AppliedStateStorage.Put(batch, state, hasHistory: false));
         using DatabasePin pin = _database.Pin();
         _sstWriter.Flush();
@@ -76,6 +80,27 @@ public sealed class TableBulkLoader : IDisposable
         _database.Dispose();
     }
 
+    /// <summary>Adds a record that can replace an earlier one, whose separate value must then be deleted.</summary>
+    /// <param name="batched">The headers of the records in this batch, which cannot be read yet.</param>
+    private void PutUnsorted(TableBatch batch, Dictionary<ReadOnlyMemory<byte>, RecordHeader> batched, KeyRecord record)
+    {
+        ReadOnlySpan<byte> key = record.Key.Span;
+        if (_database.HasValuesFamily || record.Header.SeparateValueBytes > 0)
+        {
+            RecordHeader replaced = batched.TryGetValue(record.Key, out RecordHeader header) ? header : ReadHeader(key);
+            if (replaced.SeparateValueBytes > 0) batch.ReleaseValue(key, replaced, lastUse: 0);
+            batched[key.ToArray()] = record.Header;
+        }
+
+        batch.Put(key, record.Header, record.Value.Span);
+    }
+
+    private RecordHeader ReadHeader(ReadOnlySpan<byte> key)
+    {
+        using PinnedValue stored = _database.Get(Family.Data, _database.PointReadOptions, key);
+        return stored.Found ? ValueRecord.Decode(stored.Bytes, key, _database.Directory, out _) : default;
+    }
+
     private bool TryAppendToSst(ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value)
     {
         _isSorted = _isSorted && key.SequenceCompareTo(_lastKey.WrittenSpan) > 0;
@@ -86,7 +111,7 @@ public sealed class TableBulkLoader : IDisposable
             return false;
         }
 
-        int bytes = ValueRecord.HeaderBytes(header) + value.Length;
+        int bytes = ValueRecord.EncodedBytes(header, value);
         Span<byte> record = _recordBuffer.GetSpan(bytes)[..bytes];
         ValueRecord.Encode(record, key, header, value);
         _sstWriter.Put(key, record);

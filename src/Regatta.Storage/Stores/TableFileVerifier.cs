@@ -48,11 +48,19 @@ public static class TableFileVerifier
         return state;
     }
 
-    /// <summary>Checks every block of one SST file, as it is on the disk.</summary>
+    /// <summary>Checks every block of one SST or blob file, as it is on the disk.</summary>
     /// <param name="scratchPath">An unused path on the same file system.</param>
-    internal static void VerifyFile(string path, string scratchPath)
+    internal static void VerifyFile(string directory, LiveFile file, string scratchPath)
     {
-        if (!File.Exists(path)) throw RocksError.Corrupt(Path.GetDirectoryName(path)!, $"the file {Path.GetFileName(path)} is missing");
+        string path = Path.Join(directory, file.Name);
+        if (!File.Exists(path)) throw RocksError.Corrupt(directory, $"the file {Path.GetFileName(path)} is missing");
+        if (BlobFiles.IsBlobFile(path))
+        {
+            FileSystem.DropFromPageCache(path);
+            BlobFiles.Verify(directory, file);
+            return;
+        }
+
         try
         {
             // Direct I/O reaches the disk, and takes nothing out of the page cache that clients are reading.
@@ -94,8 +102,8 @@ public static class TableFileVerifier
     private static unsafe AppliedState ReadState(string directory, bool withBlocks)
     {
         if (WalHeaderCheck.FindDamage(directory) is { } damage) throw RocksError.Corrupt(directory, damage);
-        string[] names = TableDatabaseOptions.FamilyNames;
         (nint options, nint readOptions) = (NewOptions(create: false, directReads: false), rocksdb_readoptions_create());
+        string[] names = TableDatabaseOptions.ListFamilies(options, directory);
         nint[] families = new nint[names.Length];
         nint database = rocksdb_open_for_read_only_column_families(
             options, directory, names.Length, names, [.. names.Select(_ => options)], families, 0, out nint error);
@@ -103,6 +111,12 @@ public static class TableFileVerifier
         {
             if (error == 0 && withBlocks) rocksdb_verify_checksum(database, out error);
             if (error != 0) throw RocksError.ForCheck(RocksError.TakeMessage(error), directory);
+            foreach (LiveFile file in names.Length > (int)Family.Values ? BlobFiles.List(database, directory) : [])
+            {
+                if (withBlocks) BlobFiles.Verify(directory, file);
+                else BlobFiles.VerifyLength(directory, file);
+            }
+
             fixed (byte* key = MetaRecord.AppliedKey)
             {
                 using PinnedValue stored = new(

@@ -24,13 +24,13 @@ public sealed partial class TableStore
     }
 
     /// <summary>Checks that the table could be opened again.</summary>
-    /// <returns>The numbers of the SST files in ascending order, for <see cref="VerifyFile"/>.</returns>
+    /// <returns>The numbers of the SST and blob files in ascending order, for <see cref="VerifyFile"/>.</returns>
     /// <exception cref="StorageCorruptionException">A file is damaged.</exception>
     public long[] VerifyMetadataAndListSsts()
     {
         using DatabasePin pin = _database.Pin();
         RunFileCheck(() => TableFileVerifier.Verify(Directory, withBlocks: false));
-        return [.. _database.ListFiles().Select(static file => file.Number).Order()];
+        return [.. ListDataFiles().Select(static file => file.Number).Order()];
     }
 
     /// <param name="scratchPath">An unused path on the table's file system.</param>
@@ -41,8 +41,8 @@ public sealed partial class TableStore
         LiveFile file = default;
         RunFileCheck(() =>
         {
-            file = _database.ListFiles().Find(live => live.Number == number);
-            if (file != default) TableFileVerifier.VerifyFile(Path.Join(Directory, file.Name), scratchPath);
+            file = ListDataFiles().Find(live => live.Number == number);
+            if (file != default) TableFileVerifier.VerifyFile(Directory, file, scratchPath);
         });
         return file.Bytes;
     }
@@ -68,6 +68,8 @@ public sealed partial class TableStore
 
     /// <summary>Keeps the table from being opened for as long as it is damaged. Works after the store is closed, too.</summary>
     public void MarkUnusable() => DamageMark.Set(Directory, isUnusable: true);
+
+    private List<LiveFile> ListDataFiles() => [.. _database.ListFiles(), .. _database.ListBlobFiles()];
 
     private void RunFileCheck(Action check)
     {

@@ -46,18 +46,19 @@ public sealed partial class TableStore
             _writer.Write(batch);
         }
 
-        while (IsSweepingHistory)
+        do
         {
             cancellationToken.ThrowIfCancellationRequested();
             CompactChangelog(ChangelogLimits.Unlimited);
         }
+        while (IsSweepingHistory);
 
         Flush();
         purge.RocksSequenceAfterDeletes = _database.LatestSequence;
     }
 
     /// <summary>
-    /// Rewrites all SST files to physically remove what <see cref="DeleteHistory"/> deleted. Blocks the caller, but not reads and writes. A
+    /// Rewrites all files to physically remove what <see cref="DeleteHistory"/> deleted. Blocks the caller, but not reads and writes. A
     /// repeated call does not rewrite them again.
     /// </summary>
     /// <returns>False if a reader still holds deleted records or old files, or the disk became full. Call again later.</returns>
@@ -120,7 +121,7 @@ public sealed partial class TableStore
         lock (_writeLock)
         {
             using var batch = (TableBatch)NewBatch();
-            AppliedStateStorage.Put(batch, Applied, IsHistoryEnabled());
+            AppliedStateStorage.Put(batch, Applied, AppliedStateStorage.IsHistoryIndexComplete(_database));
             _writer.Write(batch);
         }
 
@@ -136,7 +137,7 @@ public sealed partial class TableStore
         /// </summary>
         public long RocksSequenceAfterDeletes { get; set; }
 
-        /// <summary>The obsolete files that RocksDB has yet to delete. Null until the purge has rewritten the SST files.</summary>
+        /// <summary>The obsolete files that RocksDB has yet to delete. Null until the purge has rewritten the files.</summary>
         public HashSet<string>? ObsoleteFiles { get; set; }
     }
 }

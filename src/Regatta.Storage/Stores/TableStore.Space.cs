@@ -25,7 +25,7 @@ public sealed partial class TableStore
         get
         {
             using DatabasePin pin = _database.Pin();
-            return Enum.GetValues<Family>().Sum(family => _database.GetProperty(family, "rocksdb.cur-size-all-mem-tables"));
+            return _database.SumProperty("rocksdb.cur-size-all-mem-tables");
         }
     }
 

@@ -8,8 +8,8 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Stores one table in a RocksDB database with the column families data, changelog and meta. The Raft log serves as the WAL, so unflushed
-/// writes are replayed from it after a restart.
+/// Stores one table in a RocksDB database with the column families data, changelog, meta and values. The Raft log serves as the WAL, so
+/// unflushed writes are replayed from it after a restart.
 /// </summary>
 /// <remarks>
 /// There must be only one writer, but any thread can read, flush, checkpoint and compact. Disposing the store without <see cref="Flush"/>
@@ -53,6 +53,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         _isManualCompactionMode = isManualCompactionMode;
         _changelog = changelog;
         _history = new KeyHistoryIndex(database);
+        _values = new ValueCollector(database);
         _applied = new AppliedStateBox(applied);
         _writer = writer;
         _pointReads = environment.PointReads;
@@ -76,7 +77,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     /// <summary>
     /// Whether a cleanup of old key versions is in progress. If so, keep calling <see cref="CompactChangelog"/>, even if the table is idle.
     /// </summary>
-    public bool IsSweepingHistory => _history.IsSweeping;
+    public bool IsSweepingHistory => _history.IsSweeping || _values.IsCollecting;
 
     public long CompactRevision => _applied.State.Compacted;
 
@@ -126,11 +127,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         get
         {
             using DatabasePin pin = _database.Pin();
-            long bytes = 0;
-            foreach (Family family in (ReadOnlySpan<Family>)[Family.Data, Family.Changelog, Family.Meta])
-                bytes += _database.GetProperty(family, "rocksdb.live-sst-files-size")
-                    + _database.GetProperty(family, "rocksdb.cur-size-all-mem-tables");
-            return bytes;
+            return _database.SumProperty("rocksdb.live-sst-files-size") + _values.FileBytes + MemtableBytes;
         }
     }
 
@@ -218,11 +215,12 @@ public sealed partial class TableStore : ITableStore, IDisposable
         string fullPath = Path.GetFullPath(directory);
         using TableDatabase database = TableDatabase.Open(fullPath, environment, create: false);
         using DatabasePin pin = database.Pin();
-        AppliedState newState =
-            change(AppliedStateStorage.Read(database, database.PointReadOptions)) with { IsPendingDeleteOrReplace = false };
-        // Only a staged table keeps its old key versions when it is copied. Each ring gets a copy of that table, and clients that switch to
-        // the copy must still be able to read past revisions.
-        bool hasHistory = newState.Staging.IsStaged && AppliedStateStorage.IsHistoryIndexComplete(database);
+        AppliedState oldState = AppliedStateStorage.Read(database, database.PointReadOptions);
+        AppliedState newState = change(oldState) with { IsPendingDeleteOrReplace = false };
+        // A copy that becomes another table begins a new history, unless it is staged. Each ring gets a copy of a staged table, and clients
+        // that switch to the copy must still be able to read past revisions.
+        bool keepsHistory = newState.Incarnation == oldState.Incarnation || newState.Staging.IsStaged;
+        bool hasHistory = keepsHistory && AppliedStateStorage.IsHistoryIndexComplete(database);
         TableBatch.WriteOnce(database, batch =>
         {
             AppliedStateStorage.Put(batch, newState, hasHistory);
@@ -257,7 +255,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     {
         // Keep the database open until the batch is disposed, because the batch uses its column family handles.
         _database.AddReference();
-        TableBatch batch = Interlocked.Exchange(ref _pooledBatch, null) ?? new TableBatch(_database, ReturnToPool);
+        TableBatch batch = Interlocked.Exchange(ref _pooledBatch, null) ?? new TableBatch(_database, ReturnToPool, _writeLock);
         batch.Begin();
         batch.SizeDelta = _sizeCounter is { IsStopped: false } ? new TableSizeCounter() : null;
         return batch;
@@ -272,15 +270,17 @@ public sealed partial class TableStore : ITableStore, IDisposable
         lock (_writeLock)
         {
             ValidateWrite(tableBatch, next);
-            AppliedStateStorage.Put(tableBatch, next, KeepsHistory);
+            AppliedState state = next with { FormatVersion = Math.Max(Applied.FormatVersion, tableBatch.FormatVersion) };
+            AppliedStateStorage.Put(tableBatch, state, KeepsHistory);
             ChangelogMark? mark = _changelog.AddMarkIfDue(tableBatch, next.Revision);
             Volatile.Write(ref _pendingRevision, next.Revision);
             _writer.Write(tableBatch);
             _changelog.OnWritten(tableBatch, next.Revision, mark);
+            _values.OnWritten(tableBatch);
             if (tableBatch.SizeDelta is { } sizeDelta) _sizeCounter?.Add(sizeDelta.Bytes);
             else _sizeCounter?.Invalidate();
             Interlocked.Add(ref _unflushedDeletionCount, tableBatch.DeletionCount);
-            _applied = new AppliedStateBox(next);
+            _applied = new AppliedStateBox(state);
             PublishLeaseChanges(tableBatch);
             Volatile.Write(ref _publishedRevision, next.Revision);
         }
@@ -307,8 +307,13 @@ public sealed partial class TableStore : ITableStore, IDisposable
             if (record.Found)
             {
                 RecordHeader header = ValueRecord.Decode(record.Bytes, key, Directory, out ReadOnlySpan<byte> value);
-                return new PointReadResult(
-                    Math.Max(published, header.ModRevision), true, header, withValue ? TableView.Copy(value) : default);
+                long revision = Math.Max(published, header.ModRevision);
+                if (!withValue || header.SeparateValueBytes == 0)
+                    return new PointReadResult(revision, true, header, withValue ? TableView.Copy(value) : default);
+
+                // The value can have been replaced and deleted since.
+                using SeparateValue separate = new(_database, _database.PointReadOptions, key, header.ModRevision);
+                return separate.Found ? new(revision, true, header, TableView.Copy(separate.Bytes)) : GetFromSnapshot(key, withValue);
             }
         }
 
@@ -359,35 +364,22 @@ public sealed partial class TableStore : ITableStore, IDisposable
             return null;
         }
 
-        PreviousValueLookup values = new(OpenChanges);
-        return new PastView(view, revision, range => view.ScanReplaced(range, revision, (key, modRevision, replacingRevision) =>
-            values.Find(key, modRevision, replacingRevision)?.Value
-                ?? throw new RevisionCompactedException($"the changelog has lost a value of revision {modRevision}")));
+        PreviousValueLookup values = new(() => this);
+        return new PastView(view, revision, range => view.ScanReplaced(range, revision, values));
     }
 
     /// <summary>
-    /// Whether reads at past revisions are turned on, as last set by <see cref="SetHistoryEnabled"/>. The setting is stored, so it survives
-    /// reopening the table.
+    /// Turns reads at past revisions on. Call this right after opening the table: if a write comes first, the history begins after it.
     /// </summary>
-    public bool IsHistoryEnabled()
-    {
-        using DatabasePin pin = _database.Pin();
-        return AppliedStateStorage.IsHistoryIndexComplete(_database);
-    }
-
-    /// <summary>
-    /// Turns support for reads at past revisions on or off. Call this right after opening the table, because writes made before the call
-    /// would be missing from the history.
-    /// </summary>
-    public void SetHistoryEnabled(bool isEnabled)
+    public void OpenHistory()
     {
         using DatabasePin pin = _database.Pin();
         lock (_writeLock)
         {
             using var batch = (TableBatch)NewBatch();
-            if (_history.Open(isEnabled, _publishedRevision, batch))
+            if (_history.Open(_publishedRevision, batch))
             {
-                AppliedStateStorage.Put(batch, Applied, isEnabled);
+                AppliedStateStorage.Put(batch, Applied, hasHistory: true);
                 _writer.Write(batch);
             }
 
@@ -404,7 +396,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         long oldest = Math.Min(_changelog.FloorRevision, applied.Revision);
         if (revision == 0) return new ChainHashLookup(true, default, oldest);
         if (revision == applied.Revision) return new ChainHashLookup(true, applied.Chain, oldest);
-        if (new ChangelogReader(this, revision, ChangeParts.ChangesAndOrigin)
+        if (new ChangelogReader(this, revision, ChangeParts.AllWithoutLargeValues)
             .Read(1) is ChangelogRead.Records { Items: [StoredChange record, ..] })
             return new ChainHashLookup(true, ChangeCodec.ReadChainHash(record.Record), oldest);
         return new ChainHashLookup(false, default, Math.Min(_changelog.FloorRevision, applied.Revision));
@@ -477,6 +469,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
             using var batch = (TableBatch)NewBatch();
             bool hasSweepChanges = _history.Sweep(Math.Min(OldestReadableRevision, _publishedRevision), _publishedRevision, batch);
             long floor = _changelog.FloorFor(limits, Applied);
+            hasSweepChanges |= _values.Collect(floor, batch);
             ChangelogMark? mark = _changelog.CreateTimeMarkIfDue(_publishedRevision);
             if (floor <= _changelog.FloorRevision && mark is null && !hasSweepChanges)
                 return OldestRevision;
@@ -513,7 +506,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         (int removedCount, bool hasTried) = (0, false);
         foreach (LiveFile[] run in runs.Where(run => run.Sum(static file => file.Bytes) <= freeBytes() / 2))
             (removedCount, hasTried) = (removedCount + (_database.TryMerge(run) ? run.Length - 1 : 0), true);
-        _database.AdjustOpenFileLimit(files.Count - removedCount);
+        _database.AdjustOpenFileLimit(files.Count - removedCount + _values.FileCount);
         if (runs.Length == 0) _fullyMergedFilesVersion = version;
         return hasTried;
     }

@@ -1,4 +1,5 @@
 using Regatta.Core;
+using Regatta.Core.Queries;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
@@ -37,6 +38,14 @@ internal abstract class TableView(TableDatabase database) : ITableView
 
     public bool TryGet(ReadOnlySpan<byte> key, out RecordHeader header, out ReadOnlyMemory<byte> value)
     {
+        if (!TryGetInline(key, out header, out value)) return false;
+        if (header.SeparateValueBytes > 0) value = ReadSeparateValue(key, header);
+        return true;
+    }
+
+    /// <param name="value">Empty if the value is separate.</param>
+    internal bool TryGetInline(ReadOnlySpan<byte> key, out RecordHeader header, out ReadOnlyMemory<byte> value)
+    {
         PinDatabase();
         try
         {
@@ -54,6 +63,32 @@ internal abstract class TableView(TableDatabase database) : ITableView
         }
     }
 
+    /// <summary>Copies the separate value of one of this view's records.</summary>
+    internal ReadOnlyMemory<byte> ReadSeparateValue(ReadOnlySpan<byte> key, in RecordHeader header)
+    {
+        PinDatabase();
+        try
+        {
+            using SeparateValue value = OpenSeparateValue(key, header);
+            return Copy(value.Bytes);
+        }
+        finally
+        {
+            UnpinDatabase();
+        }
+    }
+
+    /// <summary>Reads the separate value of one of this view's records in place. The caller must keep the database open.</summary>
+    internal SeparateValue OpenSeparateValue(scoped ReadOnlySpan<byte> key, scoped in RecordHeader header)
+    {
+        SeparateValue value = new(database, ReadOptions, key, header.ModRevision);
+        if (value.Found) return value;
+
+        StorageCorruptionException missing = FormatError.Of(database.Directory, "data", key, "has lost its value");
+        database.OnDamage?.Invoke(missing.Message);
+        throw missing;
+    }
+
     public ITableCursor Scan(KeyRange range)
     {
         if (range.IsSingle) return PointCursor.Of(this, range.Start);
@@ -65,13 +100,12 @@ internal abstract class TableView(TableDatabase database) : ITableView
     }
 
     /// <inheritdoc cref="OldVersionCursor"/>
-    internal ITableCursor ScanReplaced(
-        KeyRange range, long revision, Func<ReadOnlyMemory<byte>, long, long, ReadOnlyMemory<byte>> readValue)
+    internal ITableCursor ScanReplaced(KeyRange range, long revision, PreviousValueLookup values)
     {
         if (range.IsEmpty) return PointCursor.Empty;
         PinDatabase();
         _openCursorCount++;
-        return new OldVersionCursor(this, database, range, revision, readValue);
+        return new OldVersionCursor(this, database, range, revision, values);
     }
 
     public abstract void Dispose();

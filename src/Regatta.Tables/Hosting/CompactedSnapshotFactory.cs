@@ -75,7 +75,7 @@ internal sealed class CompactedSnapshotFactory(GroupContext context, StorageEnvi
         while (bytes <= limit && cursor.MoveNext())
         {
             stopping.ThrowIfCancellationRequested();
-            bytes += TableSizeCounter.SizeOfRecord(cursor.Key, cursor.Value);
+            bytes += TableSizeCounter.SizeOfRecord(cursor.Key.Length, cursor.ValueLength);
         }
 
         return bytes <= limit ? bytes : null;

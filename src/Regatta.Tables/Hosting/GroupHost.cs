@@ -166,7 +166,7 @@ public sealed class GroupHost : IGroupHost
         {
             if (!dir.IsOriginal && dir.IdentityLoss is null)
                 await CopiedDirectoryStartup.KeepOrDiscardAsync(dir, options, loggers, time, cancellationToken).ConfigureAwait(false);
-            environment = new StorageEnvironment(options.Storage, time);
+            environment = new StorageEnvironment(options.Storage, time) { GetWriteVersion = () => dir.Identity.FormatVersion };
             trace = options.RaftTraceDirectory is { } path
                 ? RaftEventTrace.Open(path, dir.Identity.NodeId, options.Site?.Members.Count ?? 1)
                 : null;

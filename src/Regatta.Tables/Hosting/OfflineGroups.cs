@@ -35,7 +35,7 @@ public sealed class OfflineGroups : IDisposable
         ArgumentNullException.ThrowIfNull(directory);
         _directory = directory;
         _log = RaftLogStore.Open(directory.LogPath, new RaftLogOptions(), _failStop);
-        _environment = new StorageEnvironment(new StorageOptions(), time);
+        _environment = new StorageEnvironment(new StorageOptions(), time) { GetWriteVersion = () => directory.Identity.FormatVersion };
     }
 
     /// <summary>
@@ -54,11 +54,8 @@ public sealed class OfflineGroups : IDisposable
         ArgumentNullException.ThrowIfNull(spec);
         if (_log.ReadHardState(spec.GroupId) is not { } hardState || _directory.GetTableCopies(spec.GroupId).CopyIds.Count == 0)
             return null;
-        bool keepsHistory = _directory.GetTableCopies(spec.GroupId).Contains(hardState.TableCopyId)
-            && Read(spec, static store => store.IsHistoryEnabled());
         using RocksGroupStorage storage = RocksGroupStorage.Open(
-            spec with { KeepsHistory = keepsHistory }, _directory, hardState.TableCopyId, _environment, MinChangelogLimits,
-            static () => false);
+            spec, _directory, hardState.TableCopyId, _environment, MinChangelogLimits, static () => false);
         // Applying stops at an entry that installs a missing snapshot. The table keeps the state that it had before that entry.
         if (!await ApplyAllAsync(spec, storage, _log, _directory).ConfigureAwait(false) && storage.Store.Revision == 0)
             return null;

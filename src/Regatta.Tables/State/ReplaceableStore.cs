@@ -1,4 +1,5 @@
 using Regatta.Core;
+using Regatta.Core.Queries;
 using Regatta.Storage.Stores;
 
 namespace Regatta.Tables.State;
@@ -87,6 +88,12 @@ internal sealed class ReplaceableStore(TableStore initial, Func<bool> isDiskLow)
     public ChainHashLookup ReadChainHash(long revision) => WithStore(store => store.ReadChainHash(revision));
 
     public IChangeReader OpenChanges(long from, ChangeParts parts) => WithStore(store => store.OpenChanges(from, parts));
+
+    public KeyVersions ReadVersions(long revision, ReadOnlySpan<byte> key, long modRevision)
+    {
+        byte[] keyCopy = key.ToArray();
+        return WithStore(store => store.ReadVersions(revision, keyCopy, modRevision));
+    }
 
     public IReadOnlyList<RevisionTime> RevisionTimes => _current.RevisionTimes;
 

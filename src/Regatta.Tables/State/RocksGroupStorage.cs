@@ -161,7 +161,8 @@ internal sealed class RocksGroupStorage : IGroupStorage
         bool hasMore = _store.WithStore(store =>
         {
             store.CompactIfDue();
-            return store.MergeSmallFiles(FreeBytes) || store.IsSweepingHistory;
+            bool hasMoreGarbage = store.ReclaimValueSpace(() => HasSpaceToFlush, FreeBytes);
+            return store.MergeSmallFiles(FreeBytes) || hasMoreGarbage || store.IsSweepingHistory;
         });
         RemoveObsolete();
         return hasMore;
@@ -380,7 +381,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
         try
         {
             store.UpdateValueSaveCutoff(_limits);
-            store.SetHistoryEnabled(_spec.KeepsHistory);
+            store.OpenHistory();
         }
         catch
         {

@@ -146,7 +146,7 @@ let tests =
 
           testCase "an earlier value is found where it was written or replaced, and is cached until it is forgotten" (fun () ->
               let table = compacted ()
-              let values = PreviousValueLookup(fun from parts -> table.Store.OpenChanges(from, parts))
+              let values = PreviousValueLookup(fun () -> table.Store)
 
               let find key written replaced =
                   let before = values.BytesRead

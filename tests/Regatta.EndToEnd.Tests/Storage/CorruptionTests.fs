@@ -9,7 +9,7 @@ open Grpc.Core
 open Regatta.Testing
 open Regatta.Testing.Nodes
 
-let private size = { Workers = 16; KeysPerWorker = 8; MaxValueBytes = 3000 }
+let private size = { Workers = 16; KeysPerWorker = 8; MaxValueBytes = 20_000 }
 let private timeout = TimeSpan.FromSeconds 120.0
 
 /// The files of a stopped node that hold what clients wrote.
@@ -22,6 +22,8 @@ type private FileKind =
     | DataTable
     /// A table's changelog and its applied state: no call reads all of the former, and of the latter only what is newest.
     | OtherTable
+    /// Large values. A dump reads those that were not replaced.
+    | Blob
 
 /// Where a text begins in a file; -1 if it does not occur.
 let private find (path: string) (text: string) = File.ReadAllBytes(path).AsSpan().IndexOf(ReadOnlySpan(Encoding.ASCII.GetBytes text))
@@ -36,6 +38,7 @@ let private kind data (path: string) =
     | ".sst" when inLog -> Some LogTable
     | ".sst" when find path "namedefault" >= 0 -> Some DataTable
     | ".sst" -> Some OtherTable
+    | ".blob" -> Some Blob
     | _ -> None
 
 let private files data =
@@ -69,7 +72,8 @@ let private entryBytes (path: string) =
 /// Where to flip a byte: anywhere in a log; in a table file only in its entries, not in filters, indexes and properties.
 let private pickOffset (random: Random) kind (path: string) =
     match kind with
-    | LogTail -> random.NextInt64(FileInfo(path).Length)
+    | LogTail
+    | Blob -> random.NextInt64(FileInfo(path).Length)
     | LogTable
     | DataTable
     | OtherTable -> random.NextInt64(entryBytes path)
@@ -136,9 +140,11 @@ let private verdictOf kind (victim: string) expected finding =
 
     match finding with
     | RefusedToStart message -> requireFileName message NoticedAtOpen
+    // RocksDB does not name the blob file of a value with a wrong checksum.
+    | ReadFailed message when kind = Blob && message.Contains "damaged" -> Ok NoticedByRead
     | ReadFailed message -> requireFileName message NoticedByRead
     | ReadAll state when state <> expected -> Error "wrong data was served"
-    | ReadAll _ when kind = OtherTable || kind = LogTable -> Ok Unread
+    | ReadAll _ when kind = OtherTable || kind = LogTable || kind = Blob -> Ok Unread
     | ReadAll _ -> Error "nobody noticed"
 
 /// One flipped byte in a copy of a stopped node's directory, and what the node makes of it.
@@ -172,7 +178,7 @@ let private neverServed =
                 let victims = files pristine
                 let verdicts = List<Result<Verdict, string>>()
 
-                for kind in [ LogTail; LogTable; DataTable; OtherTable ] do
+                for kind in [ LogTail; LogTable; DataTable; OtherTable; Blob ] do
                     let candidates = victims |> List.filter (fun (other, _) -> other = kind) |> List.map snd
                     Expect.isNonEmpty candidates $"files of the kind %A{kind} among %A{victims}"
 
@@ -194,7 +200,7 @@ let private neverServed =
                 let count verdict = verdicts |> Seq.filter ((=) (Ok verdict)) |> Seq.length
 
                 Report.record
-                    $"flipped bytes: {verdicts.Count}, of which {count NoticedAtOpen} refused at open and {count NoticedByRead} at the first read, by the file's name; {count Unread} in cut log entries and changelogs, with all data right; wrong data 0 times"
+                    $"flipped bytes: {verdicts.Count}, of which {count NoticedAtOpen} refused at open and {count NoticedByRead} at the first read, by the file's name; {count Unread} in cut log entries, changelogs and replaced values, with all data right; wrong data 0 times"
             })
 
 let tests = testList "damaged files" [ neverServed ]

@@ -163,14 +163,18 @@ let private rollingUpgrade (order: int list) (fleet: Fleet) =
                     written.Add key
 
             runOlder $"kv put by-older-command {id}"
-            let! revision = upgraded.Put("last", string id)
+            let! revision = upgraded.Put("last", LargeValueTests.large (string id))
 
             for node in nodes do
                 do! node.WaitForRevision revision
                 let! keys = node.Run "kv list -o simple" |> output
                 Expect.containsAll (keys.Split('\n', '\t')) written $"the keys after the upgrade of node {id}"
+                do! LargeValueTests.expectValue node "last" (LargeValueTests.large (string id))
 
             do! nodes[0].Run "table hash default" |> succeeds
+
+        for node in nodes do
+            do! LargeValueTests.untilUpgraded node.Data
 
         do! nodes[0].Run $"backup restore {location} --tables default --as restored --yes" |> succeeds
         do! nodes[0].Run "kv get saved -t restored" |> succeeds
@@ -198,9 +202,30 @@ let private upgradeWithoutFollowRight (fleet: Fleet) =
             do! ca.RunAsRoot home "kv put tea 4 --wait-for standby --timeout 60s" |> succeeds
     }
 
+let private olderSiteNeedsSnapshot (fleet: Fleet) =
+    task {
+        let leader = fleet.LeaderSite(1, named "eu").Head
+        let first, second = fleet.FollowerSite([ leader ], 1, named "us").Head, fleet.FollowerSite([ leader ], 1, named "asia").Head
+
+        for node in [ leader; first; second ] do
+            node.Program <- olderBuild ()
+
+        do! Fleet.Start [ leader; first ]
+        do! untilPrints "follower" (fun () -> leader.Run "status")
+        let! _ = leader.Process.Terminate testTimeout
+        leader.Program <- Build.regatta
+        do! leader.Start()
+        do! until "the leader site waits for the older one" (fun () -> Task.FromResult(leader.Log.Contains "can read 13: us"))
+        let! revision = leader.Put("a", LargeValueTests.large "1")
+        do! second.Start()
+        do! second.WaitForRevision revision
+        do! LargeValueTests.expectValue second "a" (LargeValueTests.large "1")
+    }
+
 let private fromOlder =
     [ onProcesses "is upgraded node by node, the leader site first" (rollingUpgrade [ 1; 2; 3; 4 ])
       onProcesses "is upgraded node by node, the follower site first" (rollingUpgrade [ 4; 3; 2; 1 ])
+      onProcesses "reads the snapshot of a table with large values from an upgraded leader site" olderSiteNeedsSnapshot
       onProcesses "is upgraded with access rules, a leader site of one node first" upgradeWithoutFollowRight ]
 
 let tests = testList "upgrade" [ directories; backups; sites; migration; Tier.long (testList "an older build" fromOlder) ]

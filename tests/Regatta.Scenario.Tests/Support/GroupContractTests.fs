@@ -166,7 +166,7 @@ let private pinned =
 let private history =
     contract "a table with history shows the revision up to which it is compacted" (fun fleet ->
         task {
-            let! _, group = startAs (GroupSpec(7L, "table", (specOf 1L).Incarnation, KeepsHistory = true)) (singleHost fleet)
+            let! _, group = startAs (GroupSpec(7L, "table", (specOf 1L).Incarnation)) (singleHost fleet)
             let compaction = group.WaitForCompactionAsync(2L, noCancellation)
 
             for command in ([ put "1"; put "2"; put "3"; CompactCommand 2L ]: TableCommand list) do

@@ -58,9 +58,9 @@ type private CountingView(view: ITableView, steps: int64 ref) =
                     steps.Value <- steps.Value + 1L
                     cursor.MoveNext()
 
-                member _.MoveNextKey bytes =
+                member _.Advance(isKeyOnly, bytes) =
                     steps.Value <- steps.Value + 1L
-                    cursor.MoveNextKey &bytes }
+                    cursor.Advance(isKeyOnly, &bytes) }
 
 /// None if the count needs more work than that.
 let private countWithin units view range =
@@ -78,7 +78,7 @@ let private withKeys size name (body: TableStore -> unit) =
         use scratch = new Scratch()
         use environment = Store.environment StorageOptions.Default
         use store = Store.openAt (scratch.Path "table") environment
-        store.SetHistoryEnabled true
+        store.OpenHistory()
         write store (List.init size put)
         body store)
 

@@ -27,7 +27,7 @@ let private withVersions (count: int) (body: TableStore -> int64) =
     use scratch = new Scratch()
     use environment = Store.environment StorageOptions.Default
     use store = Store.openAt (scratch.Path "table") environment
-    store.SetHistoryEnabled true
+    store.OpenHistory()
     overwrite store count
     body store
 

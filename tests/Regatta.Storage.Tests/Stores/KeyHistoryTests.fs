@@ -56,7 +56,7 @@ type RestartingTable(directory: string, environment: StorageEnvironment) =
 
     let opened () =
         let store = TableStore.Open(directory, Store.incarnation, environment)
-        store.SetHistoryEnabled true
+        store.OpenHistory()
         store, TableStateMachine(store, Guid.Empty)
 
     let mutable store, machine = opened ()
@@ -182,7 +182,7 @@ let private others =
 
           let using' (keeps: bool) body =
               use store = Store.openAt (scratch.Path "table") environment
-              store.SetHistoryEnabled keeps
+              if keeps then store.OpenHistory()
               body store (TableStateMachine(store, Guid.Empty))
               store.Flush()
 

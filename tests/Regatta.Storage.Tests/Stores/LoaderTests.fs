@@ -40,9 +40,9 @@ let tests =
               Expect.isLessThan (List.sum sizes) 200_000L "bytes on disk")
 
           testCase "sorted records fill files of 64 MiB" (fun () ->
-              let noise = Array.zeroCreate<byte>(1 <<< 20)
+              let noise = Array.zeroCreate<byte> 16_000
               Random(1).NextBytes noise
-              let sizes = load [ for number in 100..169 -> string number, noise ]
+              let sizes = load [ for number in 1000..5499 -> string number, noise ]
               Expect.equal (sizes |> List.filter (fun bytes -> bytes > 1_000_000L)).Length 2 $"large files among {sizes}")
 
           testCase "of unsorted records, the last one of each key wins" (fun () ->

@@ -104,7 +104,7 @@ let tests =
         "a table in RocksDB"
         [ equality "equals the specification with the default options" 2 StorageOptions.Default
           equality
-              "equals the specification with the smallest buffers, cache and blocks"
+              "equals the specification with the smallest buffers, cache, blocks and separate values"
               2
               (StorageOptions(
                   BlockCacheBytes = (1L <<< 20),
@@ -112,5 +112,6 @@ let tests =
                   TableWriteBufferBytes = (64L <<< 10),
                   BlockBytes = 1024,
                   FilterBitsPerKey = 1,
-                  ChangelogMarkBytes = 1024L
+                  ChangelogMarkBytes = 1024L,
+                  MinSeparateValueBytes = 2
               )) ]

@@ -17,7 +17,7 @@ internal sealed class Replica : ICommandResultSink
 
     public Replica(SimulatedHost host, GroupSpec spec)
     {
-        (_host, Spec, Store) = (host, spec, new MemoryTableStore(spec.Incarnation) { KeepsHistory = spec.KeepsHistory });
+        (_host, Spec, Store) = (host, spec, new MemoryTableStore(spec.Incarnation) { KeepsHistory = true });
         if (host.Disk.Tables.TryGetValue(spec.GroupId, out StoredTable? stored))
             Store.State = stored.Flushed;
         else

@@ -344,7 +344,7 @@ type MemoryTableStore(incarnation: Incarnation) =
             if not store.KeepsHistory || snapshot.Applied.Staging.ToStoredRevision revision < oldest then
                 null
             else
-                let values = PreviousValueLookup(fun from parts -> (store :> ITableReader).OpenChanges(from, parts))
+                let values = PreviousValueLookup(fun () -> store :> ITableReader)
                 let rows = ResizeArray(snapshot.Rows |> Array.filter (fun row -> row.Header.ModRevision <= revision))
 
                 for key, replaced, header in snapshot.Replaced do

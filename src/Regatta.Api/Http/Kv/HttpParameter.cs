@@ -52,6 +52,8 @@ internal sealed record HttpParameter(ParameterLocation Location, string Name, Ty
 
     public static readonly HttpParameter MinRevision = Query<long>("min_revision", "The read must see at least this revision.");
 
+    public static readonly HttpParameter PastRevision =
+        Query<long>("revision", "Read the table as it was at this revision. Send it with every page. Cannot be combined with wait.");
     public static readonly HttpParameter MaxStaleness = Query<string>(
         "max_staleness", "The read must see all writes older than this, such as 2s.");
 

@@ -181,10 +181,12 @@ internal sealed class KvHttpHandlers(
     private async Task<ReadResult> ReadAsync(
         KvHttpRequest request, RangeQuery range, FreshnessRequirement requirement, Func<ReadResult, bool> isNotModified)
     {
-        Query.Paged query = new(range, AtRevision: 0);
+        Query.Paged query = new(range, AtRevision: request.GetNumber(HttpParameter.PastRevision, 1, long.MaxValue) ?? 0);
         TimeSpan wait = request.GetBytes(HttpParameter.LongPollWait) is null
             ? request.Preferences.GetWaitTimeout(MaxLongPollWait)
             : request.GetDuration(HttpParameter.LongPollWait, MaxLongPollWait);
+        if (query.AtRevision > 0 && wait != TimeSpan.Zero)
+            throw KvHttpRequest.InvalidArgumentError("a past revision never changes; use either revision or wait, not both");
         ReadResult read = default;
         if (wait == TimeSpan.Zero)
         {

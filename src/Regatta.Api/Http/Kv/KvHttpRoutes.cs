@@ -41,8 +41,8 @@ internal static class KvHttpRoutes
     private const string TablePath = "/v1/kv/{table}";
 
     private static readonly HttpParameter[] ReadParameters =
-        [LongPollWait, ETagQuery, Consistency, MinRevision, MaxStaleness, IfNoneMatch, Prefer, SessionTokenHeader, ForwardToLeaderHeader,
-            ObserverOnlyHeader, ApplicationHeader];
+        [LongPollWait, ETagQuery, Consistency, MinRevision, PastRevision, MaxStaleness, IfNoneMatch, Prefer, SessionTokenHeader,
+            ForwardToLeaderHeader, ObserverOnlyHeader, ApplicationHeader];
 
     public static KvHttpRoute[] All { get; } =
     [

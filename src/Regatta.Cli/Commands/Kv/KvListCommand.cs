@@ -20,9 +20,10 @@ internal static class KvListCommand
     {
         Positional<string?> folder = new("FOLDER", "The folder; by default, the top level.") { Arity = ArgumentArity.ZeroOrOne };
         Flag escaped = BytesArgument.CreateEscapedOption();
+        ValueOption<ulong> revision = RangeOptions.CreateRevisionOption();
         Command command = new("list", "List the keys and subfolders of a folder. A slash in a key separates folders.")
         {
-            folder, escaped,
+            folder, escaped, revision,
         };
         ReadConsistencyOptions readOptions = new(command, common, "local");
         return common.SetAction(command, async (run, token) =>
@@ -31,6 +32,7 @@ internal static class KvListCommand
             if (prefix.Span is [.., not FolderSeparator])
                 prefix = Append(prefix.Span, FolderSeparator);
             RangeRequest read = readOptions.CreateRequest(run, Consistency.Local);
+            read.Revision = run.Get(revision);
             List<ByteString> names = await ListChildrenAsync(run.Client, read, prefix, from: prefix, token).ToListAsync(token);
             if (names.Count == 0 && !prefix.IsEmpty)
                 throw new CommandException(
@@ -41,7 +43,7 @@ internal static class KvListCommand
 
     /// <summary>
     /// Lists the keys and subfolders directly under a prefix, in order. Uses several requests to skip over large folders, so the result is
-    /// not a snapshot of one revision.
+    /// a snapshot of one revision only if <paramref name="read"/> names one.
     /// </summary>
     /// <param name="from">Where to start: the prefix itself, or a later key that begins with it.</param>
     public static async IAsyncEnumerable<ByteString> ListChildrenAsync(

@@ -11,8 +11,7 @@ internal sealed class RangeOptions
     private readonly Flag _keysOnlyFlag = new("--keys-only", "Print keys only.");
     private readonly Flag _countOnlyFlag = new("--count-only", "Print only the number of keys.");
 
-    private readonly ValueOption<ulong> _revisionOption = new("--revision", "REVISION",
-        "Read the table as it was at this revision. Only tables with an etcd port keep earlier revisions.");
+    private readonly ValueOption<ulong> _revisionOption = CreateRevisionOption();
 
     private readonly ValueOption<long>[] _revisionFilters =
     [
@@ -32,6 +31,8 @@ internal sealed class RangeOptions
                 result.AddError("--keys-only and --count-only cannot be combined");
         });
     }
+
+    public static ValueOption<ulong> CreateRevisionOption() => new("--revision", "REVISION", "Read the table as it was at this revision.");
 
     public RangePrintMode GetPrintMode(CommandInvocation run) => new(run.Get(_keysOnlyFlag), run.Get(_countOnlyFlag));
 

@@ -71,6 +71,8 @@ internal sealed class LiveBackupSource(
         long purgedThrough = groups.Purges.GetPurgedRevision(table.Group.GroupId) ?? 0;
         ISnapshotFileSet copy = await groups.CheckpointTableAsync(table.Group.GroupId, revision, cancellationToken);
         TableFiles files = SnapshotManifestMessages.ToMessage(copy.Manifest, epoch, TableLineage.Find(catalogue, table));
+        // A snapshot's manifest does not state the version. The table's can only have risen since.
+        files.FormatVersion = table.Group.Reader.LastApplied.FormatVersion;
         // PurgedThrough promises that the copy contains no history up to that revision, so use the lower of the values from before and
         // after copying. In between, a purge might have finished, or installing a snapshot might have brought purged history back.
         files.PurgedThrough = (ulong)Math.Min(purgedThrough, groups.Purges.GetPurgedRevision(table.Group.GroupId) ?? 0);

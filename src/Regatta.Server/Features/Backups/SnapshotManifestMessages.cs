@@ -28,7 +28,7 @@ internal static class SnapshotManifestMessages
             LogIndex = (ulong)state.Index,
             LogTerm = (ulong)state.Term,
             Epoch = (ulong)Math.Max(epoch, CatalogueKeys.EpochOf(state.Incarnation.Number)),
-            FormatVersion = StorageVersion.Current,
+            FormatVersion = state.FormatVersion,
             // Running and stopped nodes check all blocks when they take a snapshot.
             IsChecked = true,
             RestoredFrom = { lineage?.ToMessage() ?? [] },

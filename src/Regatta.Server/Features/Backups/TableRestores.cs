@@ -16,7 +16,7 @@ namespace Regatta.Server.Features.Backups;
 /// <summary>Restores tables at the leader site. Clients do not see a table until it is fully restored. Thread-safe.</summary>
 internal sealed class TableRestores(
     TableInstaller installer, TableCatalogue catalogue, IGroupHost groups, Authorizer access, WriteGate gate, HistoryBreakProposer breaks,
-    TableFreezer freezer, NodeDirectory directory, ServerOptions options)
+    TableFreezer freezer, NodeDirectory directory, StorageUpgrade upgrade, ServerOptions options)
 {
     /// <summary>A client that keeps tables frozen sends a request every few seconds.</summary>
     private static readonly TimeSpan MaxFreezeSilence = TimeSpan.FromSeconds(30);
@@ -44,6 +44,7 @@ internal sealed class TableRestores(
         if (table.Files is null)
             throw ServerError.Invalid("the restore request does not list the backup's files; set the field 'files'").ToException();
         SnapshotManifest manifest = SnapshotManifestMessages.ToManifest(table.Files);
+        await upgrade.ThrowUnlessWrittenAsync(table.Files.FormatVersion, cancellationToken);
         TableLineage? lineage = GetLineage(table);
         bool replaces = table.Replace && !table.DryRun;
         await using TableFreeze freeze =

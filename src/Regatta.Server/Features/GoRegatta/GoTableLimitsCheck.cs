@@ -43,7 +43,7 @@ internal sealed class GoTableLimitsCheck(GoLeaderSiteClient leader, ServerOption
         while (cursor.MoveNext())
         {
             token.ThrowIfCancellationRequested();
-            content.Add(cursor.Key, cursor.Value.Length, table.RequestLimits);
+            content.Add(cursor.Key, cursor.ValueLength, table.RequestLimits);
         }
 
         return content;

@@ -16,7 +16,7 @@ internal readonly record struct WriteGrowth(long AddedBytes, long NetBytes)
     /// </summary>
     public static long WrittenBytes(TableCommand command, ITableReader table) => command switch
     {
-        PutCommand put => TableSizeCounter.SizeOfRecord(put.Key.Span, put.Value.Span),
+        PutCommand put => TableSizeCounter.SizeOfRecord(put.Key.Length, put.Value.Length),
         TxnCommand txn => Math.Max(WrittenBytes(txn.Success, table), WrittenBytes(txn.Failure, table)),
         _ => 0,
     };
@@ -68,11 +68,17 @@ internal readonly record struct WriteGrowth(long AddedBytes, long NetBytes)
     private static long WrittenBytes(TxnOp operation, ITableReader table) => operation switch
     {
         TxnOp.Put put => TableSizeCounter.SizeOfRecord(
-            put.Key.Span, (put.IgnoreValue ? table.Get(put.Key.Span, withValue: true).Value : put.Value).Span),
+            put.Key.Length, put.IgnoreValue ? GetValueLength(put.Key, table) ?? 0 : put.Value.Length),
         TxnOp.Txn inner => WrittenBytes(inner.Command, table),
         _ => 0,
     };
 
     private static long StoredBytes(ReadOnlyMemory<byte> key, ITableReader table) =>
-        table.Get(key.Span, withValue: true) is { Found: true } read ? TableSizeCounter.SizeOfRecord(key.Span, read.Value.Span) : 0;
+        GetValueLength(key, table) is { } valueBytes ? TableSizeCounter.SizeOfRecord(key.Length, valueBytes) : 0;
+
+    private static int? GetValueLength(ReadOnlyMemory<byte> key, ITableReader table)
+    {
+        using ITableView view = table.OpenView();
+        return view.GetValueLength(key.Span);
+    }
 }

@@ -24,8 +24,8 @@ internal sealed class LocalReads(
 
     private static readonly ServerError NoPastReadsError = new(
         ErrorKind.Compacted,
-        "this revision cannot be read: reads at a past revision work only for tables that have an etcd port (etcd.listen), "
-            + "and only until the revision is compacted; to see a key's earlier values, run `regatta kv history KEY -o json`");
+        "this node no longer has the table as it was at this revision; use a newer revision, or run `regatta kv history KEY -o json` "
+            + "to see a key's earlier values");
 
     private readonly int _pageBytes = (int)options.PageBytes;
 

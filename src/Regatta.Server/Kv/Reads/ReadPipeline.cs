@@ -254,8 +254,8 @@ internal sealed class ReadPipeline(
     }
 
     /// <summary>
-    /// Reads an earlier revision from this node's replica, after asking the leader site for the newest one. The leader site cannot answer
-    /// the read itself, because it keeps earlier revisions only if it has an etcd port, too.
+    /// Reads an earlier revision from this node's replica, after asking the leader site for the newest one. Each node keeps its own
+    /// history, so the leader site's may begin later.
     /// </summary>
     private async Task<ReadResult> ReadPastAsync(
         Call call, ByteString table, Query query, FreshnessRequirement requirement, CallDeadline deadline)

@@ -110,14 +110,14 @@ internal sealed class ReplyMemoryReserver(ServedTables tables, ReadScheduler sch
     {
         if (read.Keys.IsSingle)
         {
-            bool isFound = view.TryGet(read.Keys.Start.Span, out _, out ReadOnlyMemory<byte> value);
-            yield return isFound ? EstimateRecordBytes(read, read.Keys.Start.Length, value.Length) : 0;
+            int? valueBytes = view.GetValueLength(read.Keys.Start.Span);
+            yield return valueBytes is null ? 0 : EstimateRecordBytes(read, read.Keys.Start.Length, valueBytes.Value);
             yield break;
         }
 
         using ITableCursor cursor = view.Scan(read.Keys);
         for (long remaining = read.Limit > 0 ? read.Limit : long.MaxValue; remaining > 0 && cursor.MoveNext(); remaining--)
-            yield return EstimateRecordBytes(read, cursor.Key.Length, cursor.Value.Length);
+            yield return EstimateRecordBytes(read, cursor.Key.Length, read.KeysOnly ? 0 : cursor.ValueLength);
         yield return 0;
     }
 

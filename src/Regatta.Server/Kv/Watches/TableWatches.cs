@@ -92,7 +92,7 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
         return local.Found ? local.Chain == chain : null;
     }
 
-    internal PreviousValueReader OpenPreviousValues() => new((revision, parts) => group.Reader.OpenChanges(revision, parts));
+    internal PreviousValueReader OpenPreviousValues() => new(() => group.Reader);
 
     /// <summary>Tries to subscribe a caught-up watch to the shared changelog reader. Starts the reader if it is not running.</summary>
     internal WatchJoinResult JoinSharedReader(Watch watch, in WatchPosition position)

@@ -59,7 +59,7 @@ internal static class PrevKvSizeCheck
     {
         if (!keys.IsSingle)
             return pageBytes;
-        return view.TryGet(keys.Start.Span, out _, out ReadOnlyMemory<byte> value) ? Size(keys.Start.Length, value.Length) : 0;
+        return view.GetValueLength(keys.Start.Span) is { } valueBytes ? Size(keys.Start.Length, valueBytes) : 0;
     }
 
     private static void Charge(ITableView view, KeyRange keys, ref long budget, int pageBytes, CallDeadline deadline)
@@ -67,15 +67,14 @@ internal static class PrevKvSizeCheck
         if (keys.IsSingle)
         {
             // A single record always fits in a reply. Count it anyway, because a transaction can have many single-key operations.
-            if (view.TryGet(keys.Start.Span, out _, out ReadOnlyMemory<byte> value)
-                && (budget -= Size(keys.Start.Length, value.Length)) < 0)
+            if (view.GetValueLength(keys.Start.Span) is { } valueBytes && (budget -= Size(keys.Start.Length, valueBytes)) < 0)
                 throw TooLargeError(pageBytes);
             return;
         }
         using ITableCursor cursor = view.Scan(keys);
         while (cursor.MoveNext())
         {
-            if ((budget -= Size(cursor.Key.Length, cursor.Value.Length)) < 0)
+            if ((budget -= Size(cursor.Key.Length, cursor.ValueLength)) < 0)
                 throw TooLargeError(pageBytes);
             if (deadline.Token.IsCancellationRequested)
                 throw RaftErrors.ExpiredBeforeWrite(deadline);

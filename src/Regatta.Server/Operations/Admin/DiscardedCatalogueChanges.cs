@@ -19,7 +19,7 @@ internal static class DiscardedCatalogueChanges
     public static IEnumerable<WatchEvent> Describe(
         ITableReader catalogue, IEnumerable<WatchEvent> changes, string table, bool includesAccess)
     {
-        PreviousValueLookup past = new(catalogue.OpenChanges);
+        PreviousValueLookup past = new(() => catalogue);
         foreach (WatchEvent change in changes)
         {
             if (change.Key.Span.StartsWith(CatalogueKeys.TablePrefix.Span))

@@ -39,7 +39,7 @@ internal sealed class MissingKeyCounter(ITableReader table, ReadScheduler schedu
                     index++;
                 if (cursor.Header.LeaseId == 0)
                     Count(isMissing: index == page.Count || !page[index].Record.Key.Span.SequenceEqual(key));
-                units -= WorkUnitsPerKey + key.Length + cursor.Value.Length;
+                units -= WorkUnitsPerKey + key.Length + cursor.ValueLength;
                 if (units > 0)
                     continue;
                 _nextKey = [.. key, 0];

@@ -34,7 +34,7 @@ internal sealed class ReplacementRecordValidator(Limits limits, long revision)
             if (value.Length > limits.MaxValueBytes)
                 throw TooLarge("value", value.Length, limits.MaxValueBytes);
             _lastKey = key;
-            TotalBytes += TableSizeCounter.SizeOfRecord(key.Span, value.Span);
+            TotalBytes += TableSizeCounter.SizeOfRecord(key.Length, value.Length);
             page.Add(new ImportedRecord(new KeyRecord(key.Memory, header, value.Memory), LeaseTtl: 0));
         }
 
