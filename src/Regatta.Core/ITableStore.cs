@@ -26,6 +26,15 @@ public interface ITableStore : ITableReader
     /// </summary>
     bool KeepsHistory => false;
 
+    /// <summary>Scans all leases, without holding them in memory.</summary>
+    int CountLeases();
+
+    /// <summary>Scans all keys of a lease, without holding them in memory.</summary>
+    long CountLeaseKeys(long id);
+
+    /// <summary>Whether the key is one of the lease's keys.</summary>
+    bool IsAttached(long leaseId, ReadOnlySpan<byte> key);
+
     /// <summary>The caller must dispose the batch.</summary>
     ITableBatch NewBatch();
 

@@ -69,6 +69,39 @@ let private leased key lease : TableCommand = etcd [] [ TxnOp.Put(bytes key, byt
 let private leasesOf (table: TableUnderTest) =
     [ for lease in table.Store.ReadLeases true -> lease.Id, lease.TtlSeconds, [ for key in lease.Keys -> text key ] ]
 
+let private leasedOp key lease ttl : TxnOp = TxnOp.Put(bytes key, bytes "v", false, LeaseId = lease, LeaseTtl = ttl)
+
+/// Entries that use three leases and four keys. Some are replicated, and some name a lease that does not exist.
+let private randomLeaseEntries (random: Random) =
+    let source = TableUnderTest()
+    let key () = $"k{random.Next 4}"
+    let lease () = random.NextInt64(1L, 4L)
+
+    let operation _ =
+        match random.Next 6 with
+        | 0 -> deleteOp (single (key ()))
+        | 1 -> deleteOp (KeyRange.From(bytes (key ())))
+        | 2 -> putOp (key ()) "free"
+        | _ -> leasedOp (key ()) (lease ()) (random.NextInt64 3L)
+
+    let txn () : TableCommand =
+        TxnCommand(ImmutableArray.Empty, ImmutableArray.CreateRange(List.init (random.Next(1, 4)) operation), ImmutableArray.Empty)
+
+    let command () : TableCommand =
+        match random.Next 10 with
+        | 0
+        | 1 -> GrantLeaseCommand(lease (), 5L, EndsWithLastKey = (random.Next 2 = 0))
+        | 2 -> RevokeLeaseCommand(lease (), 0L, 0L)
+        | 3 -> BreakCommand(source.Applied.Revision + 5L, SiteEpoch(), incarnation, PreviousBreakRevision = source.Applied.Break.Revision)
+        | 4
+        | 5 -> ReplicatedBatch(incarnation, source.Applied.Revision, ImmutableArray.Create(txn ()))
+        | _ -> txn ()
+
+    [| for index in 1L .. 40L do
+           let next = command ()
+           source.ApplyOne next |> ignore
+           Apply.CommittedEntry(index, 1L, payload [ next ], null) |]
+
 let private leases =
     [ testCase "an expiry ends a lease only in its own term and for its own grant, also after a restart" (fun () ->
           let table = tableAfter [ GrantLeaseCommand(7L, 5L); leased "a" 7L; leased "b" 7L; put "b" "free" ]
@@ -111,6 +144,50 @@ let private leases =
               table.Restart()
               table.ApplyOne removal |> ignore
               Expect.isEmpty (leasesOf table) "without keys")
+
+      testCase "after a restart, a write reads only the lease that it uses, and none of its keys" (fun () ->
+          let table = TableUnderTest()
+          table.Apply [ for id in 1L .. 300L -> GrantLeaseCommand(id, 5L) ] |> ignore
+          table.Apply [ for number in 1..300 -> leased $"k{number}" 7L ] |> ignore
+          table.Restart()
+          let readBefore = table.Memory.LeasesRead
+          table.Apply [ leased "a" 7L; delete (single "k1") ] |> ignore
+          Expect.equal (table.Memory.LeasesRead - readBefore, table.Memory.LeaseKeysRead) (1L, 0) "leases and keys read")
+
+      testCase "the writer forgets leases when it has used many, and reads them again" (fun () ->
+          let table = TableUnderTest()
+          table.Apply [ for id in 1L .. 300L -> GrantLeaseCommand(id, 5L, EndsWithLastKey = true) ] |> ignore
+          table.Apply [ leased "a" 7L; leased "b" 7L ] |> ignore
+          Expect.equal table.Memory.LeasesRead 1L "leases read"
+
+          let existsAfter key =
+              table.ApplyOne(delete (single key)) |> ignore
+              not (isNull (table.Store.ReadLease 7L))
+
+          Expect.equal (List.map existsAfter [ "a"; "b" ]) [ true; false ] "the lease ends with its last key")
+
+      testCase "a key that named a lease before its grant does not belong to it" (fun () ->
+          let early = TxnCommand(ImmutableArray.Empty, ImmutableArray.Create<TxnOp>(leasedOp "a" 7L 0L), ImmutableArray.Empty)
+          let table = tableAfter [ early; GrantLeaseCommand(7L, 5L, EndsWithLastKey = true); leased "a" 7L; leased "b" 7L ]
+          table.Restart()
+          table.ApplyOne(delete (single "a")) |> ignore
+          Expect.equal (leasesOf table) [ 7L, 5L, [ "b" ] ] "leases")
+
+      testCase "leases and their keys do not depend on how entries are batched, or on restarts" (fun () ->
+          for seed in 1..200 do
+              let entries = randomLeaseEntries (Random seed)
+              let together, apart, mixed = TableUnderTest(), TableUnderTest(), TableUnderTest()
+              together.Machine.Apply(ReadOnlySpan entries)
+
+              for entry in entries do
+                  apart.Restart()
+                  apart.Machine.Apply(ReadOnlySpan [| entry |])
+
+              for batch in Array.chunkBySize (2 + seed % 7) entries do
+                  mixed.Machine.Apply(ReadOnlySpan batch)
+
+              let stateOf (table: TableUnderTest) = table.Applied, leasesOf table, table.Content
+              Expect.equal (stateOf together, stateOf mixed) (stateOf apart, stateOf apart) $"seed {seed}")
 
       testCase "in a later epoch, a lease outlives its last key" (fun () ->
           let table = TableUnderTest localSite

@@ -89,7 +89,11 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
     }
 
     /// <summary>Call this after the batch has been written to the store.</summary>
-    public void OnWritten() => view.CacheWrittenHeaders();
+    public void OnWritten()
+    {
+        view.CacheWrittenHeaders();
+        Leases.OnWritten();
+    }
 
     /// <summary>Releases the batch and the pending writes, whether or not they were written to the store.</summary>
     public void ReleaseBatch()
@@ -252,7 +256,7 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
 
     private void EndRevision(CommandOrigin? origin)
     {
-        if (Leases.HasEmptied)
+        if (Leases.HasShrunk)
             Leases.RemoveEmptied(LeaseScope, Batch);
         if (origin?.Trace is { } trace)
             OnTracedWrite?.Invoke(_incarnation, Revision, trace);

@@ -49,9 +49,9 @@ public sealed class TableStateMachine(ITableStore store, int pageBytes, Guid sit
     private int ApplyOneBatch(ReadOnlySpan<CommittedEntry> entries)
     {
         AppliedState applied = store.Applied;
-        // Load the leases on the first call, and again whenever a snapshot has replaced the store's state.
+        // Count the leases on the first call, and again whenever a snapshot has replaced the store's state.
         if (applied != _lastApplied)
-            _executor.Leases.Load(store.ReadLeases(withKeys: true));
+            _executor.Leases.Load(store);
         using ITableBatch batch = store.NewBatch();
         _executor.Begin(store.LatestView, batch, applied, store.SaveValuesBeforeRevision, store.KeepsHistory);
         try

@@ -1,70 +1,111 @@
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// An in-memory index of a table's leases and their keys, as of the last applied command. Methods that change a lease also persist the
-/// change through the given write batch. Not thread-safe.
+/// The writer's view of a table's leases and their keys, as of the last applied command. They are read from the store. Only the changes of
+/// the current write batch and a small cache are in memory. Methods that change a lease also persist the change through the given batch.
+/// Not thread-safe.
 /// </summary>
+/// <remarks>
+/// A key is attached to a lease only if the lease existed when the key got its id. So a record's header does not prove an attachment.
+/// </remarks>
 internal sealed class LeaseIndex
 {
-    private readonly Dictionary<long, Lease> _leases = [];
+    private const int MaxCachedLeases = 256;
 
-    // The leases that have lost their last key in the current command, and might have to end with it.
-    private readonly List<long> _emptied = [];
+    /// <summary>A lease with at least this many counted keys stays in the cache, because counting them again would be slow.</summary>
+    private const int ManyKeys = 1024;
 
-    public void Load(IReadOnlyList<TableLease> storedLeases)
+    // Has every lease that the current batch has changed. A null value means that the lease does not exist.
+    private readonly Dictionary<long, Lease?> _cache = [];
+
+    // The attachments that the current batch has added (true) or removed (false). The keys can be slices of its Raft entries.
+    private readonly Dictionary<Attachment, bool> _pending = [];
+
+    // The leases that have lost a key in the current command, and must end with it if that was their last.
+    private readonly List<long> _shrunk = [];
+
+    private ITableStore? _store;
+    private int _evictAtCount = MaxCachedLeases;
+
+    public bool IsEmpty => Count == 0;
+
+    public int Count { get; private set; }
+
+    public bool HasShrunk => _shrunk.Count > 0;
+
+    private ITableStore Store => _store ?? throw new InvalidOperationException("No store is loaded.");
+
+    public void Load(ITableStore store)
     {
-        _leases.Clear();
-        foreach (TableLease lease in storedLeases)
-        {
-            Lease loaded = new(lease.TtlSeconds, lease.GrantIndex) { Checkpoint = lease.Checkpoint };
-            loaded.Keys.UnionWith(lease.Keys);
-            _leases.Add(lease.Id, loaded);
-        }
+        _store = store;
+        _cache.Clear();
+        _pending.Clear();
+        _evictAtCount = MaxCachedLeases;
+        Count = store.CountLeases();
     }
 
-    public bool IsEmpty => _leases.Count == 0;
+    /// <summary>Call this after the batch has been written to the store.</summary>
+    public void OnWritten()
+    {
+        foreach (Attachment attachment in _pending.Keys)
+            _cache[attachment.LeaseId]?.ForgetBatch();
+        _pending.Clear();
+        if (_pending.Capacity > 4 * MaxCachedLeases)
+            _pending.TrimExcess();
+        if (_cache.Count > _evictAtCount)
+            Evict();
+    }
 
-    public int Count => _leases.Count;
-
-    public bool HasEmptied => _emptied.Count > 0;
-
-    public bool Contains(long id) => _leases.ContainsKey(id);
+    public bool Contains(long id) => Find(id) is not null;
 
     /// <summary>The lease's TTL in seconds, or 0 if the lease does not exist.</summary>
-    public long TtlOf(long id) => _leases.GetValueOrDefault(id)?.Ttl ?? 0;
+    public long TtlOf(long id) => Find(id)?.Ttl ?? 0;
 
-    public long GrantIndexOf(long id) => _leases[id].GrantIndex;
+    public long GrantIndexOf(long id) => Get(id).GrantIndex;
 
-    public IReadOnlyList<ReadOnlyMemory<byte>> KeysOf(long id) => [.. _leases[id].Keys];
+    /// <summary>The lease's keys, in order.</summary>
+    public IReadOnlyList<ReadOnlyMemory<byte>> KeysOf(long id)
+    {
+        IReadOnlyList<ReadOnlyMemory<byte>> stored = Store.ReadLeaseKeys(id);
+        IEnumerable<ReadOnlyMemory<byte>> candidates = Get(id).AddedKeys is { } added
+            ? stored.Union(added, KeyComparer.Instance).Order(KeyComparer.Instance)
+            : stored;
+        return [.. candidates.Where(key => _pending.GetValueOrDefault(new Attachment(id, key), true))];
+    }
 
     /// <summary>Creates a lease. If the id is already in use, replaces that lease but keeps its keys attached.</summary>
     public void Grant(long id, long ttl, long grantIndex, ITableBatch batch)
     {
-        Lease lease = new(ttl, grantIndex);
-        if (_leases.TryGetValue(id, out Lease? existing))
+        if (Find(id) is { } lease)
         {
-            lease.Keys.UnionWith(existing.Keys);
             SetCheckpoint(id, default, batch);
         }
+        else
+        {
+            _cache[id] = lease = new Lease { KeyCount = 0 };
+            Count++;
+        }
 
-        _leases[id] = lease;
+        (lease.Ttl, lease.GrantIndex) = (ttl, grantIndex);
         batch.SetLease(id, ttl, grantIndex);
     }
 
     /// <summary>Marks all existing leases as older than the latest history break, so that they can no longer be renewed.</summary>
     public void MarkAllUnrenewable(ITableBatch batch)
     {
-        foreach ((long id, Lease lease) in _leases.ToArray())
-            Grant(id, lease.Ttl, TableLease.GrantedBeforeBreak, batch);
+        foreach (TableLease stored in Store.ReadLeases(withKeys: false))
+            _cache.TryAdd(stored.Id, ToLease(stored));
+        foreach (long id in _cache.Keys.Where(Contains).ToArray())
+            Grant(id, TtlOf(id), TableLease.GrantedBeforeBreak, batch);
     }
 
-    public LeaseCheckpoint CheckpointOf(long id) => _leases[id].Checkpoint;
+    public LeaseCheckpoint CheckpointOf(long id) => Get(id).Checkpoint;
 
     public void SetCheckpoint(long id, LeaseCheckpoint checkpoint, ITableBatch batch)
     {
         if (checkpoint is { DeadlineMs: 0, EndsWithLastKey: false })
             checkpoint = default;
-        Lease lease = _leases[id];
+        Lease lease = Get(id);
         if (lease.Checkpoint == checkpoint)
             return;
         lease.Checkpoint = checkpoint;
@@ -76,23 +117,26 @@ internal sealed class LeaseIndex
     /// </summary>
     public void RemoveEmptied(long scope, ITableBatch batch)
     {
-        foreach (long id in _emptied)
+        foreach (long id in _shrunk)
         {
-            if (_leases.GetValueOrDefault(id) is { Keys.Count: 0 } lease && lease.Checkpoint.In(scope).EndsWithLastKey)
+            if (Find(id) is { } lease && lease.Checkpoint.In(scope).EndsWithLastKey && CountKeys(id, lease) == 0)
                 Remove(id, batch);
         }
 
-        _emptied.Clear();
+        _shrunk.Clear();
     }
 
+    /// <summary>The lease must exist, and have no keys.</summary>
     public void Remove(long id, ITableBatch batch)
     {
         SetCheckpoint(id, default, batch);
-        _leases.Remove(id);
+        _cache[id] = null;
+        Count--;
         batch.SetLease(id, 0, grantIndex: 0);
     }
 
     /// <summary>A lease id of 0 means no lease.</summary>
+    /// <param name="key">Must stay unchanged until the batch has been written.</param>
     /// <param name="removeIfEmpty">
     /// Whether to remove the old lease if this was its last key. Follower sites pass true, because they are never told when a lease without
     /// keys ends.
@@ -101,28 +145,84 @@ internal sealed class LeaseIndex
     {
         if (from == to)
             return;
-        if (_leases.TryGetValue(from, out Lease? oldLease) && oldLease.Keys.Remove(key))
+        if (Find(from) is { } oldLease && TrySetAttached(new Attachment(from, key), oldLease, isAttached: false, batch))
         {
-            batch.SetLeaseAttachment(from, key.Span, hasLease: false);
-            if (removeIfEmpty && oldLease.Keys.Count == 0)
+            if (removeIfEmpty && CountKeys(from, oldLease) == 0)
                 Remove(from, batch);
-            else if (oldLease.Keys.Count == 0 && oldLease.Checkpoint.EndsWithLastKey)
-                _emptied.Add(from);
+            else if (oldLease.Checkpoint.EndsWithLastKey)
+                _shrunk.Add(from);
         }
 
-        // Copy the key, because it is a slice of the Raft entry's buffer.
-        if (_leases.TryGetValue(to, out Lease? newLease) && newLease.Keys.Add(key.ToArray()))
-            batch.SetLeaseAttachment(to, key.Span, hasLease: true);
+        if (Find(to) is { } newLease && TrySetAttached(new Attachment(to, key), newLease, isAttached: true, batch))
+            (newLease.AddedKeys ??= []).Add(key);
     }
 
-    private sealed class Lease(long ttl, long grantIndex)
-    {
-        public long Ttl => ttl;
+    private static Lease ToLease(TableLease stored) =>
+        new() { Ttl = stored.TtlSeconds, GrantIndex = stored.GrantIndex, Checkpoint = stored.Checkpoint };
 
-        public long GrantIndex => grantIndex;
+    private Lease Get(long id) => Find(id) ?? throw new InvalidOperationException($"Lease {id} does not exist.");
+
+    private Lease? Find(long id)
+    {
+        if (!_cache.TryGetValue(id, out Lease? lease))
+            _cache[id] = lease = Store.ReadLease(id) is { } stored ? ToLease(stored) : null;
+        return lease;
+    }
+
+    /// <returns>False if nothing has changed.</returns>
+    private bool TrySetAttached(Attachment attachment, Lease lease, bool isAttached, ITableBatch batch)
+    {
+        if (!_pending.TryGetValue(attachment, out bool wasAttached))
+            wasAttached = lease.KeyCount != 0 && Store.IsAttached(attachment.LeaseId, attachment.Key.Span);
+        if (wasAttached == isAttached)
+            return false;
+        _pending[attachment] = isAttached;
+        int change = isAttached ? 1 : -1;
+        lease.KeyCount += change;
+        lease.KeyCountChange += change;
+        batch.SetLeaseAttachment(attachment.LeaseId, attachment.Key.Span, isAttached);
+        return true;
+    }
+
+    private long CountKeys(long id, Lease lease) => lease.KeyCount ??= Store.CountLeaseKeys(id) + lease.KeyCountChange;
+
+    private void Evict()
+    {
+        foreach ((long id, Lease? lease) in _cache)
+        {
+            if (lease is not { KeyCount: >= ManyKeys })
+                _cache.Remove(id);
+        }
+
+        _evictAtCount = _cache.Count + MaxCachedLeases;
+        _cache.TrimExcess(2 * _evictAtCount);
+        _shrunk.TrimExcess();
+    }
+
+    private readonly record struct Attachment(long LeaseId, ReadOnlyMemory<byte> Key)
+    {
+        public bool Equals(Attachment other) => LeaseId == other.LeaseId && Key.Span.SequenceEqual(other.Key.Span);
+
+        public override int GetHashCode() => HashCode.Combine(LeaseId, KeyComparer.Instance.GetHashCode(Key));
+    }
+
+    private sealed class Lease
+    {
+        public long Ttl { get; set; }
+
+        public long GrantIndex { get; set; }
 
         public LeaseCheckpoint Checkpoint { get; set; }
 
-        public SortedSet<ReadOnlyMemory<byte>> Keys { get; } = new(KeyComparer.Instance);
+        /// <summary>The stored keys plus <see cref="KeyCountChange"/>. Null until they have been counted.</summary>
+        public long? KeyCount { get; set; }
+
+        /// <summary>The keys that the current batch has attached, minus those that it has detached.</summary>
+        public int KeyCountChange { get; set; }
+
+        /// <summary>The keys that the current batch has attached, even if it has detached them since.</summary>
+        public List<ReadOnlyMemory<byte>>? AddedKeys { get; set; }
+
+        public void ForgetBatch() => (KeyCountChange, AddedKeys) = (0, null);
     }
 }

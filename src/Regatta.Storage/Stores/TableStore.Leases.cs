@@ -64,6 +64,18 @@ public sealed partial class TableStore
         }
     }
 
+    public int CountLeases() => (int)CountMetaRecords(HistoryRecord.LeaseKeyRange(attachments: false));
+
+    public long CountLeaseKeys(long id) => CountMetaRecords(HistoryRecord.AttachmentKeyRange(id));
+
+    public bool IsAttached(long leaseId, ReadOnlySpan<byte> key)
+    {
+        using DatabasePin pin = _database.Pin();
+        byte[] attachment = HistoryRecord.LeaseKey(leaseId, key, isAttachment: true);
+        using PinnedValue record = _database.Get(Family.Meta, _database.PointReadOptions, attachment);
+        return record.Found;
+    }
+
     public LeaseClock ReadLeaseClock()
     {
         using DatabasePin pin = _database.Pin();
@@ -89,11 +101,11 @@ public sealed partial class TableStore
         _leaseChanges?.Add(changed);
     }
 
-    private int CountLeases()
+    private long CountMetaRecords((byte[] Start, byte[] End) range)
     {
-        int count = 0;
-        (byte[] start, byte[] end) = HistoryRecord.LeaseKeyRange(attachments: false);
-        using var records = new FamilyIterator(_database, Family.Meta, 0, start, end, bounded: true);
+        using DatabasePin pin = _database.Pin();
+        long count = 0;
+        using var records = new FamilyIterator(_database, Family.Meta, 0, range.Start, range.End, bounded: true);
         while (records.MoveNext())
             count++;
         return count;

@@ -165,7 +165,7 @@ internal sealed class TableRepair(
             ? hardState.SnapshotTerm
             : LogRecord.ReadTerm(context.Log.ReadEntry(_spec.GroupId, state.Index)));
 
-    private T ReadSnapshot<T>(Func<ITableReader, T> read)
+    private T ReadSnapshot<T>(Func<ITableStore, T> read)
     {
         string scratchPath = Path.Combine(directory.ScratchPath, $"repair{_spec.GroupId}");
         try
@@ -184,7 +184,7 @@ internal sealed class TableRepair(
     private bool IsSameState(in AppliedState local, in AppliedState snapshot) =>
         !local.IsPendingDeleteOrReplace
         && (local.Revision, local.Chain, local.Compacted) == (snapshot.Revision, snapshot.Chain, snapshot.Compacted)
-        && ReadSnapshot(static table => table.ReadLeases(false)) is [] && slot.Storage!.Store.ReadLeases(false) is [];
+        && ReadSnapshot(static table => table.CountLeases()) == 0 && slot.Storage!.Store.CountLeases() == 0;
 
     private static string DescribeDivergence(in AppliedState local) =>
         $"its history does not contain revision {local.Revision} of this node";

@@ -62,6 +62,12 @@ internal sealed class ReplaceableStore(TableStore initial, Func<bool> isDiskLow)
 
     public ITableView StartCountingSize(TableSizeCounter counter) => WithStore(store => store.StartCountingSize(counter));
 
+    public int CountLeases() => _current.CountLeases();
+
+    public long CountLeaseKeys(long id) => _current.CountLeaseKeys(id);
+
+    public bool IsAttached(long leaseId, ReadOnlySpan<byte> key) => _current.IsAttached(leaseId, key);
+
     public ITableBatch NewBatch() => _current.NewBatch();
 
     public void Write(ITableBatch batch, in AppliedState next) => _current.Write(batch, next);

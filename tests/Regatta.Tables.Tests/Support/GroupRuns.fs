@@ -41,6 +41,9 @@ type private FailingStore(inner: MemoryTableStore, failure: unit -> exn option, 
     interface ITableStore with
         member _.Applied = store.Applied
         member _.LatestView = store.LatestView
+        member _.CountLeases() = store.CountLeases()
+        member _.CountLeaseKeys id = store.CountLeaseKeys id
+        member _.IsAttached(id, key) = store.IsAttached(id, key)
         member _.NewBatch() = store.NewBatch()
         member _.SaveValuesBeforeRevision = store.SaveValuesBeforeRevision
 
@@ -56,6 +59,9 @@ type private FailingStore(inner: MemoryTableStore, failure: unit -> exn option, 
         member _.Epoch = store.Epoch
         member _.Get(key, withValue) = store.Get(key, withValue)
         member _.OpenView() = store.OpenView()
+        member _.ReadLease id = store.ReadLease id
+        member _.ReadLeases withKeys = store.ReadLeases withKeys
+        member _.ReadLeaseKeys id = store.ReadLeaseKeys id
         member _.ReadChainHash revision = store.ReadChainHash revision
         member _.OpenChanges(from, parts) = store.OpenChanges(from, parts)
         member _.RevisionTimes = store.RevisionTimes

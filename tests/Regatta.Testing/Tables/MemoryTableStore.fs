@@ -19,6 +19,8 @@ type MemoryState =
             Replaced: (byte array * int64 * RecordHeader) list
             /// TTL and granting index by id.
             Leases: Map<int64, int64 * int64>
+            /// The keys of each lease in hex, which sorts as their bytes do.
+            LeaseKeys: Map<int64, Set<string>>
             LeaseCheckpoints: Map<int64, LeaseCheckpoint>
             LeaseClock: LeaseClock
             /// The changelog was compacted below this revision.
@@ -40,6 +42,7 @@ type private Write =
     | Replace of key: byte array * revision: int64 * RecordHeader
     | SetHidden of id: int64 * byte array
     | SetLease of id: int64 * ttl: int64 * granted: int64
+    | SetLeaseAttachment of id: int64 * key: string * isAttached: bool
     | SetLeaseCheckpoint of id: int64 * LeaseCheckpoint
     | SetLeaseClock of LeaseClock
 
@@ -61,6 +64,7 @@ type private MemoryBatch(handles: HandleCounter, growth: TableSizeCounter | null
         member _.RecordOldVersion(key, revision, replaced) = add (Replace(key.ToArray(), revision, replaced))
         member _.SizeDelta = growth
         member _.SetLease(id, ttl, granted) = add (SetLease(id, ttl, granted))
+        member _.SetLeaseAttachment(id, key, hasLease) = add (SetLeaseAttachment(id, Convert.ToHexString key, hasLease))
         member _.SetLeaseCheckpoint(id, checkpoint) = add (SetLeaseCheckpoint(id, checkpoint))
         member _.SetLeaseClock clock = add (SetLeaseClock clock)
         member _.Delete key = add (DeleteRow(key.ToArray()))
@@ -85,6 +89,7 @@ type MemoryTableStore(incarnation: Incarnation) =
           Hidden = Map.empty
           Replaced = []
           Leases = Map.empty
+          LeaseKeys = Map.empty
           LeaseCheckpoints = Map.empty
           LeaseClock = LeaseClock()
           Floor = 1L
@@ -101,9 +106,10 @@ type MemoryTableStore(incarnation: Incarnation) =
 
     let current () = if closing.IsCancellationRequested then raise (TableClosedException "The store is closed.") else state
 
+    let attachedTo lease (leaseKeys: Map<int64, Set<string>>) = defaultArg (leaseKeys.TryFind lease) Set.empty
+
     let keysOf (snapshot: MemoryState) lease =
-        [| for row in snapshot.Rows do
-               if row.Header.LeaseId = lease then ReadOnlyMemory row.Key |]
+        [| for key in attachedTo lease snapshot.LeaseKeys -> ReadOnlyMemory(Convert.FromHexString key) |]
 
     let latest =
         lazy
@@ -118,6 +124,7 @@ type MemoryTableStore(incarnation: Incarnation) =
             Map.add position record changes
         | Replace _
         | SetHidden _
+        | SetLeaseAttachment _
         | SetLeaseCheckpoint _
         | SetLeaseClock _
         | SetLease _ -> changes
@@ -159,6 +166,13 @@ type MemoryTableStore(incarnation: Incarnation) =
         | SetLease(id, 0L, _) -> Map.remove id leases
         | SetLease(id, ttl, granted) -> Map.add id (ttl, granted) leases
         | _ -> leases
+
+    let writeLeaseKey leaseKeys write =
+        match write with
+        | SetLeaseAttachment(id, key, isAttached) ->
+            let keys = attachedTo id leaseKeys |> (if isAttached then Set.add key else Set.remove key)
+            if keys.IsEmpty then Map.remove id leaseKeys else Map.add id keys leaseKeys
+        | _ -> leaseKeys
 
     let writeLeaseCheckpoint checkpoints write =
         match write with
@@ -289,6 +303,9 @@ type MemoryTableStore(incarnation: Incarnation) =
         member _.Applied = state.Applied
         member store.KeepsHistory = store.KeepsHistory
         member _.LatestView = latest.Value
+        member _.CountLeases() = state.Leases.Count
+        member _.CountLeaseKeys id = (attachedTo id state.LeaseKeys).Count
+        member _.IsAttached(id, key) = (attachedTo id state.LeaseKeys).Contains(Convert.ToHexString key)
         member _.NewBatch() = new MemoryBatch(handles, size)
 
         /// Saving must do no harm even if nothing is compacted.
@@ -305,6 +322,7 @@ type MemoryTableStore(incarnation: Incarnation) =
                 state <-
                     { Rows = rows.ToArray()
                       Leases = Seq.fold writeLease state.Leases batch.Writes
+                      LeaseKeys = Seq.fold writeLeaseKey state.LeaseKeys batch.Writes
                       LeaseCheckpoints = Seq.fold writeLeaseCheckpoint state.LeaseCheckpoints batch.Writes
                       LeaseClock = Seq.fold writeLeaseClock state.LeaseClock batch.Writes
                       Replaced = Seq.fold writeReplaced state.Replaced batch.Writes
