@@ -5,6 +5,7 @@ using Regatta.Benchmarks.Fleet;
 using Regatta.Benchmarks.Large;
 using Regatta.Benchmarks.Load;
 using Regatta.Benchmarks.Soak;
+using Regatta.Benchmarks.Sweep;
 
 return args switch
 {
@@ -12,6 +13,7 @@ return args switch
     ["raft", .. var rest] => await RaftBenchmark.RunAsync(rest),
     ["watch", .. var rest] => await WatchBenchmark.RunAsync(rest),
     ["compare", .. var rest] => await Comparison.RunAsync(rest),
+    ["sweep", .. var rest] => await SweepBenchmark.RunAsync(rest),
     ["soak", .. var rest] => await SoakRun.RunAsync(rest),
     ["edge", .. var rest] => await EdgeRun.RunAsync(rest),
     ["large", .. var rest] => await LargeBenchmark.RunAsync(rest),
@@ -37,6 +39,8 @@ static int Usage()
         Watches on a running node, one per key, while those keys are written: latency of the events, memory of the node before and after.
 
         {CompareOptions.Usage}
+
+        {SweepOptions.Usage}
 
         {SoakRun.Usage}
 

@@ -44,6 +44,6 @@ internal sealed class Report(bool hasGates)
         Console.WriteLine($"| {name} | {Format(ours)} | {Format(other)} | {Format(ours / other)} | {verdict} |");
     }
 
-    private static string Format(double value) =>
+    public static string Format(double value) =>
         double.IsNaN(value) ? "" : value >= 100 ? $"{value:N0}" : value >= 10 ? $"{value:F1}" : $"{value:F2}";
 }

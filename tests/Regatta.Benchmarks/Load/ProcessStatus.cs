@@ -8,7 +8,11 @@ internal static partial class ProcessStatus
 {
     /// <param name="field">Of <c>/proc/PID/status</c>, such as <c>VmHWM</c>.</param>
     /// <exception cref="IOException">The process has ended.</exception>
-    public static double MiB(int pid, string field) => Read($"/proc/{pid}", field) / 1024.0;
+    public static double MiB(int pid, string field) => Read($"/proc/{pid}/status", field) / 1024.0;
+
+    /// <summary>The bytes that the process has written to files on a disk. Files in memory, as on tmpfs, do not count.</summary>
+    /// <exception cref="IOException">The process has ended.</exception>
+    public static long WrittenBytes(int pid) => Read($"/proc/{pid}/io", "write_bytes");
 
     /// <summary>Of all threads, also those that have ended. <c>/proc</c> has this only in ticks of 10 ms.</summary>
     /// <exception cref="IOException">The process has ended.</exception>
@@ -28,7 +32,7 @@ internal static partial class ProcessStatus
         {
             try
             {
-                counts[thread] = Read(thread, "voluntary_ctxt_switches");
+                counts[thread] = Read($"{thread}/status", "voluntary_ctxt_switches");
             }
             catch (IOException) when (!Directory.Exists(thread))
             {
@@ -45,8 +49,8 @@ internal static partial class ProcessStatus
     [LibraryImport("libc", EntryPoint = "clock_gettime")]
     private static partial int GetTime(int clock, Span<long> time);
 
-    private static long Read(string directory, string field) =>
-        File.ReadLines($"{directory}/status").FirstOrDefault(line => line.StartsWith(field + ':', StringComparison.Ordinal)) is { } match
+    private static long Read(string file, string field) =>
+        File.ReadLines(file).FirstOrDefault(line => line.StartsWith(field + ':', StringComparison.Ordinal)) is { } match
             ? long.Parse(match.Split([' ', '\t'], StringSplitOptions.RemoveEmptyEntries)[1], CultureInfo.InvariantCulture)
-            : throw new IOException($"{directory}/status has no {field}");
+            : throw new IOException($"{file} has no {field}");
 }

@@ -52,7 +52,11 @@ internal sealed class EtcdSite : Site
     public override async Task PutAsync(GrpcChannel channel, string key, ByteString value) =>
         await new KV.KVClient(channel).PutAsync(new() { Key = ByteString.CopyFromUtf8(key), Value = value });
 
-    public override async Task<bool> PutAllAsync(GrpcChannel channel, IEnumerable<(ByteString Key, ByteString Value)> records)
+    public override Task<bool> PutAllAsync(GrpcChannel channel, IEnumerable<(ByteString Key, ByteString Value)> records) =>
+        PutAllThroughEtcdApiAsync(channel, records);
+
+    /// <summary>Like <see cref="PutAllAsync"/>, at any server with etcd's API.</summary>
+    public static async Task<bool> PutAllThroughEtcdApiAsync(GrpcChannel channel, IEnumerable<(ByteString Key, ByteString Value)> records)
     {
         IEnumerable<RequestOp> puts =
             records.Select(static kv => new RequestOp { RequestPut = new() { Key = kv.Key, Value = kv.Value } });

@@ -1,0 +1,23 @@
+namespace Regatta.Benchmarks.Sweep;
+
+/// <summary>One measured call, which can consist of several requests. It throws if an answer is wrong.</summary>
+internal delegate Task SweepCall(Caller caller);
+
+/// <summary>A kind of call, and how the sweep measures it.</summary>
+/// <param name="Callers">How many calls are under way at a time.</param>
+/// <param name="PrepareAsync">Runs once at each store, is not measured, and returns the call.</param>
+internal sealed record SweepRow(string Name, int Callers, Func<Caller, Task<SweepCall>> PrepareAsync)
+{
+    public SweepSetup Setup { get; init; } = SweepSetup.EtcdPort;
+
+    public Meter Meter { get; init; } = Meter.ProcessorTime;
+
+    /// <summary>Null: a turn lasts for <c>--seconds</c>.</summary>
+    public int? CallsPerTurn { get; init; }
+
+    /// <summary>The geometric mean covers the rows that send the same requests to every store, and measure processor time.</summary>
+    public bool IsInMean => Setup.Spec.HasEtcdPort && Meter == Meter.ProcessorTime;
+
+    /// <summary>A row that needs no preparation.</summary>
+    public static SweepRow Row(string name, int callers, SweepCall call) => new(name, callers, _ => Task.FromResult(call));
+}
