@@ -95,6 +95,7 @@ export const sections = {
     'docs/contributing/simulator.md': 'Simulator',
     'docs/contributing/planted-bugs.md': 'Planted bugs',
     'docs/contributing/mutants.md': 'Mutation scores',
+    'docs/contributing/sweep.md': 'The sweep',
     'chaos/README.md': 'Chaos',
     'tla/README.md': 'TLA+ specifications',
   },
