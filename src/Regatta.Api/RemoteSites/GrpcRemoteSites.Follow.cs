@@ -64,6 +64,13 @@ internal sealed partial class GrpcRemoteSites
             {
                 // Until a batch is complete, each part reports only the table's state.
                 TableUpdate update = new() { State = call.ResponseStream.Current, Part = call.ResponseStream.Current.Part };
+                if (update.Part?.TotalBytes > endpoints.MaxReceiveBytes)
+                {
+                    yield return ReplicationMessageMapper.ToSnapshotRequest(
+                        update.State, "they exceed replication.max-recv-message-size-bytes");
+                    yield break;
+                }
+
                 partial.TryAssemble(update, endpoints.MaxReceiveBytes ?? Array.MaxLength);
                 yield return ReplicationMessageMapper.ToItem(update);
             }

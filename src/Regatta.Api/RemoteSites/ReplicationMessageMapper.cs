@@ -28,19 +28,32 @@ internal static class ReplicationMessageMapper
         return request;
     }
 
-    public static PulledItem ToItem(TableUpdate update)
+    public static PulledItem ToItem(TableUpdate update) => ToItem(update, RemoteMessageParser.Shared);
+
+    public static PulledItem ToItem(TableUpdate update, RemoteMessageParser parser)
     {
         ReplicateResponse message = update.State ?? throw new InvalidDataException("the leader site sent an update without a state");
         try
         {
             if (!update.Commands.IsEmpty)
-                message.CommandsResponse = RemoteMessageParser.Shared.Parse(ReplicateCommandsResponse.Parser, update.Commands.Memory);
+                message.CommandsResponse = parser.Parse(ReplicateCommandsResponse.Parser, update.Commands.Memory);
             return ToItem(message);
         }
         catch (InvalidProtocolBufferException e)
         {
             throw new InvalidDataException($"the leader site sent changes that cannot be read: {e.Message}", e);
         }
+        catch (InvalidDataException e) when (RemoteMessageParser.NeverFits(e))
+        {
+            return ToSnapshotRequest(message, e.Message);
+        }
+    }
+
+    /// <summary>Replaces changes that this node has no memory for. The upstream would send the same again.</summary>
+    public static PulledItem ToSnapshotRequest(ReplicateResponse state, string reason)
+    {
+        PulledItem pulled = ToItem(state);
+        return pulled with { Item = new FeedItem.UseSnapshot { Reason = reason, BytesBehind = pulled.Item.BytesBehind } };
     }
 
     /// <summary>

@@ -182,7 +182,7 @@ public static partial class OptionCatalog
         RangedOption("replication.max-recv-message-size-bytes", OptionKinds.Bytes, o => o.ReplicationMaxReceiveBytes, (o, v) =>
             o with { ReplicationMaxReceiveBytes = v },
             4 << 20, 1L << 30,
-            "Maximum size of a message from the leader site. A table stops replicating when it reaches a larger revision. Follower sites "
+            "Maximum size of a message from the leader site. At a larger revision, the table catches up from a snapshot. Follower sites "
                 + "only."),
         RangedOption("replication.max-recovery-in-flight", OptionKinds.Number, o => o.ReplicationMaxRecoveries, (o, v) =>
             o with { ReplicationMaxRecoveries = v },

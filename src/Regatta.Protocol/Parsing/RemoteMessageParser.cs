@@ -19,6 +19,9 @@ internal sealed class RemoteMessageParser(long maxBytes)
 
     public long MaxTotalMemoryBytes => maxBytes;
 
+    /// <summary>Whether the message that caused the error would not fit even if no other were being parsed.</summary>
+    public static bool NeverFits(InvalidDataException error) => error.InnerException is InsufficientMemoryException;
+
     /// <exception cref="InvalidDataException">The message takes too much memory.</exception>
     public T Parse<T>(Func<DeserializationContext, T> parse, DeserializationContext message)
     {
@@ -43,7 +46,11 @@ internal sealed class RemoteMessageParser(long maxBytes)
             _reservedBytes += extraBytes;
             if (Interlocked.Add(ref owner._totalReservedBytes, extraBytes) > owner.MaxTotalMemoryBytes
                 || _reservedBytes > MaxParsedToWireSizeRatio * length)
-                throw new InvalidDataException($"a message of {length} bytes takes more memory than this node allows once it is parsed");
+            {
+                throw new InvalidDataException(
+                    $"a message of {length} bytes takes more memory than this node allows once it is parsed",
+                    _reservedBytes > owner.MaxTotalMemoryBytes ? new InsufficientMemoryException() : null);
+            }
         }
 
         public void Dispose() => Interlocked.Add(ref owner._totalReservedBytes, -_reservedBytes);

@@ -51,7 +51,7 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
             cancellationToken.ThrowIfCancellationRequested();
             if (ReserveBatchMemory is not null && position.NextRevision <= group.Reader.Revision)
                 await ReserveBatchMemory(cancellationToken).ConfigureAwait(false);
-            FeedItem? item = TryRead(ref position, batchBytes);
+            FeedItem? item = TryRead(ref position, batchBytes, maxRevisionBytes: long.MaxValue);
             if (item is null)
             {
                 // The store was closed during the read. Wait if a snapshot is replacing it, or fail if the table was deleted.
@@ -80,8 +80,9 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
     /// must first validate the starting position with <see cref="ValidatePosition"/>.
     /// </summary>
     /// <param name="maxBytes">The approximate maximum size of the changes to read, in bytes.</param>
+    /// <param name="maxRevisionBytes">If the next revision is larger, it is not decoded, and the follower needs a snapshot.</param>
     /// <returns>The item, or null if the table's store was closed during the read.</returns>
-    public FeedItem? TryRead(ref FeedPosition position, int maxBytes)
+    public FeedItem? TryRead(ref FeedPosition position, int maxBytes, long maxRevisionBytes)
     {
         IChangeReader source = group.Reader.OpenChanges(position.NextRevision, ChangeParts.ChangesAndOrigin);
         ChangelogRead read;
@@ -109,6 +110,8 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         // different history can replace our table at any time.
         if (ChainHashBefore(position) is { } before && !ChangeCodec.ContinuesChain(before, records[0].Revision, records[0].Record))
             return new FeedItem.Diverged(incarnation);
+        if (records[0].Record.Length > maxRevisionBytes)
+            return new FeedItem.UseSnapshot { BytesBehind = source.UnreadBytes + records[0].Record.Length };
         StoredChange last = records[^1];
         position = position with { NextRevision = last.Revision + 1, Chain = ChangeCodec.ReadChainHash(last.Record) };
         return new FeedItem.Commands(ImmutableArray.CreateRange(records, CommandOf)) { BytesBehind = source.UnreadBytes };

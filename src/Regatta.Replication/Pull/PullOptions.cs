@@ -16,6 +16,12 @@ public sealed record PullOptions
     public long MaxAbortedReleaseBytes { get; init; } = 4 << 20;
 
     /// <summary>
+    /// How many keys one revision may delete, and how many leases a history break may mark. Large keys count several times. Each takes
+    /// memory while the revision is applied, so the site fetches a snapshot instead of a larger revision.
+    /// </summary>
+    public long MaxKeysPerRevision { get; init; } = long.MaxValue;
+
+    /// <summary>
     /// The retry delay after the first failure. It doubles with each further failure, and is randomly shortened by up to half.
     /// </summary>
     public TimeSpan MinBackoff { get; init; } = TimeSpan.FromMilliseconds(100);

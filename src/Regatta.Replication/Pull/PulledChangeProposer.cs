@@ -25,6 +25,10 @@ internal sealed class PulledChangeProposer(
     private const int LargeBatchBytes = 64 << 10;
     private const int MaxDeletedKeysPerEntry = 10_000;
 
+    // A key that a command names is also held in the message, the command and the Raft entry, so it counts more than one in a range.
+    private const int NamedKeyWeight = 4;
+    private const int NamedKeyBytesPerWeightUnit = 32;
+
     private readonly Lock _gate = new();
     private readonly List<ReplicatedBatch> _unproposedBatches = [];
     private long _bufferedBytes;
@@ -35,6 +39,15 @@ internal sealed class PulledChangeProposer(
     private volatile string? _failureReason;
 
     public string? FailureReason => _failureReason;
+
+    /// <inheritdoc cref="PullOptions.MaxKeysPerRevision"/>
+    public long MaxKeysPerRevision { get; init; } = long.MaxValue;
+
+    /// <summary>
+    /// The revision at which proposing has stopped, because the next one exceeds <see cref="MaxKeysPerRevision"/>. Read it after
+    /// <see cref="DrainAsync"/>.
+    /// </summary>
+    public long? RevisionBeforeOversized { get; private set; }
 
     // Whether proposing must wait, because the buffered changes have not reached the revision passed to HoldUntilRevision. Checking two
     // command types is enough: HoldUntilRevision is used only for ring tables, which receive no other commands.
@@ -116,6 +129,13 @@ internal sealed class PulledChangeProposer(
             {
                 rest = null;
                 int count = CountForOneEntry(batch.Commands);
+                if (count == 0)
+                {
+                    RevisionBeforeOversized = batch.BaseRevision;
+                    Fail($"the changes after revision {batch.BaseRevision} need more memory than this node has");
+                    continue;
+                }
+
                 bool isWhole = count == batch.Commands.Length;
                 ValueTask<ProposalOutcome> proposal =
                     group.ProposeAsync(isWhole ? batch : batch with { Commands = batch.Commands[..count] }, stopping);
@@ -165,23 +185,48 @@ internal sealed class PulledChangeProposer(
 
     /// <summary>
     /// Returns how many commands to propose together. A range delete is small to send, but applying it takes memory for each of its keys,
-    /// and an entry is applied as a whole.
+    /// and an entry is applied as a whole. Returns 0 if the first command exceeds <see cref="MaxKeysPerRevision"/>.
     /// </summary>
     private int CountForOneEntry(ImmutableArray<TableCommand> commands)
     {
         long remainingKeys = MaxDeletedKeysPerEntry;
-        for (int index = 0; index < commands.Length - 1; index++)
+        for (int index = 0; index < commands.Length; index++)
         {
-            IReadOnlyList<KeyRange> ranges = RangeCostEstimator.GetDeletedRanges(commands[index]);
-            if (ranges.Count == 0)
-                continue;
-            using ITableView view = group.Reader.OpenView();
-            using RangeCostEstimator load = new(view, ranges, remainingKeys);
-            load.Advance(long.MaxValue);
-            if ((remainingKeys -= load.WeightedKeyCount) < 0)
+            long keys = CountAffectedKeys(commands[index]);
+            // The commands before it can change the count, so they are applied first.
+            if (keys + CountNamedDeletes(commands[index]) > MaxKeysPerRevision)
+                return index;
+            if ((remainingKeys -= keys) < 0)
                 return index + 1;
         }
         return commands.Length;
+    }
+
+    /// <summary>The end of a lease names each of its keys, and no limit of a request bounds their number.</summary>
+    private static long CountNamedDeletes(TableCommand command)
+    {
+        long count = 0;
+        foreach (TxnOp operation in (command as TxnCommand)?.Success ?? [])
+        {
+            if (operation is TxnOp.DeleteRange { Keys: { IsSingle: true } key })
+                count += NamedKeyWeight + (key.Start.Length / NamedKeyBytesPerWeightUnit);
+        }
+
+        return count;
+    }
+
+    /// <summary>Counts what a command changes without naming it. The count ends once it exceeds <see cref="MaxKeysPerRevision"/>.</summary>
+    private long CountAffectedKeys(TableCommand command)
+    {
+        if (command is BreakCommand)
+            return group.Reader.LeaseCount;
+        IReadOnlyList<KeyRange> ranges = RangeCostEstimator.GetDeletedRanges(command);
+        if (ranges.Count == 0)
+            return 0;
+        using ITableView view = group.Reader.OpenView();
+        using RangeCostEstimator load = new(view, ranges, MaxKeysPerRevision);
+        load.Advance(long.MaxValue);
+        return load.WeightedKeyCount;
     }
 
     private void SignalSpace()

@@ -130,6 +130,8 @@ public sealed partial class TablePuller
         return item.Item switch
         {
             FeedItem.UseSnapshot useSnapshot => new PullInterruption(PullState.Snapshot, ExplainSnapshot(useSnapshot, revision)),
+            FeedItem.Commands when revision == _revisionBeforeOversized => new PullInterruption(
+                PullState.Snapshot, $"the changes after revision {revision} need more memory than this node has; fetching a snapshot"),
             FeedItem.LeaderBehind => new PullInterruption(PullState.LeaderBehind, ExplainLeaderBehind(item, revision)),
             _ => null,
         };
@@ -176,7 +178,8 @@ public sealed partial class TablePuller
         }
 
         string nextStep = snapshots is null ? "this site cannot fetch a snapshot from it" : "fetching a snapshot";
-        return $"the leader site's changelog no longer has revision {revision + 1}; {nextStep}";
+        return $"the leader site's changelog no longer has revision {revision + 1}, or that revision exceeds "
+            + $"replication.max-recv-message-size-bytes; {nextStep}";
     }
 
     private string ExplainLeaderBehind(PulledItem item, long revision)

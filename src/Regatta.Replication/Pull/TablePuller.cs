@@ -28,6 +28,9 @@ public sealed partial class TablePuller(
     private TaskCompletionSource _retryRequested = new();
     private long _firstFailureAt;
 
+    /// <summary>A stream that starts after this revision leads to a snapshot; see <see cref="PullOptions.MaxKeysPerRevision"/>.</summary>
+    private long _revisionBeforeOversized = -1;
+
     /// <summary>
     /// The epoch of the leader site that this site follows. A table that is still in an earlier epoch might contain writes that the leader
     /// site lacks. The puller discards those writes.
@@ -155,7 +158,10 @@ public sealed partial class TablePuller(
 
         PulledBatchBuilder history = new(incarnation, group.Reader.Revision, options.MaxNoOpFilledGap);
         using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        PulledChangeProposer proposer = new(group, options.MaxBufferedBytes, cancellation, cancellationToken);
+        PulledChangeProposer proposer = new(group, options.MaxBufferedBytes, cancellation, cancellationToken)
+        {
+            MaxKeysPerRevision = snapshots is null ? long.MaxValue : options.MaxKeysPerRevision,
+        };
         (long compacted, Task compactTask) = (0, Task.CompletedTask);
         long? firstResponseAt = null;
         try
@@ -237,6 +243,7 @@ public sealed partial class TablePuller(
         finally
         {
             await proposer.DrainAsync().ConfigureAwait(false);
+            _revisionBeforeOversized = proposer.RevisionBeforeOversized ?? _revisionBeforeOversized;
             CancelNow(cancellation);
             await compactTask.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
@@ -312,6 +319,7 @@ public sealed partial class TablePuller(
             ProposalOutcome outcome = await group.ProposeAsync(install, cancellationToken).ConfigureAwait(false);
             if (outcome.Result is not ReplicatedResult)
                 throw new IOException(outcome.Reason ?? "the snapshot could not be proposed to the table's Raft group");
+            _revisionBeforeOversized = -1;
             LogInstalled(name, group.GroupId, install.Revision);
         }
         catch (Exception e) when (e is IOException or TimeoutException)

@@ -46,7 +46,10 @@ public record ServerOptions
     /// </summary>
     public long HeapBytes { get; init; } = 8L << 30;
 
-    /// <summary>How many keys the range deletes of one request may remove. A node holds their changelog records in memory.</summary>
+    /// <summary>
+    /// How many keys the range deletes of one request may remove. A node holds their changelog records in memory. A follower site fetches a
+    /// snapshot instead of applying a larger delete.
+    /// </summary>
     public long MaxDeletedKeys => Math.Min(1_000_000, HeapBytes / 1024);
 
     /// <summary>How many keys a table may have when its releases become staged. Not configurable.</summary>

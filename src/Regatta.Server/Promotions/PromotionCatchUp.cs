@@ -315,8 +315,8 @@ internal sealed partial class PromotionCatchUp(
 
     private TablePuller CreatePuller(
         ITableGroup group, Incarnation incarnation, TableCopyInfo best, ISnapshotSource? snapshots = null, Action? streamEnded = null) =>
-        new(group, best.State.Name, incarnation, comparesHistory: true, sites.GetClientFor(best.Node!.Address), new PullOptions(),
-            Random.Shared, time, logger, snapshots)
+        new(group, best.State.Name, incarnation, comparesHistory: true, sites.GetClientFor(best.Node!.Address),
+            new PullOptions { MaxKeysPerRevision = options.MaxDeletedKeys }, Random.Shared, time, logger, snapshots)
         { Epoch = best.Position.Epoch, StreamEnded = streamEnded };
 
     private async Task PullAsync(

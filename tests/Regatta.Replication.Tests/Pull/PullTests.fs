@@ -318,7 +318,7 @@ let private incarnations =
               [ true, [ answer (FeedItem.Diverged incarnation) ], "the table began as a copy"
                 true, [ answer (FeedItem.Diverged(Incarnation(Guid.Empty, 7L))) ], "fenced"
                 true, [ first; answer (FeedItem.Diverged incarnation) ], "fenced"
-                true, [ answer (FeedItem.UseSnapshot()) ], "no longer has revision 1; this site cannot fetch"
+                true, [ answer (FeedItem.UseSnapshot()) ], "max-recv-message-size-bytes; this site cannot fetch"
                 true, [ first; answer (FeedItem.UseSnapshot()) ], "no longer has revision 2"
                 true, [ answer (FeedItem.UseSnapshot(Reason = "too large")) ], "cannot be applied here (too large)"
                 true, [ answer (FeedItem.LeaderBehind()) ], "but the leader site only 9"
@@ -417,6 +417,55 @@ let private installations =
                   Expect.isGreaterThan tries 1 "later"
                   Expect.isEmpty group.Proposed "proposed")) ]
 
+/// A follower that may change two keys in one revision gets two batches. Returns its revision, and the snapshots that it asks for.
+let private pullAfter (earlier: TableCommand list) (canFetch: bool) (later: TableCommand list) =
+    let time, group, requested = FakeTimeProvider(), ScriptedGroup(incarnation, AppliesAtOnce = true), ResizeArray()
+
+    let first, second =
+        earlier @ later
+        |> List.mapi (fun index command -> RevisionedCommand(int64 index + 1L, command))
+        |> List.splitAt earlier.Length
+
+    let item (sent: RevisionedCommand list) = PulledItem(FeedItem.Commands(ImmutableArray.CreateRange sent), 9L, Nullable incarnation)
+    let leader = ScriptedLeader [ [ item first; item second ] ]
+
+    let source =
+        { new ISnapshotSource with
+            member _.DownloadAndStageAsync(_, _, _, minRevision, token) =
+                requested.Add minRevision
+                TaskCompletionSource<InstallCommand>().Task.WaitAsync token }
+
+    let snapshots: ISnapshotSource | null = if canFetch then source else null
+    let options = PullOptions(MaxKeysPerRevision = 2L)
+    let puller = TablePuller(group, "t", incarnation, true, leader, options, Random 1, time, NullLogger.Instance, snapshots)
+    use stop = new CancellationTokenSource()
+    let running = puller.RunAsync stop.Token
+    time.Advance(TimeSpan.FromSeconds 1.)
+    stop.Cancel()
+    running.GetAwaiter().GetResult()
+    group.Revision, List.ofSeq requested
+
+let private largeRevisions =
+    let puts = [ for key in [ "a1"B; "a2"B; "a3"B ] -> putOf key 1 ]
+
+    let leased (id: int64) : TableCommand =
+        let put: TxnOp = TxnOp.Put(ReadOnlyMemory [| byte id |], ReadOnlyMemory.Empty, false, LeaseId = id, LeaseTtl = 5L)
+        TxnCommand(ImmutableArray.Empty, ImmutableArray.Create put, ImmutableArray.Empty)
+
+    [ testCase "a range delete with too many keys is not applied, and a snapshot is fetched" (fun () ->
+          Expect.equal (pullAfter puts true [ put; delete "a"B; put ]) (4L, [ 5L ]) "revision and snapshots")
+      testCase "a range delete is applied if the revisions before it leave few enough keys" (fun () ->
+          Expect.equal (pullAfter puts true [ delete "a1"B; delete "a"B; put ]) (6L, []) "revision and snapshots")
+      testCase "a range delete with too many keys is applied if the site cannot fetch a snapshot" (fun () ->
+          Expect.equal (pullAfter puts false [ delete "a"B ]) (4L, []) "revision and snapshots")
+      testCase "a key that a revision deletes by name counts more than one in a range" (fun () ->
+          let removal: TxnOp = TxnOp.DeleteRange(KeyRange.Single(ReadOnlyMemory "a1"B), false, false)
+          let named = TxnCommand(ImmutableArray.Empty, ImmutableArray.Create removal, ImmutableArray.Empty)
+          Expect.equal (pullAfter puts true [ named ]) (3L, [ 4L ]) "revision and snapshots")
+      testCase "a history break is replaced by a snapshot if the table has too many leases" (fun () ->
+          Expect.equal (pullAfter (List.map leased [ 1L; 2L ]) true [ breakTo 3L ]) (3L, []) "two leases"
+          Expect.equal (pullAfter (List.map leased [ 1L; 2L; 3L ]) true [ breakTo 4L ]) (3L, [ 4L ]) "three leases") ]
+
 let tests =
     testList
         "pulling"
@@ -425,4 +474,5 @@ let tests =
           testList "rings" rings
           testList "window" windows
           testList "incarnations" incarnations
+          testList "large revisions" largeRevisions
           testList "snapshots" installations ]

@@ -103,7 +103,7 @@ internal sealed class FollowerSubscription(
     /// Returns the next update, or null if there is nothing to send or no flow-control credit left. Only the stream's sending task calls
     /// this.
     /// </summary>
-    /// <param name="maxBytes">The size limit of an update. A revision that exceeds it ends the subscription with an error.</param>
+    /// <param name="maxBytes">The size limit of an update. At a larger revision, the follower is told to fetch a snapshot.</param>
     public TableUpdate? NextUpdate(long maxBytes)
     {
         try
@@ -136,18 +136,11 @@ internal sealed class FollowerSubscription(
     private TableUpdate? Read(SharedTableFeed feed, long maxBytes)
     {
         EncodedChanges batch = _splitBatch?.Batch
-            ?? feed.Read(_position, isFirst: _sentCompactedRevision == NoRevisionSent, BatchBytes(), acceptsZstd);
+            ?? feed.Read(_position, isFirst: _sentCompactedRevision == NoRevisionSent, BatchBytes(), maxBytes, acceptsZstd);
         _checkMaySend!(batch.ItemWithoutChanges);
         if (batch.ItemWithoutChanges is FeedItem.CaughtUp && feed.Table.Group.Reader.CompactRevision == _sentCompactedRevision
             && pacer?.CurrentLargeBatchSender != this)
             return null;
-        if (batch.UncompressedBytes > maxBytes)
-        {
-            throw new ServerException(
-                ErrorKind.ResourceExhausted,
-                $"revision {_position.NextRevision} is too large to replicate ({batch.UncompressedBytes} bytes; the limit is {maxBytes}); "
-                    + "raise replication.max-recv-message-size-bytes at the follower site");
-        }
 
         TableUpdate update = new()
         {

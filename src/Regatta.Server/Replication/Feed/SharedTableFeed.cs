@@ -72,7 +72,18 @@ internal sealed partial class SharedTableFeed(ServedTable table, ChangeBatchCach
 
     /// <param name="isFirst">Whether this is the subscription's first read. If so, the position is validated against the table.</param>
     /// <param name="maxBytes">The follower's limit on the batch size. At least one revision is returned, even if it is larger.</param>
-    public EncodedChanges Read(FeedPosition position, bool isFirst, long maxBytes, bool acceptsZstd)
+    /// <param name="maxMessageBytes">What the follower can receive. If the next revision is larger, the follower needs a snapshot.</param>
+    public EncodedChanges Read(FeedPosition position, bool isFirst, long maxBytes, long maxMessageBytes, bool acceptsZstd)
+    {
+        // Half of the limit leaves room for the encoding, so that a batch of small revisions fits.
+        EncodedChanges batch = ReadBatch(position, isFirst, Math.Min(maxBytes, maxMessageBytes / 2), maxMessageBytes, acceptsZstd);
+        if (batch.UncompressedBytes <= maxMessageBytes)
+            return batch;
+        FeedItem.UseSnapshot useSnapshot = new() { BytesBehind = batch.ItemWithoutChanges.BytesBehind + batch.UncompressedBytes };
+        return new EncodedChanges(useSnapshot, ByteString.Empty, position.NextRevision, position.Chain);
+    }
+
+    private EncodedChanges ReadBatch(FeedPosition position, bool isFirst, long maxBytes, long maxMessageBytes, bool acceptsZstd)
     {
         bool mayCompress = acceptsZstd && !ReplicationSource.HoldsCredentials(_tableName);
         int bytes = (int)Math.Clamp(maxBytes, 1, batchBytes);
@@ -84,7 +95,7 @@ internal sealed partial class SharedTableFeed(ServedTable table, ChangeBatchCach
                 && IsInHistory(cached))
                 return cached;
             FeedPosition nextPosition = position;
-            FeedItem item = _changeFeed.TryRead(ref nextPosition, bytes) ?? throw ServerError.TableClosed.ToException();
+            FeedItem item = _changeFeed.TryRead(ref nextPosition, bytes, maxMessageBytes) ?? throw ServerError.TableClosed.ToException();
             if (item is not FeedItem.Commands commands)
                 return new EncodedChanges(item, ByteString.Empty, nextPosition.NextRevision, nextPosition.Chain);
             ByteString encoded =

@@ -54,8 +54,12 @@ internal sealed class SiteFollower
         (_remoteSites, _time) = (sites, time);
         (_groupHost, _smallerOnlySnapshots) = (groups, files.SmallerOnlySource);
         _logger = loggers.CreateLogger<SiteFollower>();
-        PullOptions pullOptions =
-            new() { PollInterval = options.ReplicationPollInterval, MaxBufferedBytes = options.MaxReplicationBytesInFlight / 64 };
+        PullOptions pullOptions = new()
+        {
+            PollInterval = options.ReplicationPollInterval,
+            MaxBufferedBytes = options.MaxReplicationBytesInFlight / 64,
+            MaxKeysPerRevision = options.MaxDeletedKeys,
+        };
         ILogger<SitePuller> logger = loggers.CreateLogger<SitePuller>();
         _links = sources.ToDictionary(static source => source.Kind, source => new UpstreamLink(source, CreatePuller(source)));
         _nativePuller = _links[UpstreamKind.Native].Puller;

@@ -204,6 +204,21 @@ let private nested =
         update.State <- Regatta.Protocol.Replication.ReplicateResponse()
         Expect.throwsT<InvalidDataException> (fun () -> ReplicationMessageMapper.ToItem update |> ignore) "unknown groups")
 
+let private manyChanges =
+    testCase "changes that never fit into a follower's memory once they are parsed lead to a snapshot" (fun () ->
+        let changes = Regatta.Protocol.Replication.ReplicateCommandsResponse()
+        let command = Regatta.Protocol.Mvcc.Command(Kv = KeyValue(Key = ByteString.CopyFromUtf8 "a key"))
+
+        for revision in 1UL .. 10_000UL do
+            changes.Commands.Add(Regatta.Protocol.Replication.ReplicateCommand(LeaderIndex = revision, Command = command))
+
+        let itemWith (memory: int64) =
+            let update = Regatta.Protocol.Replication.TableUpdate(Commands = changes.ToByteString())
+            update.State <- Regatta.Protocol.Replication.ReplicateResponse()
+            ReplicationMessageMapper.ToItem(update, RemoteMessageParser memory).Item.GetType().Name
+
+        Expect.equal (List.map itemWith [ 100_000L; 100_000_000L ]) [ "UseSnapshot"; "Commands" ] "with little and with enough memory")
+
 let private early =
     testCase "the parser stops soon after its budget is used up, and gives the budget back" (fun () ->
         let messages, bomb = RemoteMessageParser(4L <<< 20), groups 4_000_000
@@ -215,4 +230,5 @@ let private early =
         page.Kvs.AddRange(Seq.replicate 20_000 (KeyValue(Key = t)))
         Expect.isTrue (page.Equals(parse (page.ToByteArray()))) "a page of the smallest keys")
 
-let tests = testList "message memory" [ growth; together; legal; strangers; unfinished; replies; nested; early ]
+let tests =
+    testList "message memory" [ growth; together; legal; strangers; unfinished; replies; nested; manyChanges; early ]

@@ -165,7 +165,7 @@ let private limits =
             do! stream.Subscribe(2UL, "default", from aboveLimit, 40_000u)
             let! next = stream.NextUpdate()
             Expect.equal next.Id 2UL "the first subscription has no credit left"
-            Expect.stringContains (string next) "max-recv-message-size-bytes" "a revision above the limit"
+            Expect.equal next.State.ErrorResponse.Error ReplicateError.UseSnapshot "a revision above the limit"
         })
 
 /// A follower site gets four values of 1 MB. Checks the link's bytes, as a share of the values' size.

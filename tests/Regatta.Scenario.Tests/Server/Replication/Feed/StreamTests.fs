@@ -28,7 +28,7 @@ let private tablesApart =
             do! putBytes leader "t2" 300_000
             let! large = stream.NextUpdate()
             Expect.equal large.Id 2UL "the first table has no credit"
-            Expect.stringContains large.Failure.Message "max-recv-message-size-bytes" "a revision above the limit"
+            Expect.equal large.State.ErrorResponse.Error ReplicateError.UseSnapshot "a revision above the limit"
 
             do! leader.Run "table delete t3 --yes" |> succeeds
             let! deleted = stream.NextUpdate()
@@ -39,6 +39,28 @@ let private tablesApart =
             do! stream.Send nextRequest
             let! resumed = stream.NextUpdate()
             Expect.equal (resumed.Id, resumed.State.LeaderIndex, resumed.Commands.IsEmpty) (1UL, 1UL, false) "with credit"
+        })
+
+let private largeRevision =
+    onlySimulated "a follower site catches up from a snapshot if a revision is too large for it, and then follows again" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let follower = fleet.FollowerSite([ leader ], 1, [ "--replication.max-recv-message-size-bytes"; "4194304" ]).Head
+            do! follower.Start()
+            let! before = leader.Put("before", "v")
+            do! follower.WaitForRevision before
+            let txn = V1.TxnRequest(Table = bytes "default")
+
+            for key in [ "a"; "b" ] do
+                txn.Success.Add(
+                    Mvcc.RequestOp(RequestPut = Mvcc.RequestOp.Types.Put(Key = bytes key, Value = bytes (String('x', 2_090_000))))
+                )
+
+            let! _ = V1.KV.KVClient(leader.V1).TxnAsync(txn, withTestTimeout ())
+            do! follower.WaitForRevision(before + 1L)
+            let! after = leader.Put("after", "v")
+            do! follower.WaitForRevision after
+            Expect.stringContains follower.Log "exceeds replication.max-recv-message-size-bytes; fetching a snapshot" "the reason"
         })
 
 let private smallBatches =
@@ -220,6 +242,7 @@ let tests =
     testList
         "stream"
         [ tablesApart
+          largeRevision
           smallBatches
           budget
           admission
