@@ -89,6 +89,7 @@ export const sections = {
     'CONTRIBUTING.md': 'Contributing',
     'docs/design/architecture.md': 'Architecture',
     'docs/design/files-and-failures.md': 'Files and failures',
+    'docs/design/values.md': 'Large values and old versions',
     'docs/design/interrupted-operations.md': 'Interrupted operations',
     'docs/design/decisions/readme.md': 'Decision records',
     'docs/contributing/testing.md': 'Testing',

@@ -1,5 +1,3 @@
-using Regatta.Core.Queries;
-
 namespace Regatta.Core;
 
 /// <summary>
@@ -151,10 +149,10 @@ public interface ITableReader
 
     /// <summary>
     /// Reads the part of a revision that would hold one version of a key. If <paramref name="revision"/> is the version's own, that is
-    /// among its puts, otherwise among its copies of replaced values. <see cref="PreviousValueLookup"/> uses this.
+    /// among its puts, otherwise among its copies of replaced values.
     /// </summary>
-    KeyVersions ReadVersions(long revision, ReadOnlySpan<byte> key, long modRevision) =>
-        KeyVersions.ReadWhole(this, revision, modRevision);
+    /// <returns>Null if the store can read only whole revisions.</returns>
+    KeyVersions? ReadVersions(long revision, ReadOnlySpan<byte> key, long modRevision) => null;
 
     /// <summary>
     /// Samples that map the changelog's revisions to times, oldest first. Every minute that had writes has at least one sample, except

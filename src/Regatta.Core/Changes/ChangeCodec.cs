@@ -81,6 +81,22 @@ public static class ChangeCodec
         return records.DrainToImmutable();
     }
 
+    /// <summary>Adds the versions in a whole record: the puts of part 0, or the copies of replaced values in another part.</summary>
+    public static void ReadVersions(in StoredChange record, ImmutableArray<KeyRecord>.Builder versions)
+    {
+        if (record.Part > 0)
+        {
+            versions.AddRange(ReadPreviousValues(record.Record));
+            return;
+        }
+
+        foreach (Change change in Read(record.Record).Changes)
+        {
+            if (change is Change.Put put)
+                versions.Add(new KeyRecord(put.Key, put.HeaderAt(record.Revision), put.Value));
+        }
+    }
+
     /// <summary>Decodes the author and time from a revision's main changelog record. Null if they were not recorded.</summary>
     public static CommandOrigin? ReadOrigin(ReadOnlyMemory<byte> record)
     {

@@ -82,7 +82,7 @@ internal sealed class ChangeWriter
         _changeCount++;
     }
 
-    /// <summary>Says that a change replaces a put of the same revision. No lookup finds that put, and its value stays in the record.</summary>
+    /// <summary>Says that a change replaces a put of its own revision. That put is not indexed, and its value stays inline.</summary>
     public void ReplaceOwnPut(ReadOnlySpan<byte> key) => _puts.MarkReplaced(key);
 
     public void Delete(ReadOnlyMemory<byte> key, long prevModRevision)

@@ -9,7 +9,7 @@ namespace Regatta.Core.Changes;
 /// <param name="SeparateBytes">See <see cref="RecordHeader.SeparateValueBytes"/>.</param>
 internal readonly record struct VersionSlot(int Start, Range Key, int ValueEnd, long ModRevision, int SeparateBytes);
 
-/// <summary>Cuts the changelog records of one revision after another into pieces, and indexes them. See <see cref="ChangePiece"/>.</summary>
+/// <summary>Cuts changelog records into pieces, and indexes those of each revision. See <see cref="ChangePiece"/>.</summary>
 internal sealed class PieceWriter
 {
     /// <summary>A piece ends before the first version that would start at this offset or later.</summary>
@@ -17,6 +17,12 @@ internal sealed class PieceWriter
 
     /// <summary>An empty value is encoded as its length.</summary>
     public const int EmptyValueBytes = 1;
+
+    /// <summary>Other changes than puts, such as the deletes at the end of a lease, are cut at this length.</summary>
+    private const int MaxRunBytes = 64 << 10;
+
+    /// <summary>At most three varints follow the value of a put.</summary>
+    private const int MaxPutTrailerBytes = 30;
 
     private const int MaxRetainedEntries = 1024;
 
@@ -35,7 +41,7 @@ internal sealed class PieceWriter
     public void AppendChanges(ITableBatch batch, long revision, ReadOnlySpan<byte> record, ReadOnlySpan<VersionSlot> slots)
     {
         int pieceCount = 1;
-        if (IsStoredWhole(slots))
+        if (record.Length <= MaxRunBytes && IsStoredWhole(slots))
             batch.AppendChange(revision, 0, record);
         else
             pieceCount = AppendPieces(batch, revision, 0, record, slots);
@@ -81,7 +87,8 @@ internal sealed class PieceWriter
         for (int start = 0; start < record.Length; piece++)
         {
             int count = CountSlotsOfPiece(slots, start);
-            int end = count < slots.Length ? slots[count].Start : record.Length;
+            int runStart = count == 0 ? start : slots[count - 1].ValueEnd + MaxPutTrailerBytes;
+            int end = (int)Math.Min(count < slots.Length ? slots[count].Start : record.Length, (long)runStart + MaxRunBytes);
             _piece.WriteVarint((ulong)(bytesWithoutValues + valueBytes));
             _piece.WriteVarint((ulong)bytesWithoutValues);
             WriteSlots(slots[..count], start);

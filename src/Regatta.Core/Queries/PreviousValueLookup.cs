@@ -1,3 +1,6 @@
+using System.Collections.Immutable;
+using Regatta.Core.Changes;
+
 namespace Regatta.Core.Queries;
 
 /// <summary>Looks up the old value of an overwritten or deleted key in the changelog. Not thread-safe.</summary>
@@ -9,6 +12,7 @@ namespace Regatta.Core.Queries;
 /// <param name="getTable">Returns the table, whose store can be replaced between two lookups.</param>
 public sealed class PreviousValueLookup(Func<ITableReader> getTable)
 {
+    private const int PageBytes = 64 << 10;
     private const int MaxCachedBytes = 512 << 10;
 
     /// <summary>The memory of a cached version, without its key and value.</summary>
@@ -44,13 +48,35 @@ public sealed class PreviousValueLookup(Func<ITableReader> getTable)
         _wholeReads.TrimExcess();
     }
 
+    private static KeyVersions ReadWhole(ITableReader table, long revision, bool wantsPuts)
+    {
+        ImmutableArray<KeyRecord>.Builder versions = ImmutableArray.CreateBuilder<KeyRecord>();
+        long bytes = 0;
+        IChangeReader changes = table.OpenChanges(revision, wantsPuts ? ChangeParts.ChangesAndOrigin : ChangeParts.All);
+        while (changes.Read(wantsPuts ? 1 : PageBytes) is ChangelogRead.Records { Items: var parts } && parts[0].Revision == revision)
+        {
+            foreach (StoredChange part in parts.Where(part => part.Revision == revision && (wantsPuts || part.Part > 0)))
+            {
+                bytes += part.Record.Length;
+                ChangeCodec.ReadVersions(part, versions);
+            }
+
+            if (wantsPuts)
+                break;
+        }
+
+        return new KeyVersions(versions.DrainToImmutable(), bytes, IsWhole: true);
+    }
+
     private KeyRecord? Load(long revision, Version version)
     {
-        (long, bool) read = (revision, revision == version.ModRevision);
+        (long Revision, bool IsOwn) read = (revision, revision == version.ModRevision);
         if (_wholeReads.Contains(read))
             return null;
 
-        KeyVersions versions = getTable().ReadVersions(revision, version.Key.Span, version.ModRevision);
+        ITableReader table = getTable();
+        KeyVersions versions =
+            table.ReadVersions(revision, version.Key.Span, version.ModRevision) ?? ReadWhole(table, revision, wantsPuts: read.IsOwn);
         BytesRead += versions.Bytes;
         if (versions.Bytes == 0)
             return null;

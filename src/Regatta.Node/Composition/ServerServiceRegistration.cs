@@ -27,6 +27,7 @@ using Regatta.Server.Operations;
 using Regatta.Server.Operations.Admin;
 using Regatta.Server.Operations.Diagnostics;
 using Regatta.Server.Operations.Repairs;
+using Regatta.Server.Operations.Upgrades;
 using Regatta.Server.Options;
 using Regatta.Server.Peers;
 using Regatta.Server.Promotions;

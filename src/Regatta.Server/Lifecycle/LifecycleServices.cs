@@ -1,6 +1,5 @@
 using Microsoft.Extensions.DependencyInjection;
 using Regatta.Server.Composition;
-using Regatta.Server.Health;
 using Regatta.Server.Peers;
 
 namespace Regatta.Server.Lifecycle;
@@ -15,8 +14,6 @@ internal static class LifecycleServices
         .Add<PrefilledTableCreator>()
         .Add<TableFreezer>()
         .Add<FreezeExpiry>()
-        .Add<StorageUpgrade>()
-        .AddAs<IReportPart, StorageVersionReports>()
         .Add<HeldLockSurvey>()
         .Add<LockReservationExpiry>()
         .AddAs<IPeerRequestHandler, TableDeletionFence>();

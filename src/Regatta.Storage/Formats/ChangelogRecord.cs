@@ -15,8 +15,8 @@ namespace Regatta.Storage.Formats;
 ///        1  u32  checksum of key, format byte and record (little-endian)
 ///        5  ...  record, as encoded by ChangeCodec
 /// </code>
-/// Format 2 has the first <c>ChangePiece</c> of the record instead. The keys of its further pieces have the piece's number (u32, big-endian)
-/// appended. So does the key of a revision's <c>PieceIndex</c>, with the number 0.
+/// Format 2 has the first <c>ChangePiece</c> of the record instead. The keys of its further pieces have the piece's number (u32,
+/// big-endian) appended. So does the key of a revision's <c>PieceIndex</c>, with the number 0.
 /// </remarks>
 internal static class ChangelogRecord
 {

@@ -83,11 +83,14 @@ internal static class HistoryRecord
         return length + sizeof(long);
     }
 
+    internal static void SetRevision(Span<byte> key, long revision) => BinaryPrimitives.WriteInt64BigEndian(key[^sizeof(long)..], revision);
+
     internal static long DecodeRevision(ReadOnlySpan<byte> key) => BinaryPrimitives.ReadInt64BigEndian(key[^sizeof(long)..]);
 
     internal static byte[] DecodeUserKey(ReadOnlySpan<byte> key)
     {
         ReadOnlySpan<byte> escaped = key[1..^(2 + sizeof(long))];
+        if (!escaped.Contains((byte)0)) return escaped.ToArray();
         byte[] result = new byte[escaped.Length - escaped.Count((byte)0)];
         for (int from = 0, to = 0; to < result.Length; from++, to++)
         {

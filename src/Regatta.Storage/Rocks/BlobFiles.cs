@@ -6,7 +6,7 @@ using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
 
-/// <summary>Lists and checks the blob files of a table, which hold its separate values. RocksDB's own checks cover only SST files.</summary>
+/// <summary>Lists and checks the blob files that hold separate values. RocksDB's own checks cover only SST files.</summary>
 /// <remarks>
 /// The layout is that of RocksDB's <c>db/blob/blob_log_format.h</c>. Integers are little-endian, and checksums are masked CRC-32C.
 /// <code>

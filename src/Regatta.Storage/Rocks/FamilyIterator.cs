@@ -39,6 +39,9 @@ internal sealed unsafe class FamilyIterator : IDisposable
         fixed (byte* first = start) rocksdb_iter_seek(_iterator, first, (nuint)start.Length);
     }
 
+    /// <summary>For lookups that see the iterator's snapshot, if it has one, and fill the block cache only if the iterator does.</summary>
+    internal nint ReadOptions => _readOptions;
+
     internal ReadOnlySpan<byte> Key => KeyOf(_iterator);
 
     internal ReadOnlySpan<byte> Value => ValueOf(_iterator);

@@ -15,6 +15,9 @@ internal static unsafe partial class LibRocksDb
     internal static partial nint rocksdb_create_column_family(nint database, nint options, string name, out nint error);
 
     [LibraryImport(Library)]
+    internal static partial void rocksdb_options_set_blob_cache(nint options, nint cache);
+
+    [LibraryImport(Library)]
     internal static partial void rocksdb_writebatch_putv_cf(
         nint batch, nint family, int keyCount, byte** keys, nuint* keyLengths, int valueCount, byte** values, nuint* valueLengths);
 

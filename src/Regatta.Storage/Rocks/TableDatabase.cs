@@ -234,8 +234,8 @@ internal sealed unsafe partial class TableDatabase : SafeHandle
         GetProperty(Family.Data, "rocksdb.oldest-snapshot-sequence") is > 0 and var oldest && oldest < sequence;
 
     /// <summary>
-    /// Rewrites all SST and blob files to drop deleted and overwritten records. <see cref="CancelViews"/> cancels the rewrite. The caller must keep
-    /// the database open.
+    /// Rewrites all SST and blob files to drop deleted and overwritten records. <see cref="CancelViews"/> cancels the rewrite. The caller
+    /// must keep the database open.
     /// </summary>
     internal void RewriteFiles(CancellationToken cancellationToken)
     {

@@ -118,9 +118,14 @@ internal sealed class TableDatabaseOptions : IDisposable
 
     // A flush writes the values to a blob file, and compactions then move only their addresses. Nothing iterates over this family: an
     // iterator would load each value.
-    private nint CreateValuesOptions() => CreateFamilyOptions(
-        blockBytes: 4 << 10, $"block_based_table_factory.filter_policy=bloomfilter:{_options.FilterBitsPerKey}",
-        "enable_blob_files=true", "min_blob_size=0", "blob_file_size=64M");
+    private nint CreateValuesOptions()
+    {
+        nint options = CreateFamilyOptions(
+            blockBytes: 4 << 10, $"block_based_table_factory.filter_policy=bloomfilter:{_options.FilterBitsPerKey}",
+            "enable_blob_files=true", "min_blob_size=0", "blob_file_size=64M");
+        rocksdb_options_set_blob_cache(options, _shared.BlockCache);
+        return options;
+    }
 
     private nint CreateFamilyOptions(int blockBytes, params string[] extraOptions) => RocksOptions.Create(_shared.BlockCache, [
         $"write_buffer_size={_options.TableWriteBufferBytes}", "max_write_buffer_number=4",

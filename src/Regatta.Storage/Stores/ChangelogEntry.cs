@@ -29,8 +29,10 @@ internal readonly ref struct ChangelogEntry
     internal long? ReadPreviousRevision() =>
         _firstPiece is { } piece ? piece.ReadPreviousRevision() : ChangeCodec.ReadPreviousRevision(_whole);
 
-    internal bool Matches(ChangeParts parts) =>
-        ChangeCodec.MatchesFilter(Position.Part, _firstPiece is { } piece ? piece.Bytes : _whole, parts);
+    /// <summary>The whole record, or its share in the first piece.</summary>
+    internal ReadOnlySpan<byte> Start => _firstPiece is { } piece ? piece.Bytes : _whole;
+
+    internal bool Matches(ChangeParts parts) => ChangeCodec.MatchesFilter(Position.Part, Start, parts);
 
     internal long GetLength(bool withValues) =>
         _firstPiece is not { } piece ? _whole.Length : withValues ? piece.RecordBytes : piece.RecordBytesWithoutValues;
@@ -42,12 +44,12 @@ internal readonly ref struct ChangelogEntry
         if (_firstPiece is not { } piece) return _whole.ToArray();
 
         JoinedRecord record = new(checked((int)GetLength(withValues)));
-        TableDatabase database = _database;
+        (TableDatabase database, nint readOptions) = (_database, _iterator.ReadOptions);
         Span<byte> key = stackalloc byte[ChangelogRecord.MaxKeyBytes];
         for (int next = 1; ; next++)
         {
             if (!withValues) record.Append(piece.Bytes);
-            else if (!piece.TryAppendWithValues(record, version => TryAppendValue(database, version, record))) return null;
+            else if (!piece.TryAppendWithValues(record, version => TryAppendValue(database, readOptions, version, record))) return null;
             if (record.IsComplete) return record.Bytes;
 
             Span<byte> nextKey = ChangelogRecord.EncodePieceKey(key, Position.Revision, Position.Part, next);
@@ -56,9 +58,9 @@ internal readonly ref struct ChangelogEntry
         }
     }
 
-    private static bool TryAppendValue(TableDatabase database, KeyRecord version, JoinedRecord record)
+    private static bool TryAppendValue(TableDatabase database, nint readOptions, KeyRecord version, JoinedRecord record)
     {
-        using SeparateValue value = new(database, database.PointReadOptions, version.Key.Span, version.Header.ModRevision);
+        using SeparateValue value = new(database, readOptions, version.Key.Span, version.Header.ModRevision);
         if (value.Found) record.AppendValue(value.Bytes);
         return value.Found;
     }

@@ -26,6 +26,9 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
 
     public long UnreadBytes => store.ChangelogBytesAfter(_nextRevision - 1);
 
+    /// <summary>Whether a record that is stored in pieces is cut off after the first one. That has the chain hash.</summary>
+    internal bool ReadsFirstPieceOnly { get; init; }
+
     /// <inheritdoc/>
     /// <exception cref="StorageCorruptionException">A record is damaged, or is missing although it was not compacted.</exception>
     public ChangelogRead Read(int maxBytes)
@@ -95,9 +98,9 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
         if (hasRead) (_nextRevision, _nextPart) = (expected.Revision + 1, 0);
     }
 
-    private static bool TryAdd(in ChangelogEntry entry, bool withValues, ImmutableArray<StoredChange>.Builder items)
+    private bool TryAdd(in ChangelogEntry entry, bool withValues, ImmutableArray<StoredChange>.Builder items)
     {
-        if (entry.Read(withValues) is not { } record) return false;
+        if ((ReadsFirstPieceOnly ? (ReadOnlyMemory<byte>)entry.Start.ToArray() : entry.Read(withValues)) is not { } record) return false;
         items.Add(new StoredChange(entry.Position.Revision, entry.Position.Part, record));
         return true;
     }

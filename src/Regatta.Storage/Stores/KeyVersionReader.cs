@@ -68,7 +68,7 @@ internal sealed class KeyVersionReader(TableDatabase database, long floor)
         _bytes += bytes.Length;
         _hasReadPiece |= ChangelogRecord.IsPiece(stored.Bytes);
         if (ChangelogRecord.IsPiece(stored.Bytes)) new ChangePiece(bytes, revision, part).ReadInlineVersions(_versions);
-        else KeyVersions.Decode(new StoredChange(revision, part, bytes), _versions);
+        else ChangeCodec.ReadVersions(new StoredChange(revision, part, bytes), _versions);
         return true;
     }
 

@@ -23,6 +23,7 @@ internal sealed class OldVersionCursor : ITableCursor
     private readonly PreviousValueLookup _values;
     private readonly FamilyIterator _historyIterator;
     private byte[] _seekKey;
+    private int _seekKeyLength;
     private ReadOnlyMemory<byte> _key;
 
     private long _replacingRevision;
@@ -77,6 +78,7 @@ internal sealed class OldVersionCursor : ITableCursor
 
         (_key, _cachedValue) = (HistoryRecord.DecodeUserKey(_historyIterator.Key), null);
         bytes += _key.Length;
+        RememberEntryKey();
         // An entry after the view's revision belongs to a write that is in progress.
         bool isReplaced = TryMoveWithinKey(_revision + 1) && HistoryRecord.DecodeRevision(_historyIterator.Key) <= _view.Revision;
         if (isReplaced)
@@ -97,13 +99,20 @@ internal sealed class OldVersionCursor : ITableCursor
         _view.OnCursorClosed();
     }
 
+    private void RememberEntryKey()
+    {
+        ReadOnlySpan<byte> entryKey = _historyIterator.Key;
+        if (_seekKey.Length < entryKey.Length) _seekKey = new byte[2 * entryKey.Length];
+        entryKey.CopyTo(_seekKey);
+        _seekKeyLength = entryKey.Length;
+    }
+
     /// <summary>Moves to the current key's first entry at or after the revision.</summary>
     /// <returns>False if there is none. The iterator is then after the key.</returns>
     private bool TryMoveWithinKey(long revision)
     {
-        int maxKeyBytes = HistoryRecord.MaxKeyBytes(_key.Length);
-        if (_seekKey.Length < maxKeyBytes) _seekKey = new byte[2 * maxKeyBytes];
-        ReadOnlySpan<byte> target = _seekKey.AsSpan(0, HistoryRecord.EncodeKey(_seekKey, _key.Span, revision));
+        Span<byte> target = _seekKey.AsSpan(0, _seekKeyLength);
+        HistoryRecord.SetRevision(target, revision);
         for (int steps = 0; _isOnEntry && _historyIterator.Key.SequenceCompareTo(target) < 0; steps++)
         {
             if (steps == MaxStepsBeforeSeek)

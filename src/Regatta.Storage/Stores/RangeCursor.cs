@@ -99,10 +99,11 @@ internal sealed unsafe class RangeCursor : ITableCursor
 
     private void LoadSeparateValue()
     {
-        SeparateValue value = _view.OpenSeparateValue(_iterator.Key, Header);
+        SeparateValue value = _view.OpenSeparateValue(_iterator.ReadOptions, _iterator.Key, Header);
         _separateValue = value.Record.Handle;
         SetValue(value.Bytes);
         _unreportedBytes += _valueLength;
+        _cacheFillBytesLeft -= _valueLength;
     }
 
     private void ReleaseSeparateValue()

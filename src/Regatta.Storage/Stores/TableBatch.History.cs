@@ -5,8 +5,8 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 // This part of the class adds to the index of old versions. One delete can add an entry for each key of the table, which would not fit in
-// memory. So the entries beyond a limit are written ahead of the batch, in portions. Readers ignore entries after their view's revision, and
-// after a crash the same Raft entry writes them again. The write lock is held meanwhile, so that no checkpoint has them without the batch.
+// memory. So the entries beyond a limit are written ahead of the batch, in portions. Readers ignore entries after their view's revision,
+// and after a crash the same Raft entry writes them again. The write lock is held meanwhile, so no checkpoint has them without the batch.
 internal sealed partial class TableBatch
 {
     private const int MaxHistoryBytes = 1 << 20;

@@ -1,5 +1,4 @@
 using Regatta.Core;
-using Regatta.Core.Queries;
 using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
@@ -9,7 +8,7 @@ public sealed partial class TableStore
 {
     private readonly ValueCollector _values;
 
-    public KeyVersions ReadVersions(long revision, ReadOnlySpan<byte> key, long modRevision)
+    public KeyVersions? ReadVersions(long revision, ReadOnlySpan<byte> key, long modRevision)
     {
         using DatabasePin pin = _database.Pin();
         return new KeyVersionReader(_database, ChangelogFloor).Read(revision, key, modRevision);

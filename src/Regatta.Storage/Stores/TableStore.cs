@@ -396,7 +396,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         long oldest = Math.Min(_changelog.FloorRevision, applied.Revision);
         if (revision == 0) return new ChainHashLookup(true, default, oldest);
         if (revision == applied.Revision) return new ChainHashLookup(true, applied.Chain, oldest);
-        if (new ChangelogReader(this, revision, ChangeParts.AllWithoutLargeValues)
+        if (new ChangelogReader(this, revision, ChangeParts.AllWithoutLargeValues) { ReadsFirstPieceOnly = true }
             .Read(1) is ChangelogRead.Records { Items: [StoredChange record, ..] })
             return new ChainHashLookup(true, ChangeCodec.ReadChainHash(record.Record), oldest);
         return new ChainHashLookup(false, default, Math.Min(_changelog.FloorRevision, applied.Revision));

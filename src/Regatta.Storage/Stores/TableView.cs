@@ -69,7 +69,7 @@ internal abstract class TableView(TableDatabase database) : ITableView
         PinDatabase();
         try
         {
-            using SeparateValue value = OpenSeparateValue(key, header);
+            using SeparateValue value = OpenSeparateValue(ReadOptions, key, header);
             return Copy(value.Bytes);
         }
         finally
@@ -79,9 +79,9 @@ internal abstract class TableView(TableDatabase database) : ITableView
     }
 
     /// <summary>Reads the separate value of one of this view's records in place. The caller must keep the database open.</summary>
-    internal SeparateValue OpenSeparateValue(scoped ReadOnlySpan<byte> key, scoped in RecordHeader header)
+    internal SeparateValue OpenSeparateValue(nint readOptions, scoped ReadOnlySpan<byte> key, scoped in RecordHeader header)
     {
-        SeparateValue value = new(database, ReadOptions, key, header.ModRevision);
+        SeparateValue value = new(database, readOptions, key, header.ModRevision);
         if (value.Found) return value;
 
         StorageCorruptionException missing = FormatError.Of(database.Directory, "data", key, "has lost its value");

@@ -5,8 +5,8 @@ namespace Regatta.Storage.Stores;
 
 /// <summary>Deletes the separate values that nothing refers to any more, and gives their disk space back.</summary>
 /// <remarks>
-/// A value is needed while its key has it, and while the changelog has a revision that refers to it. Deleting it frees no space yet: RocksDB
-/// removes a blob file once a compaction has seen the deletions of all its values. The caller of each member must keep the database open.
+/// A value is needed while its key has it, and while the changelog has a revision that refers to it. Deleting it frees no space yet:
+/// RocksDB removes a blob file once a compaction has seen the deletions of all its values. Callers must keep the database open.
 /// </remarks>
 internal sealed class ValueCollector(TableDatabase database)
 {

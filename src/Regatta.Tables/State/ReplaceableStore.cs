@@ -1,5 +1,4 @@
 using Regatta.Core;
-using Regatta.Core.Queries;
 using Regatta.Storage.Stores;
 
 namespace Regatta.Tables.State;
@@ -95,7 +94,7 @@ internal sealed class ReplaceableStore(TableStore initial, Func<bool> isDiskLow)
 
     public IChangeReader OpenChanges(long from, ChangeParts parts) => WithStore(store => store.OpenChanges(from, parts));
 
-    public KeyVersions ReadVersions(long revision, ReadOnlySpan<byte> key, long modRevision)
+    public KeyVersions? ReadVersions(long revision, ReadOnlySpan<byte> key, long modRevision)
     {
         byte[] keyCopy = key.ToArray();
         return WithStore(store => store.ReadVersions(revision, keyCopy, modRevision));

@@ -1,4 +1,5 @@
 using Google.Protobuf;
+using Google.Protobuf.Collections;
 using Regatta.Protocol.Etcd;
 
 namespace Regatta.Benchmarks.Sweep;
@@ -19,7 +20,7 @@ internal sealed partial class Caller(SweepClient client, int seed)
             throw new IOException($"wrong answer: {subject} is {actual}, and should be {expected}");
     }
 
-    private static void ExpectKeys(IReadOnlyCollection<KeyValue> found, int count, int valueBytes)
+    private static void ExpectKeys(RepeatedField<KeyValue> found, int count, int valueBytes)
     {
         Expect("the number of keys", count, found.Count);
         foreach (KeyValue pair in found)

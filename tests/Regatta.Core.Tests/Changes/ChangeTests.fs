@@ -153,7 +153,7 @@ let private reading =
 
           let removed = parts |> List.tail |> List.map (fun (_, record) -> ChangeCodec.ReadRemovedKeys(ReadOnlyMemory record))
           Expect.equal (List.map fst all) [ 0 .. all.Length - 1 ] "parts, with those that save the older half of the records"
-          Expect.equal (parts.Length, all.Length) (6, 9) "parts"
+          Expect.equal (parts.Length, all.Length) (6, 23) "parts"
           Expect.all all (fun (_, record) -> record.Length < (64 <<< 10) + 1_100) "each part is about 64 KiB at most"
           Expect.all removed (fun part -> part.ChangeIndex = 0) "all belong to the one change"
           Expect.equal (removed |> List.collect (fun part -> part.Keys |> Seq.map (keyOf >> fst) |> List.ofSeq)) keys "keys"

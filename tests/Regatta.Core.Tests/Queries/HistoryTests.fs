@@ -156,6 +156,7 @@ let tests =
               Expect.equal [ find "saved" 1L 6L; find "saved" 1L 6L ] [ "old@1", 1; "old@1", 0 ] "saved"
               values.ClearCache()
               Expect.equal (find "saved" 1L 6L) ("old@1", 1) "read again"
+              values.ClearCache()
               Expect.equal [ find "lost" 1L 3L; find "saved" 1L 3L ] [ "none", 0; "none", 0 ] "not saved by that revision")
 
           testCase "an earlier view merges unchanged and replaced records, and hides later ones" (fun () ->

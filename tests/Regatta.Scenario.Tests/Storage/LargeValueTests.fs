@@ -30,11 +30,11 @@ let private everyApi =
         task {
             let! leader = fleet.Leader withoutEtcd
             do! untilUpgraded leader.Data
-            let! first = leader.Put("old/a", large "1")
-            do! leader.Run "kv del old/a" |> succeeds
-            let! last = leader.Put("new", "2")
+            let! written = leader.Run $"""kv put old/a {large "1"}""" |> output
+            let first = int64 (written.Split(' ')[1])
+            do! runAll leader.Run [ "kv del old/a"; "kv put new 2" ]
             let! follower = fleet.Follower(leader, withoutEtcd)
-            do! follower.WaitForRevision last
+            do! untilPrints "2" (fun () -> follower.Run "kv get new")
             use http = new HttpClient(new SocketsHttpHandler(UseProxy = false))
 
             for node in [ leader; follower ] do

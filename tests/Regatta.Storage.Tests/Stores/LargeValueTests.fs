@@ -90,6 +90,20 @@ let private reads =
           Expect.isGreaterThan slices 40 "slices"
           Expect.equal (reader.TakeResult()).Count 1L "keys")
 
+      withTable "a revision that names many deleted keys is stored in small pieces, and read whole" (fun table ->
+          let keys = [ for number in 1..500 -> bytes ($"%05d{number}".PadRight(1000, 'k')) ]
+          table.Apply(txn [ for key in keys -> TxnOp.Put(key, bytes "1", false) ]) |> ignore
+          let deletes = [ for key in keys -> TxnOp.DeleteRange(KeyRange.Single key, false, false) :> TxnOp ]
+          table.Apply(txn (List.insertAt 250 (TxnOp.Put(bytes "k", bytes "2", false) :> TxnOp) deletes)) |> ignore
+          let chain = table.Store.Applied.Chain
+          put table "k" (bytes "3")
+          let record = (List.head (readChanges table.Store 2L ChangeParts.ChangesAndOrigin)).Record
+          Expect.isTrue (Changes.ChangeCodec.ContinuesChain((table.Store.ReadChainHash 1L).Chain, 2L, record)) "the record is intact"
+          Expect.equal (table.Store.ReadChainHash 2L).Chain chain "the hash"
+          let values = PreviousValueLookup(fun () -> table.Store)
+          Expect.equal (Bytes.toText (nonNull (values.Find(bytes "k", 2L, 3L))).Value) "2" "the put among the deletes"
+          Expect.isLessThan values.BytesRead 100_000L "the bytes read for it")
+
       withTable "the past of a delete is complete if its history was written in portions" (fun table ->
           let key number = bytes ($"%05d{number}".PadRight(1000, 'k'))
           table.Apply(txn [ for number in 1..3000 -> TxnOp.Put(key number, bytes "1", false) ]) |> ignore

@@ -6,6 +6,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
 using Regatta.Server.Lifecycle;
 using Regatta.Server.Operations.Imports;
+using Regatta.Server.Operations.Upgrades;
 using Regatta.Server.Options;
 using Regatta.Storage.DataDirectory;
 using Regatta.Tables.Hosting;

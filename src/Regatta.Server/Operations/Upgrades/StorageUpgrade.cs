@@ -8,9 +8,9 @@ using Regatta.Server.Health.Reports;
 using Regatta.Server.Leadership;
 using Regatta.Storage.DataDirectory;
 
-namespace Regatta.Server.Lifecycle;
+namespace Regatta.Server.Operations.Upgrades;
 
-/// <summary>Makes this node write <see cref="StorageVersion.Current"/> once all nodes of all known sites can read it. Thread-safe.</summary>
+/// <summary>Makes this node write <see cref="StorageVersion.Current"/> once all known sites can read it. Thread-safe.</summary>
 /// <remarks>
 /// Snapshots are storage files, so a node that wrote the version earlier could strand an older node that needs a snapshot. A node of the
 /// leader site decides from the health reports. The others follow their peers, or the leader site's report.

@@ -7,12 +7,12 @@ using Regatta.Server.Health.Reports;
 using Regatta.Server.Peers;
 using Regatta.Storage.DataDirectory;
 
-namespace Regatta.Server.Lifecycle;
+namespace Regatta.Server.Operations.Upgrades;
 
 /// <summary>Reports the storage versions that nodes and sites write and read, for <see cref="StorageUpgrade"/>. Thread-safe.</summary>
 internal sealed class StorageVersionReports(NodeDirectory directory, PeerRpcClient rpc) : IReportPart
 {
-    /// <summary>Whether a site is not known to read <see cref="StorageVersion.Current"/>. A silent one might have been downgraded.</summary>
+    /// <summary>Whether a site is not known to read the current version. A silent one might have been downgraded.</summary>
     public static bool HoldsUpUpgrade(SiteReport site) =>
         site.ReadableStorageVersion < StorageVersion.Current || HealthDiagnosis.IsSilent(site);
 
