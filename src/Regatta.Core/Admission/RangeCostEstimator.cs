@@ -3,8 +3,8 @@ using Regatta.Core.Queries;
 namespace Regatta.Core.Admission;
 
 /// <summary>
-/// Counts the keys in ranges up to a limit, to find out whether they are too many to handle in one step. Large keys and values count
-/// several times. Not thread-safe. The view must stay open while this object is in use.
+/// Counts the keys in ranges up to a limit, to find out whether they are too many to handle in one step. Large keys and inline values
+/// count several times. Not thread-safe. The view must stay open while this object is in use.
 /// </summary>
 /// <param name="ranges">Ranges that do not overlap.</param>
 /// <param name="maxKeys">The count ends once it exceeds this.</param>
@@ -39,7 +39,7 @@ public sealed class RangeCostEstimator(ITableView view, IReadOnlyList<KeyRange> 
             _cursor ??= view.Scan(ranges[_nextRange]);
             if (_cursor.MoveNext())
             {
-                (int keyBytes, int valueBytes) = (_cursor.Key.Length, _cursor.ValueLength);
+                (int keyBytes, int valueBytes) = (_cursor.Key.Length, _cursor.ValueLength - _cursor.Header.SeparateValueBytes);
                 WeightedKeyCount += 1 + (keyBytes / KeyBytesPerWeightUnit) + (valueBytes / ValueBytesPerWeightUnit);
                 work.ChargeRecord(_cursor);
                 continue;

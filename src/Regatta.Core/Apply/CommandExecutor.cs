@@ -47,7 +47,7 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
     /// Whether the write batch has copied so many old keys and values to the changelog that it should be written to the store before
     /// another entry is applied.
     /// </summary>
-    public bool IsBatchFull => _changes.PreviousValueBytes + _changes.RemovedKeyBytes > ChangeWriter.MaxPreviousValueBytesPerBatch / 4;
+    public bool IsBatchFull => _changes.IsBatchFull;
 
     public ChainHash Chain { get; private set; }
 

@@ -17,11 +17,14 @@ internal sealed class ChangeWriter
     public const int RemovedKeysChunkBytes = 64 << 10;
 
     /// <summary>
-    /// Limits how many bytes of old values one write batch copies to the changelog, to bound its memory use. Further old values are not
-    /// copied. Only a very large Raft entry can reach the limit, because a batch stops accepting entries well below it (see
+    /// Limits how many bytes of old values one write batch adds to the changelog, so that one delete does not push out all other revisions.
+    /// Further old values are not kept. Only a very large Raft entry can reach the limit, because a batch ends well below it (see
     /// <see cref="Apply.CommandExecutor.IsBatchFull"/>).
     /// </summary>
     public const int MaxPreviousValueBytesPerBatch = 64 << 20;
+
+    /// <summary>Limits the old values that a batch copies. Both the batch and the write buffer hold them in memory.</summary>
+    private static readonly long MaxCopiedBytesPerBatch = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / 12;
 
     // The hash input is [previous hash][revision][operations], and the stored record is [format][hash][operations]. They share one buffer
     // to avoid copying the operations: after hashing, the record's header overwrites the bytes just before them.
@@ -36,6 +39,7 @@ internal sealed class ChangeWriter
     private readonly VersionSlots _copies;
     private int _changeCount;
     private int _partCount;
+    private long _copiedBytes;
 
     public ChangeWriter() => (_puts, _copies) = (new VersionSlots(_record, RecordOffset), new VersionSlots(_previousValues, 0));
 
@@ -44,10 +48,13 @@ internal sealed class ChangeWriter
 
     public bool IsEmpty => _changeCount == 0;
 
+    /// <summary>Whether the batch has used so much of its limits that it should take no further entry.</summary>
+    public bool IsBatchFull => PreviousValueBytes + RemovedKeyBytes > Math.Min(MaxPreviousValueBytesPerBatch, MaxCopiedBytesPerBatch) / 4;
+
     /// <summary>About how many bytes the keys of range deletes have added to the current write batch.</summary>
     public long RemovedKeyBytes { get; private set; }
 
-    public void BeginBatch() => PreviousValueBytes = RemovedKeyBytes = 0;
+    public void BeginBatch() => PreviousValueBytes = RemovedKeyBytes = _copiedBytes = 0;
 
     public void TrimBuffer() => _record.Reset();
 
@@ -95,12 +102,13 @@ internal sealed class ChangeWriter
 
     /// <summary>Copies an overwritten or deleted record to the changelog, so that its old value stays readable.</summary>
     /// <param name="value">Empty if the value is separate. The changelog then only refers to it.</param>
-    /// <returns>False if the batch has reached <see cref="MaxPreviousValueBytesPerBatch"/>.</returns>
+    /// <returns>False if the batch has reached its limit on old values.</returns>
     public bool TrySavePreviousValue(
         ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value, ITableBatch batch, long revision)
     {
-        if (PreviousValueBytes > MaxPreviousValueBytesPerBatch)
+        if (PreviousValueBytes > MaxPreviousValueBytesPerBatch || _copiedBytes > MaxCopiedBytesPerBatch)
             return false;
+        _copiedBytes += key.Length + value.Length;
         PreviousValueBytes += key.Length + value.Length + header.SeparateValueBytes;
         if (_previousValues.Length == 0)
             _previousValues.WriteByte(ChangeCodec.PreviousValuesFormat);

@@ -19,14 +19,15 @@ public sealed partial class TableStore
     /// <param name="freeBytes">Returns the free disk space.</param>
     /// <returns>True if another step may be due.</returns>
     /// <exception cref="StorageException">A flush or compaction failed, and the node must stop.</exception>
-    public bool ReclaimValueSpace(Func<bool> hasSpaceToFlush, Func<long> freeBytes)
+    public bool ReclaimValueSpace(Func<bool> hasSpaceToFlush, Func<long> freeBytes, bool isDiskLow)
     {
         using DatabasePin pin = _database.Pin();
         if (!_database.HasValuesFamily || Damage is not null) return false;
         try
         {
-            if (!_values.HasManyDeletions || !hasSpaceToFlush())
-                return _values.IsRewriteDue && _values.TryRewriteOldestFiles(freeBytes());
+            bool hasManyDeletions = _values.HasManyDeletions(isDiskLow);
+            if ((!hasManyDeletions && !_values.IsRewriteDue(isDiskLow)) || !hasSpaceToFlush()) return false;
+            if (!hasManyDeletions) return _values.TryRewriteOldestFiles(freeBytes());
 
             _values.Compact(Flush);
             return true;

@@ -15,8 +15,11 @@ internal sealed class ValueCollector(TableDatabase database)
     /// <summary>Less garbage is not worth a flush and a compaction.</summary>
     private const long MinGarbageBytes = 1 << 20;
 
-    /// <summary>Deleted values are compacted away once they fill this part of the blob files.</summary>
+    /// <summary>Deleted values are compacted away once they fill this part of the blob files, or at once if the disk is low.</summary>
     private const int DeletedShareDivisor = 4;
+
+    /// <summary>If the disk is low, blob files are rewritten once this part of them is garbage.</summary>
+    private const int LowDiskGarbageDivisor = 16;
 
     /// <summary>About how many bytes of blob files one step rewrites. It needs that much free space.</summary>
     private const long RewriteBytes = 64 << 20;
@@ -40,21 +43,19 @@ internal sealed class ValueCollector(TableDatabase database)
     internal int FileCount => (int)GetProperty("rocksdb.num-blob-files");
 
     /// <summary>Whether so many values were deleted that a flush and <see cref="Compact"/> are due.</summary>
-    internal bool HasManyDeletions =>
-        Volatile.Read(ref _deletedBytes) is >= MinGarbageBytes and var bytes && bytes >= FileBytes / DeletedShareDivisor;
+    internal bool HasManyDeletions(bool isDiskLow) =>
+        Volatile.Read(ref _deletedBytes) is >= MinGarbageBytes and var bytes && (isDiskLow || bytes >= FileBytes / DeletedShareDivisor);
 
     /// <summary>
     /// Whether the blob files hold more garbage than live values, or are too many. So rewriting them moves at most one byte for each byte
-    /// that it frees.
+    /// that it frees, unless the disk is low.
     /// </summary>
-    internal bool IsRewriteDue
+    internal bool IsRewriteDue(bool isDiskLow)
     {
-        get
-        {
-            long bytes = FileBytes;
-            long garbageBytes = GetProperty("rocksdb.live-blob-file-garbage-size");
-            return (garbageBytes >= MinGarbageBytes && garbageBytes > bytes / 2) || FileCount > SmallFileCount + (bytes / SmallFileBytes);
-        }
+        long bytes = FileBytes;
+        long garbageBytes = GetProperty("rocksdb.live-blob-file-garbage-size");
+        bool hasMuchGarbage = garbageBytes >= MinGarbageBytes && garbageBytes > bytes / (isDiskLow ? LowDiskGarbageDivisor : 2);
+        return hasMuchGarbage || FileCount > SmallFileCount + (bytes / SmallFileBytes);
     }
 
     internal void OnWritten(TableBatch batch) => _hasReleases |= batch.ReleasesValues;

@@ -161,7 +161,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
         bool hasMore = _store.WithStore(store =>
         {
             store.CompactIfDue();
-            bool hasMoreGarbage = store.ReclaimValueSpace(() => HasSpaceToFlush, FreeBytes);
+            bool hasMoreGarbage = store.ReclaimValueSpace(() => HasSpaceToFlush, FreeBytes, _isDiskLow());
             return store.MergeSmallFiles(FreeBytes) || hasMoreGarbage || store.IsSweepingHistory;
         });
         RemoveObsolete();

@@ -128,6 +128,18 @@ let private space =
           maintain table.Store (newestRevisions 1L)
           Expect.isLessThan (blobBytes table.Store) 1_100_000L "bytes after the delete")
 
+      withTable "on a low disk, deleting a tenth of the values gives their space back" (fun table ->
+          for number in 0..149 do
+              put table $"k{number % 10}/{number}" (noise (Random number) 100_000)
+
+          table.Store.Flush()
+          delete table (KeyRange.WithPrefix(bytes "k0/"))
+          put table "small" (bytes "1")
+          maintain table.Store (newestRevisions 1L)
+          Expect.isGreaterThan (blobBytes table.Store) 15_000_000L "bytes while the disk has space"
+          reclaimSpace table.Store true
+          Expect.isLessThan (blobBytes table.Store) 14_000_000L "bytes once it is low")
+
       withTable "a flush after each value leaves few blob files" (fun table ->
           for number in 1..50 do
               put table $"k{number}" (noise (Random number) 20_000)

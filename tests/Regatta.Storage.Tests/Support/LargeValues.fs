@@ -34,13 +34,15 @@ let storedValues (store: TableStore) =
             [ while records.MoveNext() do
                   BinaryPrimitives.ReadInt64BigEndian records.Key, Text.Encoding.UTF8.GetString(records.Key.Slice 8) ]
 
+let reclaimSpace (store: TableStore) (isDiskLow: bool) =
+    while store.ReclaimValueSpace((fun () -> true), (fun () -> Int64.MaxValue), isDiskLow) do
+        ()
+
 /// One round of a node's maintenance.
 let maintain (store: TableStore) (limits: ChangelogLimits) =
     store.UpdateValueSaveCutoff limits
     store.CompactChangelog limits |> ignore
-
-    while store.ReclaimValueSpace((fun () -> true), (fun () -> Int64.MaxValue)) do
-        ()
+    reclaimSpace store false
 
 let readChanges (store: TableStore) from parts =
     let reader = store.OpenChanges(from, parts)

@@ -24,6 +24,10 @@ let private damages (bytes: byte array) =
 
 let private filesIn (directory: string) pattern = Directory.GetFiles(directory, pattern, SearchOption.AllDirectories)
 let private largest directory pattern = filesIn directory pattern |> Array.maxBy (fun path -> FileInfo(path).Length)
+
+/// RocksDB numbers its SST and blob files.
+let private dataFiles = "0*"
+
 let private noise () = Convert.ToBase64String(RandomNumberGenerator.GetBytes 50_000)
 let private hashOf (bytes: byte array) = Convert.ToHexStringLower(XxHash128.Hash bytes)
 let private field (name: string) (node: JsonNode | null) = nonNull (nonNull node).[name]
@@ -155,7 +159,7 @@ let private otherNode =
             do! Fleet.Start nodes
             let! _ = nodes[0].Put("a", noise ())
             let! _ = create nodes[0] (fleet.Path "flushed")
-            flipBitInFile (largest (Path.Combine(nodes[0].Data, "tables")) "*.sst")
+            flipBitInFile (largest (Path.Combine(nodes[0].Data, "tables")) dataFiles)
             let! revision = nodes[1].Put("b", "1")
             let location = fleet.Path "backups"
             do! regatta $"backup create {location} --endpoints {nodes[0].Endpoint},{nodes[1].Endpoint}" |> succeeds
@@ -181,7 +185,7 @@ let private noGoodCopy =
             let run (line: string) = node.Run $"{line} --token={root}"
             do! runAll run [ "access grant root * admin"; "kv put b 2 -t other" ]
             do! node.Stop()
-            flipBitInFile (largest (Path.Combine(node.Data, "tables")) "*.sst")
+            flipBitInFile (largest (Path.Combine(node.Data, "tables")) dataFiles)
 
             node.Launch(every "1s")
 

@@ -20,9 +20,9 @@ let private files = filesOf "10001"
 /// Writes the marker between other values, so that opening the table does not read its blocks.
 let private fill (node: Node) =
     task {
-        let! _ = node.Put("a", String('a', 40_000))
-        let! _ = node.Put("key", marker + String('k', 40_000))
-        return! node.Put("z", String('z', 40_000))
+        let! _ = node.Put("a", String('a', 12_000))
+        let! _ = node.Put("key", marker + String('k', 12_000))
+        return! node.Put("z", String('z', 12_000))
     }
 
 /// Flips one bit of a text in the files of the keys, whose column family is named "default".
@@ -94,6 +94,23 @@ let private repairFromUpstreamTest (name: string) damages (isKept: bool) =
             do! waitForMarker follower
             Expect.equal (isQuarantined follower) isKept "the old copy is kept only if its revision is unknown"
         })
+
+let private largeValueTest (name: string) (damage: string -> unit) =
+    onRealNodes $"a follower site gets a good copy after {name} blob file" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            do! LargeValueTests.untilUpgraded leader.Data
+            let! revision = leader.Put("key", LargeValueTests.large marker)
+            let! follower = fleet.Follower(leader, named "shop")
+            do! follower.WaitForRevision revision
+            do! restart [ fun node -> damage (Array.exactlyOne (files node "*.blob")) ] follower
+            do! waitForMarker follower
+            do! expectReplication leader follower
+        })
+
+let private flipMiddle (path: string) =
+    let content = File.ReadAllBytes path
+    File.WriteAllBytes(path, content |> Array.updateAt (content.Length / 2) (content[content.Length / 2] ^^^ 1uy))
 
 let private repairFromPeerTest (name: string) damages =
     onRealNodes $"a node of three gets a good copy after {name}, while clients write" (fun fleet ->
@@ -402,6 +419,8 @@ let private slower =
       repairFromUpstreamTest "the loss of all its files" [ deleteFiles "*" ] true
       repairFromUpstreamTest "the loss of a file of the catalogue" [ loseCatalogue ] false
       repairFromUpstreamTest "a flipped bit in the catalogue" [ flipBitIn "1" "format" ] false
+      largeValueTest "a flipped bit in a" flipMiddle
+      largeValueTest "the loss of a" File.Delete
       repairFromPeerTest "a flipped bit in the catalogue" [ flipBitIn "1" "format" ]
       repairFromPeerTest "a flipped bit" [ corruptMarker ]
       repairFromPeerTest "the loss of its directory" [ loseDirectory "tables/10001" ]
