@@ -27,7 +27,9 @@ internal sealed unsafe class FamilyIterator : IDisposable
         _readOptions = rocksdb_readoptions_create();
         if (snapshot != 0) rocksdb_readoptions_set_snapshot(_readOptions, snapshot);
         // The changelog is read in order and mostly once. Its blocks would only grow the cache of a node that writes.
-        if (family == Family.Changelog) rocksdb_readoptions_set_fill_cache(_readOptions, 0);
+        if (family is Family.Changelog or Family.Values) rocksdb_readoptions_set_fill_cache(_readOptions, 0);
+        // In this family an iterator has only keys, or it would load each value.
+        if (family == Family.Values) rocksdb_readoptions_set_allow_unprepared_value(_readOptions, 1);
         if (bounded)
         {
             _upperBound = (byte*)NativeMemory.Alloc((nuint)Math.Max(end.Length, 1));

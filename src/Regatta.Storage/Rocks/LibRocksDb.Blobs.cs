@@ -18,6 +18,9 @@ internal static unsafe partial class LibRocksDb
     internal static partial void rocksdb_options_set_blob_cache(nint options, nint cache);
 
     [LibraryImport(Library)]
+    internal static partial void rocksdb_readoptions_set_allow_unprepared_value(nint options, byte value);
+
+    [LibraryImport(Library)]
     internal static partial void rocksdb_writebatch_putv_cf(
         nint batch, nint family, int keyCount, byte** keys, nuint* keyLengths, int valueCount, byte** values, nuint* valueLengths);
 

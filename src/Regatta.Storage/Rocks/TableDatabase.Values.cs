@@ -42,8 +42,17 @@ internal sealed partial class TableDatabase
 
     /// <summary>Compacts the addresses of all values, which deletes the blob files without a live value. Blocks.</summary>
     /// <param name="blobShare">The share of the blob files, from the oldest, whose live values move to new files. From 0 to 1.</param>
-    internal void CompactValues(double blobShare) =>
+    /// <exception cref="StorageCorruptionException">A file with addresses is damaged. Nothing was changed.</exception>
+    internal void CompactValues(double blobShare)
+    {
+        // A compaction that reads a damaged block would stop the node, whereas a read only reports it.
+        using (FamilyIterator addresses = new(this, Family.Values, 0, default, default, bounded: false))
+        {
+            while (addresses.MoveNext()) ThrowIfClosing();
+        }
+
         SstFileRewriter.Run(handle, Directory, FamilyHandle(Family.Values), default, default, Closing, blobShare);
+    }
 
     private IEnumerable<string> ListUnusedBlobFiles() => System.IO.Directory.GetFiles(Directory, "*" + BlobFiles.Extension)
         .Select(static path => Path.GetFileName(path))

@@ -116,8 +116,7 @@ internal sealed class TableDatabaseOptions : IDisposable
         return options;
     }
 
-    // A flush writes the values to a blob file, and compactions then move only their addresses. Nothing iterates over this family: an
-    // iterator would load each value.
+    // A flush writes the values to a blob file, and compactions then move only their addresses.
     private nint CreateValuesOptions()
     {
         nint options = CreateFamilyOptions(

@@ -79,7 +79,7 @@ let private heldUp =
             let! leader = fleet.Leader(site "eu")
             do! fleet.WaitForLog "Storage version stays at 12 until these sites can read 13: us"
             let! status = leader.Run "status"
-            Expect.isMatch status.Output "read storage version 13: us" "the status"
+            Expect.isMatch status.Errors "read storage version 13: us" "the status"
             let! _ = leader.Put("a", large "1")
             Expect.equal (versionOf (Path.Combine(stored, "eu"))) 12 "the version meanwhile"
 

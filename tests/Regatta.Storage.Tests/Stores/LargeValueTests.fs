@@ -182,6 +182,15 @@ let private checks =
           flipByte path 10_000
           Expect.throwsT<StorageCorruptionException> (fun () -> TableFileVerifier.Verify table.Store.Directory |> ignore) "a full check")
 
+      withTable "damaged addresses of values are reported, and not compacted" (fun table ->
+          put table "k" (noise (Random 1) 20_000)
+          table.Restart true
+          let addresses = table.Store.Database.ListFiles() |> Seq.find (fun file -> file.Family = Rocks.Family.Values)
+          flipByte (table.Store.Directory + addresses.Name) 5
+          reclaimSpace table.Store false
+          Expect.stringContains (string table.Store.Damage) (addresses.Name.TrimStart '/') "the damage"
+          Expect.isNull table.Store.BackgroundError "an error that stops the node")
+
       withTable "a table does not open without one of its blob files" (fun table ->
           put table "k" (noise (Random 1) 20_000)
           table.Store.Flush()

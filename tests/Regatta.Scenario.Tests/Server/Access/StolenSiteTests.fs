@@ -35,6 +35,12 @@ let private allowedMethods =
               for name in names.Split ' ' -> $"{service}.{name}" ]
 
 let private refusal = "the site is not allowed to"
+
+/// A report of newer data names no table, and needs a right that no limited site has.
+let private isRefused (method: string) (answer: string) =
+    answer.Contains refusal
+    || (method = "replication.v1.Metadata.ReportNewerData" && answer.Contains "lacks the right 'promote'")
+
 let private secret = "top-secret"
 
 /// A CA with certificates for an administrator and some sites.
@@ -171,7 +177,7 @@ let private everyCall =
                 let! http = callAllHttp secured node token values
                 let all = grpc @ http
                 Expect.equal (all |> List.filter (snd >> leaks)) [] "answers with content or a hash of the table"
-                let unrefused = all |> List.filter (fun (name, text) -> not (allowedMethods.Contains name || text.Contains refusal))
+                let unrefused = all |> List.filter (fun (name, text) -> not (allowedMethods.Contains name || isRefused name text))
                 if not unrefused.IsEmpty then failtestf "neither refused nor listed as answering: %A" (List.distinct unrefused)
                 let unserved = set [ for method in methods -> method.FullName ] - set (List.map fst grpc)
                 Expect.equal unserved (set [ "maintenance.v1.Maintenance.Reset" ]) "methods that no port implements"

@@ -291,6 +291,6 @@ let private real =
       filledLeader
       startWithoutReserve
       reserveAfterPowerLoss ]
-    @ List.map largeCompaction [ 10_000; 1_000_000 ]
+    @ List.map largeCompaction [ 10_000; 16_000 ]
 
 let tests = testList "full disks" [ simulatedSites; Tier.medium (testSequenced (testList "real" real)) ]

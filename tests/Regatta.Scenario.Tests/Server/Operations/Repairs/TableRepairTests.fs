@@ -99,9 +99,9 @@ let private largeValueTest (name: string) (damage: string -> unit) =
     onRealNodes $"a follower site gets a good copy after {name} blob file" (fun fleet ->
         task {
             let! leader = fleet.Leader()
-            do! LargeValueTests.untilUpgraded leader.Data
-            let! revision = leader.Put("key", LargeValueTests.large marker)
             let! follower = fleet.Follower(leader, named "shop")
+            do! LargeValueTests.untilUpgraded follower.Data
+            let! revision = leader.Put("key", LargeValueTests.large marker)
             do! follower.WaitForRevision revision
             do! restart [ fun node -> damage (Array.exactlyOne (files node "*.blob")) ] follower
             do! waitForMarker follower
