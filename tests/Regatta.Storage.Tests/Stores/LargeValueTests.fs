@@ -120,6 +120,8 @@ let private space =
           for round in 1..300 do
               // The cold keys keep each blob file alive.
               put table (if round % 10 = 0 then $"cold{round}" else "hot") (noise random 100_000)
+              // Otherwise most values would be deleted while they are still in memory.
+              if round % 10 = 0 then table.Store.Flush()
               maintain table.Store limits
               Expect.isLessThan (blobBytes table.Store) 13_000_000L $"bytes after {round} puts, of which 3 MB stay and 3 MB are history"
 
