@@ -39,11 +39,21 @@ public readonly record struct AppliedState(long Index, long Term, long Revision,
     /// </summary>
     public bool IsPendingDeleteOrReplace { get; init; }
 
+    /// <summary>
+    /// If this copy began as the table's content without its history, the revision of that content. Otherwise 0. Only the installation of
+    /// a snapshot changes it, and <c>Equals</c> ignores it.
+    /// </summary>
+    public long HistoryOmittedThrough { get; init; }
+
     /// <summary>The storage version that a build needs to read this copy of the table. <c>Equals</c> ignores it.</summary>
     public int FormatVersion { get => Math.Max(field, StorageVersion.Oldest); init; }
 
     /// <inheritdoc cref="LeaseClock.ScopeOf"/>
     public long GetLeaseScope() => LeaseClock.ScopeOf(Incarnation, Epoch, Break);
+
+    /// <summary>Whether this copy has a later epoch or revision than the other one, or the same with less history omitted.</summary>
+    public bool Supersedes(in AppliedState other) =>
+        (Epoch, Revision, -HistoryOmittedThrough).CompareTo((other.Epoch, other.Revision, -other.HistoryOmittedThrough)) > 0;
 
     public bool Equals(AppliedState other) =>
         (Index, Term, Revision, Incarnation, Chain) == (other.Index, other.Term, other.Revision, other.Incarnation, other.Chain);

@@ -126,6 +126,12 @@ public interface ITableReader
     AppliedState LastApplied => default;
 
     /// <summary>
+    /// Whether the changelog begins where this copy of the table left out the history. It no longer does once this node's limits have
+    /// removed a revision, and they would then remove the omitted ones too. See <see cref="AppliedState.HistoryOmittedThrough"/>.
+    /// </summary>
+    bool LacksHistory => false;
+
+    /// <summary>
     /// The size counter last passed to <see cref="StartCountingSize"/>. Null if counting has not started since the store was opened.
     /// </summary>
     TableSizeCounter? SizeCounter => null;

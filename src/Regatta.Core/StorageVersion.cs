@@ -12,6 +12,9 @@ public static class StorageVersion
     /// <summary>From this version on, large values are stored apart from their keys, and long changelog records in pieces.</summary>
     public const int SeparateValues = 13;
 
+    /// <summary>From this version on, a copy of a table can say that its history is omitted.</summary>
+    public const int OmittedHistory = 13;
+
     /// <summary>The version of the first release candidate. Never raise it. Earlier data is migrated through a running node.</summary>
     public const int Oldest = 12;
 

@@ -154,7 +154,7 @@ public sealed record ReplicatedBatch(Incarnation Incarnation, long BaseRevision,
 /// </summary>
 /// <remarks>
 /// The command is skipped if the table was recreated, or if the snapshot is not newer than the table. A snapshot from a later site epoch
-/// always counts as newer, even if its revision is lower.
+/// always counts as newer, even if its revision is lower. So does one of the same revision with history that the table has left out.
 /// </remarks>
 /// <param name="Revision">The snapshot's revision, or 0 to erase the table (see <see cref="Erasure"/>).</param>
 /// <param name="Chain">The running hash of the table's history at that revision.</param>
@@ -162,6 +162,9 @@ public sealed record ReplicatedBatch(Incarnation Incarnation, long BaseRevision,
 public sealed record InstallCommand(Incarnation Incarnation, long Revision, ChainHash Chain, UInt128 FilesHash) : TableCommand
 {
     public SiteEpoch Epoch { get; init; }
+
+    /// <inheritdoc cref="AppliedState.HistoryOmittedThrough"/>
+    public long HistoryOmittedThrough { get; init; }
 
     public bool IsErasure => Revision == 0;
 
@@ -173,10 +176,17 @@ public sealed record InstallCommand(Incarnation Incarnation, long Revision, Chai
 
     /// <summary>
     /// Whether this command should be applied to a table in the given state. The incarnations must match. A snapshot is installed only if
-    /// it is newer than the table, by epoch and then by revision. An erasure is applied unless the table is already at revision 0.
+    /// it supersedes the table (see <see cref="AppliedState.Supersedes"/>). An erasure is applied unless the table is at revision 0.
     /// </summary>
-    public bool Advances(Incarnation incarnation, long revision, SiteEpoch epoch) =>
-        Incarnation == incarnation && (IsErasure ? revision > 0 : (Epoch, Revision).CompareTo((epoch, revision)) > 0);
+    public bool Advances(in AppliedState table)
+    {
+        if (Incarnation != table.Incarnation)
+            return false;
+        if (IsErasure)
+            return table.Revision > 0;
+        AppliedState snapshot = table with { Epoch = Epoch, Revision = Revision, HistoryOmittedThrough = HistoryOmittedThrough };
+        return snapshot.Supersedes(table);
+    }
 }
 
 public abstract record TxnOp

@@ -28,6 +28,7 @@ let private tests =
       SiteRightsTests.tests
       EdgeTrustTests.tests
       RegistrationTests.tests
+      OmittedHistoryTests.tests
       AuditTests.tests
       StartTests.tests
       StatusTests.tests

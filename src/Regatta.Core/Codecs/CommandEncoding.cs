@@ -38,6 +38,9 @@ internal enum CommandKind : byte
     GrantKeyLease = 19,
 
     CheckpointLeases = 20,
+
+    /// <summary>Like <see cref="Install"/>, but the snapshot leaves out history. Only a snapshot of storage version 13 can.</summary>
+    InstallContent = 21,
 }
 
 /// <summary>The type tag (first byte) of an encoded transaction operation. The numbers are stored on disk.</summary>
@@ -75,6 +78,7 @@ internal enum OperationKind : byte
 /// retire        18
 /// key's lease   19 same fields as grant lease
 /// checkpoint    20 [term] [scope] [clock in ms] [n] n x ([lease id] [Raft index of the grant] [deadline in ms, or 0])
+/// content       21 same fields as install, then [last revision of the omitted history]
 ///
 /// Optional prefix of a command:
 /// origin         7 [UTF-8 author, optionally followed by NUL and a message] [time]
@@ -180,12 +184,14 @@ internal static class CommandEncoding
                 writer.WriteVarint(checked((ulong)revoke.GrantIndex));
                 break;
             case InstallCommand install:
-                writer.WriteByte((byte)CommandKind.Install);
+                writer.WriteByte((byte)(install.HistoryOmittedThrough > 0 ? CommandKind.InstallContent : CommandKind.Install));
                 WriteEpoch(writer, install.Epoch);
                 WriteIncarnation(writer, install.Incarnation);
                 writer.WriteVarint(checked((ulong)install.Revision));
                 install.Chain.WriteTo(writer.Reserve(ChainHash.SizeInBytes));
                 BinaryPrimitives.WriteUInt128LittleEndian(writer.Reserve(FilesHashBytes), install.FilesHash);
+                if (install.HistoryOmittedThrough > 0)
+                    writer.WriteVarint((ulong)install.HistoryOmittedThrough);
                 break;
             default:
                 throw new ArgumentException($"{command.GetType().Name} cannot be encoded as a log entry.", nameof(command));
@@ -262,7 +268,7 @@ internal static class CommandEncoding
     private static CommandKind ValidateKind(byte kind, in ByteReader reader)
     {
         if ((CommandKind)kind is >= CommandKind.Put and <= CommandKind.Install or CommandKind.Epoch
-            or (>= CommandKind.EtcdTxn and <= CommandKind.RevokeLease) or (>= CommandKind.Break and <= CommandKind.CheckpointLeases))
+            or (>= CommandKind.EtcdTxn and <= CommandKind.RevokeLease) or (>= CommandKind.Break and <= CommandKind.InstallContent))
             return (CommandKind)kind;
         throw reader.CorruptionError($"unknown kind of command {kind}");
     }
@@ -281,6 +287,8 @@ internal static class CommandEncoding
         CommandKind.RevokeLease => new RevokeLeaseCommand(reader.ReadSigned(), reader.ReadNonNegative(), reader.ReadNonNegative()),
         CommandKind.Replicated => ReadBatch(ref reader),
         CommandKind.Install => ReadInstall(ref reader, ReadEpoch(ref reader)),
+        CommandKind.InstallContent =>
+            ReadInstall(ref reader, ReadEpoch(ref reader)) with { HistoryOmittedThrough = reader.ReadNonNegative() },
         CommandKind.Epoch => new EpochCommand(ReadEpoch(ref reader), ReadIncarnation(ref reader)),
         CommandKind.Break => ReadBreak(ref reader, previousBreak: reader.ReadNonNegative()),
         CommandKind.Release => ReleaseEncoding.Read(ref reader) with { Operations = ReadOperations(ref reader, isEtcd: false) },
@@ -373,7 +381,7 @@ internal static class CommandEncoding
         for (int i = 0; i < commands.Length; i++)
         {
             CommandKind kind = ReadKind(ref reader, out CommandOrigin? origin);
-            if (kind is CommandKind.Replicated or CommandKind.Install)
+            if (kind is CommandKind.Replicated or CommandKind.Install or CommandKind.InstallContent)
                 throw reader.CorruptionError($"a replicated batch holds a command of kind {(byte)kind}");
             commands[i] = ReadBody(ref reader, kind, origin);
         }

@@ -26,7 +26,8 @@ internal static class CommandSize
         CompactCommand compact => 1L + EncodedSize.SignedVarint(compact.Revision),
         InstallCommand install => 1L + CommandEncoding.SizeOf(install.Epoch)
             + CommandEncoding.SizeOf(install.Incarnation) + EncodedSize.Varint(checked((ulong)install.Revision))
-            + CommandEncoding.InstallHashBytes,
+            + CommandEncoding.InstallHashBytes
+            + (install.HistoryOmittedThrough > 0 ? EncodedSize.Varint((ulong)install.HistoryOmittedThrough) : 0),
         _ => 1L,
     };
 

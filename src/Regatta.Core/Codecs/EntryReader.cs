@@ -52,7 +52,8 @@ public ref struct EntryReader
         long After(long before, TableCommand next) => next switch
         {
             ReplicatedBatch batch => batch.Follows(incarnation, before) ? batch.Commands.Aggregate(before, AfterReplicated) : before,
-            InstallCommand install => install.Advances(incarnation, before, default) ? install.Revision : before,
+            InstallCommand install when install.Advances(new AppliedState(0, 0, before, incarnation, default)) => install.Revision,
+            InstallCommand => before,
             CompactCommand or GrantLeaseCommand or CheckpointLeasesCommand or MarkRetiringCommand => before,
             ReleaseCommand release => Math.Max(before, release.NewRevision),
             BreakCommand historyBreak => Math.Max(before, historyBreak.TargetRevision + StagedRevisionScheme.RevisionStride),
@@ -73,7 +74,8 @@ public ref struct EntryReader
     /// <exception cref="InvalidDataException">The payload is damaged, or other commands follow the install command.</exception>
     public static InstallCommand? ReadInstall(ReadOnlyMemory<byte> payload)
     {
-        if (payload.Length <= EntryWriter.HeaderBytes || (CommandKind)payload.Span[EntryWriter.HeaderBytes] != CommandKind.Install)
+        if (payload.Length <= EntryWriter.HeaderBytes
+            || (CommandKind)payload.Span[EntryWriter.HeaderBytes] is not (CommandKind.Install or CommandKind.InstallContent))
             return null;
         EntryReader reader = new(payload);
         reader.TryRead(out TableCommand? command);

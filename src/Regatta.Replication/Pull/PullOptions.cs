@@ -35,6 +35,11 @@ public sealed record PullOptions
     public TimeSpan PollInterval { get; init; } = TimeSpan.FromSeconds(1);
 
     /// <summary>
+    /// How long a table serves its content before it fetches the history, and how often it asks whether the site wants that.
+    /// </summary>
+    public TimeSpan HistoryDelay { get; init; } = TimeSpan.FromSeconds(3);
+
+    /// <summary>
     /// The largest gap in revision numbers to accept from the leader site. Each missing revision is filled with a no-op command.
     /// </summary>
     public int MaxNoOpFilledGap { get; init; } = 100_000;

@@ -16,6 +16,9 @@ public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGrou
     public Func<long, PullPause?>? GetPause { get; init; }
 
     public PullDiskPolicy? DiskPolicy { get; init; }
+
+    /// <inheritdoc cref="TablePuller.History"/>
+    public IHistorySource? History { get; init; }
 }
 
 /// <summary>
@@ -117,6 +120,7 @@ public sealed partial class SitePuller(
             Epoch = target.Epoch,
             GetPause = target.GetPause,
             DiskPolicy = target.DiskPolicy,
+            History = target.History,
             NextReconnection = NextReconnection,
             StreamEnded = () =>
             {

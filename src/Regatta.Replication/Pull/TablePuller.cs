@@ -87,7 +87,7 @@ public sealed partial class TablePuller(
             TimeSpan delay;
             try
             {
-                delay = await PullAsync(backoff, cancellationToken).ConfigureAwait(false) ?? backoff.Next();
+                delay = await ReplicateAsync(backoff, cancellationToken).ConfigureAwait(false) ?? backoff.Next();
             }
             catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
             {
@@ -174,6 +174,12 @@ public sealed partial class TablePuller(
                 if (item.Item is FeedItem.Commands
                     && !await WaitWhilePausedAsync(firstResponseAt.Value, item.StreamLeft, cancellation.Token).ConfigureAwait(false))
                     return null;
+                if (AnnouncesLongHistory(item, history.LastBatchedRevision))
+                {
+                    _longHistoryAnnouncement = item;
+                    return TimeSpan.Zero;
+                }
+
                 PullInterruption? overflow = BufferAbortedRelease(proposer, item);
                 if ((FindInterruption(item, history.LastBatchedRevision) ?? overflow) is { } interruption)
                 {
@@ -299,6 +305,7 @@ public sealed partial class TablePuller(
         ISnapshotSource snapshots, PulledItem lastItem, long minRevision, long revision, bool isAdoption,
         CancellationToken cancellationToken)
     {
+        StopHistoryDownload();
         try
         {
             InstallCommand install;

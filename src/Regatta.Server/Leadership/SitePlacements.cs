@@ -31,6 +31,9 @@ internal sealed class SitePlacements(
     /// </summary>
     public Placement? PlacementAsFollower => control.Policy.FindPlacement(LocalIdentity);
 
+    /// <summary>Whether this site has the right to be promoted, or to relay. Without TLS or without rules, every site has both.</summary>
+    public bool IsStandbyOrRelay => rights.LocalIdentity is not { } site || IsPromotable(site) || IsRelay(site);
+
     public static Caller IdentityOf(SiteNodeRecord node) =>
         node.Who is null ? Caller.FromSiteName(node.SiteName) : new Caller(node.Who, [.. node.Groups ?? []]);
 

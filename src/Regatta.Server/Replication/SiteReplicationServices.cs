@@ -18,6 +18,7 @@ internal static class SiteReplicationServices
         .Add<ReplicationAdmin>()
         .AddAs<IPeerRequestHandler, FollowerPeerHandler>()
         .Add<UpstreamSnapshotFetcher>()
+        .Add<UpstreamHistorySource>()
         .Add<ReplicationSource>()
         .Add<TableRequestHandler>()
         .Add<InitialSyncTracker>()

@@ -29,14 +29,16 @@ namespace Regatta.Storage.Formats;
 /// 139 i64   revision at which staged releases were turned on
 /// 147 i64   revision at which a ring was copied from its staged table
 /// 155 u8    1 if the table is about to be deleted or replaced
-/// 156 u64   checksum of the preceding bytes
+/// 156 i64   last revision of the omitted history; absent if 0, and so before version 13
+///     u64   checksum of the preceding bytes
 /// </code>
 /// </remarks>
 internal static class AppliedStateCodec
 {
-    internal const int EncodedBytes = ChecksumOffset + sizeof(ulong);
+    internal const int MaxEncodedBytes = MinEncodedBytes + sizeof(long);
+    private const int MinEncodedBytes = OmittedHistoryOffset + sizeof(ulong);
     private const int HasHistoryOffset = 137;
-    private const int ChecksumOffset = 156;
+    private const int OmittedHistoryOffset = 156;
 
     /// <param name="hasHistory">Whether the table keeps earlier versions of its keys (see <see cref="HistoryRecord"/>).</param>
     internal static ReadOnlySpan<byte> Encode(Span<byte> target, in AppliedState state, bool hasHistory = false)
@@ -60,18 +62,20 @@ internal static class AppliedStateCodec
         BinaryPrimitives.WriteInt64LittleEndian(target[139..], state.Staging.StagedSinceRevision);
         BinaryPrimitives.WriteInt64LittleEndian(target[147..], state.Staging.RingForkRevision);
         target[155] = state.IsPendingDeleteOrReplace ? (byte)1 : (byte)0;
-        BinaryPrimitives.WriteUInt64LittleEndian(target[ChecksumOffset..], XxHash3.HashToUInt64(target[..ChecksumOffset]));
-        return target[..EncodedBytes];
+        BinaryPrimitives.WriteInt64LittleEndian(target[OmittedHistoryOffset..], state.HistoryOmittedThrough);
+        Span<byte> record = target[..(state.HistoryOmittedThrough > 0 ? MaxEncodedBytes : MinEncodedBytes)];
+        BinaryPrimitives.WriteUInt64LittleEndian(record[^sizeof(ulong)..], XxHash3.HashToUInt64(record[..^sizeof(ulong)]));
+        return record;
     }
 
-    internal static bool HasHistory(ReadOnlySpan<byte> record) => record.Length == EncodedBytes && record[HasHistoryOffset] == 1;
+    internal static bool HasHistory(ReadOnlySpan<byte> record) => record.Length >= MinEncodedBytes && record[HasHistoryOffset] == 1;
 
     /// <summary>Returns false if the record's length, storage version or checksum is wrong.</summary>
     internal static bool TryDecode(ReadOnlySpan<byte> record, out AppliedState state)
     {
         state = default;
-        if (record.Length != EncodedBytes || !StorageVersion.IsReadable(record[0])
-            || BinaryPrimitives.ReadUInt64LittleEndian(record[ChecksumOffset..]) != XxHash3.HashToUInt64(record[..ChecksumOffset]))
+        if (record.Length is not (MinEncodedBytes or MaxEncodedBytes) || !StorageVersion.IsReadable(record[0])
+            || BinaryPrimitives.ReadUInt64LittleEndian(record[^sizeof(ulong)..]) != XxHash3.HashToUInt64(record[..^sizeof(ulong)]))
             return false;
         state = new AppliedState(
             ReadInt64(record, 1), ReadInt64(record, 9), ReadInt64(record, 17), new Incarnation(ReadGuid(record, 25), ReadInt64(record, 41)),
@@ -82,6 +86,7 @@ internal static class AppliedStateCodec
             Break = new HistoryBreak(ReadInt64(record, 113), ReadInt64(record, 121), ReadInt64(record, 129)),
             Staging = new StagedRevisionScheme(record[138], ReadInt64(record, 139), ReadInt64(record, 147)),
             IsPendingDeleteOrReplace = record[155] == 1,
+            HistoryOmittedThrough = record.Length == MaxEncodedBytes ? ReadInt64(record, OmittedHistoryOffset) : 0,
             FormatVersion = record[0],
         };
         return true;

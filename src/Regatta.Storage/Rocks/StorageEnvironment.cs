@@ -39,6 +39,9 @@ public sealed class StorageEnvironment : IDisposable
     /// <summary>Whether RocksDB can abort the compactions that it starts by itself. Its library for Windows lacks that function.</summary>
     internal bool CanAbortCompactions { get; init; } = LibRocksDb.Exports(nameof(LibRocksDb.rocksdb_abort_all_compactions));
 
+    /// <summary>Whether this node may call <see cref="Stores.TableStore.MarkHistoryOmitted"/>.</summary>
+    public bool CanOmitHistory => GetWriteVersion() >= StorageVersion.OmittedHistory;
+
     /// <inheritdoc cref="ITableBatch.MinSeparateValueBytes"/>
     internal int? MinSeparateValueBytes => GetWriteVersion() >= StorageVersion.SeparateValues ? Options.MinSeparateValueBytes : null;
 

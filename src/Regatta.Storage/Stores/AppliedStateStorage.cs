@@ -14,7 +14,7 @@ internal static class AppliedStateStorage
     internal static void Put(TableBatch batch, in AppliedState state, bool hasHistory)
     {
         batch.PutRaw(Family.Meta, MetaRecord.AppliedKey, AppliedStateCodec.Encode(
-            stackalloc byte[AppliedStateCodec.EncodedBytes], state, hasHistory));
+            stackalloc byte[AppliedStateCodec.MaxEncodedBytes], state, hasHistory));
     }
 
     /// <summary>

@@ -18,7 +18,7 @@ internal static class FlushedStateFile
     internal static void Write(string directory, in AppliedState state)
     {
         DurableFile.Replace(
-            Path.Combine(directory, FileName), AppliedStateCodec.Encode(stackalloc byte[AppliedStateCodec.EncodedBytes], state));
+            Path.Combine(directory, FileName), AppliedStateCodec.Encode(stackalloc byte[AppliedStateCodec.MaxEncodedBytes], state));
     }
 
     /// <exception cref="StorageCorruptionException">The file is missing or damaged.</exception>

@@ -1,3 +1,4 @@
+using Regatta.Core;
 using Regatta.Storage.Files;
 using Regatta.Storage.Rocks;
 
@@ -77,6 +78,15 @@ public sealed partial class TableStore
         store.TryRewriteFiles(cancellationToken);
         store.Checkpoint(target);
     }
+
+    /// <summary>Marks a closed table as a copy whose history up to its revision is omitted, to be fetched later.</summary>
+    /// <exception cref="StorageException">The table is damaged, or the disk cannot be written.</exception>
+    public static void MarkHistoryOmitted(string directory, StorageEnvironment environment) =>
+        RewriteAppliedState(directory, environment, static state => state with
+        {
+            HistoryOmittedThrough = state.Revision,
+            FormatVersion = Math.Max(state.FormatVersion, StorageVersion.OmittedHistory),
+        });
 
     // RocksDB starts a compaction that is due as soon as it opens. One that stopped the node would do so again after each start.
     private static bool MustOpenInManualCompactionMode(string directory, StorageEnvironment environment)

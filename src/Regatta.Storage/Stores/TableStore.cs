@@ -89,6 +89,11 @@ public sealed partial class TableStore : ITableStore, IDisposable
 
     public AppliedState LastApplied => Applied;
 
+    public bool LacksHistory => Applied.HistoryOmittedThrough is > 0 and var omitted && _changelog.FloorRevision == omitted + 1;
+
+    /// <summary>About how many bytes the changelog holds, with the large values that it refers to. Thread-safe.</summary>
+    public long ChangelogBytes => _changelog.BytesAfter(_changelog.FloorRevision - 1);
+
     public TableSizeCounter? SizeCounter => _sizeCounter;
 
     public IReadOnlyList<RevisionTime> RevisionTimes => _changelog.RevisionTimes;
@@ -196,7 +201,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
     /// </summary>
     public static void ChangeIncarnation(string directory, Incarnation incarnation, StorageEnvironment environment) =>
         RewriteAppliedState(
-            directory, environment, state => state with { Index = 0, Term = 0, Incarnation = incarnation, Epoch = default });
+            directory, environment,
+            state => state with { Index = 0, Term = 0, Incarnation = incarnation, Epoch = default, HistoryOmittedThrough = 0 });
 
     /// <summary>
     /// Creates the empty store that replaces this site's copy of a table when the copy is erased. The index and term identify the Raft
@@ -270,7 +276,11 @@ public sealed partial class TableStore : ITableStore, IDisposable
         lock (_writeLock)
         {
             ValidateWrite(tableBatch, next);
-            AppliedState state = next with { FormatVersion = Math.Max(Applied.FormatVersion, tableBatch.FormatVersion) };
+            AppliedState state = next with
+            {
+                FormatVersion = Math.Max(Applied.FormatVersion, tableBatch.FormatVersion),
+                HistoryOmittedThrough = Applied.HistoryOmittedThrough,
+            };
             AppliedStateStorage.Put(tableBatch, state, KeepsHistory);
             ChangelogMark? mark = _changelog.AddMarkIfDue(tableBatch, next.Revision);
             Volatile.Write(ref _pendingRevision, next.Revision);

@@ -241,9 +241,8 @@ internal sealed class Applier : IThreadPoolWorkItem
     /// <returns>True if the snapshot was installed or skipped; false if this node must fetch it first.</returns>
     private bool TryInstallSnapshot(in StoredEntry entry, InstallCommand install)
     {
-        AppliedState applied = _store.Applied;
         long index = _progress.Index + 1;
-        bool advances = install.Advances(applied.Incarnation, applied.Revision, applied.Epoch);
+        bool advances = install.Advances(_store.Applied);
         if (advances)
         {
             Volatile.Write(ref _lastSnapshotInstallIndex, index);

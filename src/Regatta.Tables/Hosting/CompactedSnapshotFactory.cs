@@ -9,8 +9,8 @@ using Regatta.Tables.State;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Makes snapshots without history and deleted keys, for nodes that are short of disk space. A table's own files stay large for days after
-/// its keys are deleted, because the changelog has their values. Thread-safe.
+/// Makes snapshots without history and deleted keys, for new sites and for nodes that are short of disk space. A table's own files stay
+/// large for days after its keys are deleted or overwritten, because the changelog has their values. Thread-safe.
 /// </summary>
 internal sealed class CompactedSnapshotFactory(GroupContext context, StorageEnvironment environment, CancellationToken stopping)
 {
@@ -24,16 +24,27 @@ internal sealed class CompactedSnapshotFactory(GroupContext context, StorageEnvi
 
     public SnapshotCallbacks CreateCallbacks(RocksGroupStorage storage, SnapshotCallbacks full) => full with
     {
-        Checkpoint = target => WriteCompactedCopy(full, target),
+        Checkpoint = target => WriteCompactedCopy(full, target, marksOmission: false),
         HasSpaceForAsync = (maxBytes, token) => FitsAsync(storage, maxBytes, token),
     };
 
-    private void WriteCompactedCopy(SnapshotCallbacks full, string target)
+    /// <summary>For <see cref="SnapshotPurpose.Content"/>. A site that fetches the history later gets the content twice.</summary>
+    public SnapshotCallbacks CreateContentCallbacks(RocksGroupStorage storage, SnapshotCallbacks full) => full with
+    {
+        Checkpoint = target => WriteCompactedCopy(full, target, marksOmission: true),
+        HasSpaceForAsync = (maxBytes, token) => environment.CanOmitHistory
+            ? FitsAsync(storage, Math.Min(maxBytes, EmptyTableBytesUpperBound + (storage.Current.ChangelogBytes / 2)), token)
+            : Task.FromResult(false),
+    };
+
+    private void WriteCompactedCopy(SnapshotCallbacks full, string target, bool marksOmission)
     {
         string source = target + ".whole";
         try
         {
             full.Checkpoint(source);
+            if (marksOmission)
+                TableStore.MarkHistoryOmitted(source, environment);
             TableStore.CopyCompacted(source, target, environment, stopping);
         }
         catch (StorageException e)

@@ -228,18 +228,20 @@ public sealed class GroupHost : IGroupHost
 
     public Task<InstallCommand> StageRemoteSnapshotAsync(
         long groupId, RemoteSnapshotRpc remote, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken) =>
-        _staging.StageAsync(groupId, remote, built: null, new SnapshotOpenRequest(0, minRevision), sourceTable, cancellationToken);
+        _staging.StageAsync(groupId, remote, new StagingRequest(minRevision) { SourceTable = sourceTable }, cancellationToken);
 
     public Task<InstallCommand> StageFilesAsync(
         long groupId, ISnapshotFileSet files, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken) =>
         _staging.StageAsync(
-            groupId, new ExternalSnapshotServer(files.Manifest, files.ReadAsync).HandleAsync, files as BuiltSnapshot,
-            new SnapshotOpenRequest(0, minRevision), sourceTable, cancellationToken);
+            groupId, new ExternalSnapshotServer(files.Manifest, files.ReadAsync).HandleAsync,
+            new StagingRequest(minRevision) { SourceTable = sourceTable, Built = files as BuiltSnapshot }, cancellationToken);
 
-    public Task<InstallCommand> StageRemoteSnapshotIfSmallerAsync(
-        long groupId, RemoteSnapshotRpc remote, long minRevision, CancellationToken cancellationToken) => _staging.StageAsync(
-            groupId, remote, built: null, new SnapshotOpenRequest(0, minRevision, SnapshotOpenRequest.CompactedSentinelHash),
-            sourceTable: null, cancellationToken);
+    public Task<InstallCommand> StageUpstreamSnapshotAsync(
+        long groupId, RemoteSnapshotRpc remote, long minRevision, SnapshotPurpose purpose, CancellationToken cancellationToken) =>
+        _staging.StageAsync(groupId, remote, new StagingRequest(minRevision) { Purpose = purpose }, cancellationToken);
+
+    public Task DownloadHistoryAsync(long groupId, RemoteSnapshotRpc remote, long minRevision, CancellationToken cancellationToken) =>
+        _staging.DownloadAsync(groupId, remote, new StagingRequest(minRevision) { Purpose = SnapshotPurpose.History }, cancellationToken);
 
     public string? GetDiskRefusal(long groupId, TableCommand command) => Groups.Find(groupId)?.GetDiskRefusal(command);
 

@@ -133,11 +133,18 @@ public interface IGroupHost : IAsyncDisposable
             groupId, new ExternalSnapshotServer(files.Manifest, files.ReadAsync).HandleAsync, minRevision, sourceTable, cancellationToken);
 
     /// <summary>
-    /// Like <see cref="StageRemoteSnapshotAsync"/>, but only if that frees disk space: without its history, the other site's table must be
-    /// at most half the size of this node's copy. Otherwise it throws an <see cref="IOException"/>.
+    /// Like <see cref="StageRemoteSnapshotAsync"/>, for the same table at the upstream. Throws an <see cref="IOException"/> if the snapshot
+    /// does not serve the purpose.
     /// </summary>
-    Task<InstallCommand> StageRemoteSnapshotIfSmallerAsync(
-        long groupId, RemoteSnapshotRpc remote, long minRevision, CancellationToken cancellationToken);
+    Task<InstallCommand> StageUpstreamSnapshotAsync(
+        long groupId, RemoteSnapshotRpc remote, long minRevision, SnapshotPurpose purpose, CancellationToken cancellationToken);
+
+    /// <summary>
+    /// Downloads a snapshot with its history to this node, while the table goes on. A later call, or the staging for
+    /// <see cref="SnapshotPurpose.History"/>, then fetches only the files that have changed. Throws like
+    /// <see cref="StageRemoteSnapshotAsync"/>.
+    /// </summary>
+    Task DownloadHistoryAsync(long groupId, RemoteSnapshotRpc remote, long minRevision, CancellationToken cancellationToken);
 
     /// <summary>Returns why this node, as the group's leader, would refuse a command for lack of disk space, or null.</summary>
     string? GetDiskRefusal(long groupId, TableCommand command);

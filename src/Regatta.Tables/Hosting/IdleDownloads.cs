@@ -34,12 +34,12 @@ internal sealed class IdleDownloads(NodeDirectory directory, SnapshotCatchUp cat
 
     /// <remarks>
     /// A table that needs a snapshot stays at its revision, so its download survives an outage of any length. If the revision changes, the
-    /// table has caught up in another way, for example from the log of a new Raft leader.
+    /// table has caught up in another way, for example from the log of a new Raft leader. A fetch of the history is the exception.
     /// </remarks>
     private bool TryDeleteIfAdvanced(long groupId, GroupSlot slot, WatchedDownload download) =>
         TryRunWhileIdle(groupId, download.FetchLock, () =>
         {
-            if (slot.Storage?.Store.Revision is { } revision && (download.IdleAtRevision ??= revision) != revision)
+            if (slot.Storage?.Store is { LacksHistory: false, Revision: var revision } && (download.IdleAtRevision ??= revision) != revision)
                 download.Paths.Remove();
         });
 

@@ -73,10 +73,13 @@ internal sealed class SnapshotServer : IAsyncDisposable
     {
         if (!_groups.TryGetSlot(groupId, out GroupSlot? slot) || slot is not { Group: { } group, Storage: { } storage })
             return null;
+        SnapshotCallbacks full = new(storage.Checkpoint, () => storage.Store.Applied, () => group.Term);
         if (stagedHash == 0)
-            return new SnapshotCallbacks(storage.Checkpoint, () => storage.Store.Applied, () => group.Term);
+            return full;
         if (stagedHash == SnapshotOpenRequest.CompactedSentinelHash)
-            return FindSnapshotSource(groupId, 0) is { } full ? _compactedSnapshots.CreateCallbacks(storage, full) : null;
+            return _compactedSnapshots.CreateCallbacks(storage, full);
+        if (stagedHash == SnapshotOpenRequest.ContentSentinelHash)
+            return _compactedSnapshots.CreateContentCallbacks(storage, full);
         if (storage.FindStagedPath(stagedHash) is not { } directory)
             return null;
         AppliedState applied = TableStore.ReadFlushed(directory);

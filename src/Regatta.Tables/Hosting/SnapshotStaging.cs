@@ -37,29 +37,28 @@ internal sealed partial class SnapshotStaging(
     public Task DrainAsync() => Task.WhenAll(_tasksByGroup.Values);
 
     /// <inheritdoc cref="IGroupHost.StageRemoteSnapshotAsync"/>
-    public async Task<InstallCommand> StageAsync(
-        long groupId, RemoteSnapshotRpc remote, BuiltSnapshot? built, SnapshotOpenRequest request, Incarnation? sourceTable,
-        CancellationToken cancellationToken)
-    {
-        GroupSlot slot = groups.GetRunningSlot(groupId);
-        CancellationToken dropToken = slot.DropCancellation.Token;
-        using CancellationTokenSource linked = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, dropToken);
-        try
-        {
-            InstallCommand install = await StageLocallyAsync(slot, remote, built, request, sourceTable, linked.Token).ConfigureAwait(false);
-            await DistributeAsync(slot, install, linked.Token).ConfigureAwait(false);
-            return install;
-        }
-        catch (OperationCanceledException) when (dropToken.IsCancellationRequested && !cancellationToken.IsCancellationRequested)
-        {
-            throw GroupSet.NotRunningError(groupId);
-        }
-        catch (SyncFailedException e)
-        {
-            fetches.StopNodeOnSyncFailure(e);
-            throw;
-        }
-    }
+    public Task<InstallCommand> StageAsync(
+        long groupId, RemoteSnapshotRpc remote, StagingRequest request, CancellationToken cancellationToken) =>
+        RunUntilDroppedAsync(
+            groupId,
+            async (slot, token) =>
+            {
+                InstallCommand install = await StageLocallyAsync(slot, new RemoteSitePeer(remote), request, token).ConfigureAwait(false);
+                await DistributeAsync(slot, install, token).ConfigureAwait(false);
+                return install;
+            },
+            cancellationToken);
+
+    /// <inheritdoc cref="IGroupHost.DownloadHistoryAsync"/>
+    public Task DownloadAsync(long groupId, RemoteSnapshotRpc remote, StagingRequest request, CancellationToken cancellationToken) =>
+        RunUntilDroppedAsync(
+            groupId,
+            async (slot, token) =>
+            {
+                using SemaphoreScope held = await slot.SnapshotStagingLock.EnterAsync(token).ConfigureAwait(false);
+                return await FetchAsync(slot, new RemoteSitePeer(remote), request, token).ConfigureAwait(false);
+            },
+            cancellationToken);
 
     /// <summary>Starts a background download of a snapshot that another node holds ready for installation.</summary>
     /// <returns>True if this node already has the snapshot, so that no download is needed.</returns>
@@ -75,35 +74,59 @@ internal sealed partial class SnapshotStaging(
         return false;
     }
 
+    private async Task<T> RunUntilDroppedAsync<T>(
+        long groupId, Func<GroupSlot, CancellationToken, Task<T>> action, CancellationToken cancellationToken)
+    {
+        GroupSlot slot = groups.GetRunningSlot(groupId);
+        CancellationToken dropToken = slot.DropCancellation.Token;
+        using CancellationTokenSource linked = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, dropToken);
+        try
+        {
+            return await action(slot, linked.Token).ConfigureAwait(false);
+        }
+        catch (OperationCanceledException) when (dropToken.IsCancellationRequested && !cancellationToken.IsCancellationRequested)
+        {
+            throw GroupSet.NotRunningError(groupId);
+        }
+        catch (SyncFailedException e)
+        {
+            fetches.StopNodeOnSyncFailure(e);
+            throw;
+        }
+    }
+
     private async Task<InstallCommand> StageLocallyAsync(
-        GroupSlot slot, RemoteSnapshotRpc remote, BuiltSnapshot? built, SnapshotOpenRequest request, Incarnation? sourceTable,
-        CancellationToken cancellationToken)
+        GroupSlot slot, RemoteSitePeer remote, StagingRequest request, CancellationToken cancellationToken)
     {
         using SemaphoreScope held = await slot.SnapshotStagingLock.EnterAsync(cancellationToken).ConfigureAwait(false);
+        // A table that lacks only its history is following its upstream. It must not wait for other tables' fetches, nor delay them.
+        if (request.Purpose == SnapshotPurpose.History)
+            return FindStagedHistory(slot) ?? await FetchAndStageAsync(slot, remote, request, cancellationToken).ConfigureAwait(false);
         if (slot.Storage?.NewestStagedInstall is { } staged && staged.Revision >= request.MinRevision)
             return staged;
         // The fetch checks the disks only for files that it lacks. So link none if a majority has no room for them.
-        if (built is not null && built.Manifest.Bytes <= context.Disks.MajorityFreeBytes - context.Disk.MinFreeBytes)
+        if (request.Built is { } built && built.Manifest.Bytes <= context.Disks.MajorityFreeBytes - context.Disk.MinFreeBytes)
             built.LinkInto(SnapshotDownloadPaths.ForStaging(directory, slot.Spec!.GroupId));
-        return await fetches.RunAsync(
-            slot.Spec!.GroupId,
-            () => FetchAndStageAsync(slot, new RemoteSitePeer(remote), request, sourceTable, Verify, cancellationToken),
-            cancellationToken).ConfigureAwait(false);
+        return await fetches
+            .RunAsync(slot.Spec!.GroupId, () => FetchAndStageAsync(slot, remote, request, cancellationToken), cancellationToken)
+            .ConfigureAwait(false);
     }
+
+    /// <summary>A later revision would need the check of its history again, so only the table's own state counts.</summary>
+    private static InstallCommand? FindStagedHistory(GroupSlot slot) =>
+        slot.Storage is { NewestStagedInstall: { } staged } storage && staged.Chain == storage.Store.Applied.Chain ? staged : null;
 
     private async Task StageFromAsync(GroupSlot slot, IPeer peer, UInt128 snapshotHash, TaskCompletionSource done)
     {
         long groupId = slot.Spec!.GroupId;
-        SnapshotOpenRequest request = new(0, 0, snapshotHash);
+        StagingRequest request = new(MinRevision: 0) { StagedHash = snapshotHash };
         using CancellationTokenSource linked = CancellationTokenSource.CreateLinkedTokenSource(stopping, slot.DropCancellation.Token);
         try
         {
             using SemaphoreScope held = await slot.SnapshotStagingLock.EnterAsync(linked.Token).ConfigureAwait(false);
             // The snapshot may have been fetched while this call waited for the lock.
             if (!HasSnapshot(slot, snapshotHash))
-                await fetches.RunAsync(
-                    groupId, () => FetchAndStageAsync(slot, peer, request, sourceTable: null, static _ => { }, linked.Token),
-                    linked.Token)
+                await fetches.RunAsync(groupId, () => FetchAndStageAsync(slot, peer, request, linked.Token), linked.Token)
                     .ConfigureAwait(false);
             slot.StagingRetries.RecordSuccess();
             slot.Group?.Current.ResumeApplying();
@@ -126,34 +149,42 @@ internal sealed partial class SnapshotStaging(
         }
     }
 
-    /// <param name="sourceTable">If the snapshot was taken from a different table, that table's incarnation; otherwise null.</param>
-    /// <param name="validate">Validates the fetched snapshot; throws to reject it.</param>
-    private async Task<InstallCommand> FetchAndStageAsync(
-        GroupSlot slot, IPeer peer, SnapshotOpenRequest request, Incarnation? sourceTable, Action<FetchedSnapshot> validate,
-        CancellationToken cancellationToken)
+    private Task<FetchedSnapshot> FetchAsync(GroupSlot slot, IPeer peer, StagingRequest request, CancellationToken cancellationToken)
     {
         GroupSpec spec = slot.Spec!;
-        SnapshotDownloadPaths paths = SnapshotDownloadPaths.ForStaging(directory, spec.GroupId);
-        SnapshotFetchOptions options = fetches.CreateOptions(slot, mustShrink: request.IsCompacted, isForMajority: peer is RemoteSitePeer);
+        SnapshotFetchOptions options =
+            fetches.CreateOptions(slot, mustShrink: request.Purpose == SnapshotPurpose.FreeSpace, isForMajority: peer is RemoteSitePeer);
         options = options with { DiskTimer = slot.StagingDiskTimer };
+        if (request.Purpose == SnapshotPurpose.History)
+            options = options with { AcceptsWithoutHistory = false };
         // Allow more time for a snapshot of a different table, as in a restore from a backup. In a restore, the client supplies the files
         // and might have to download them first.
-        if (sourceTable is not null)
+        if (request.SourceTable is not null)
             options = options with { CallTimeout = RestoreReadTimeout, UsesTransferWindow = false, AcceptsWithoutHistory = false };
         SnapshotFetch fetch = new(
-            paths, spec.GroupId, sourceTable ?? spec.Incarnation, options, context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
-        FetchedSnapshot snapshot = await fetch.RunAsync(peer, request, cancellationToken).ConfigureAwait(false);
+            SnapshotDownloadPaths.ForStaging(directory, spec.GroupId), spec.GroupId, request.SourceTable ?? spec.Incarnation, options,
+            context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
+        return fetch.RunAsync(peer, request.ToOpenRequest(), cancellationToken);
+    }
+
+    private async Task<InstallCommand> FetchAndStageAsync(
+        GroupSlot slot, IPeer peer, StagingRequest request, CancellationToken cancellationToken)
+    {
+        GroupSpec spec = slot.Spec!;
+        FetchedSnapshot snapshot = await FetchAsync(slot, peer, request, cancellationToken).ConfigureAwait(false);
+        SnapshotDownloadPaths paths = snapshot.Paths;
         try
         {
             // Reject the snapshot if it is not newer than the table, which may have caught up during the fetch.
-            SiteEpoch epoch = TableStore.ReadFlushed(paths.CompleteFilesDirectory).Epoch;
-            if (sourceTable is null && slot.Storage is { } storage
-                && (epoch, snapshot.Applied.Revision).CompareTo((storage.Store.Epoch, storage.Store.Revision)) <= 0)
+            AppliedState? table = request.SourceTable is null ? slot.Storage?.Store.Applied : null;
+            if (table is { } state && !TableStore.ReadFlushed(paths.CompleteFilesDirectory).Supersedes(state))
                 throw new SnapshotUnavailableException(
                     SnapshotRefusal.Behind,
-                    $"The snapshot is at revision {snapshot.Applied.Revision}, but the table is already at {storage.Store.Revision}.");
-            await Task.Run(() => validate(snapshot), cancellationToken).ConfigureAwait(false);
-            if (sourceTable is not null)
+                    $"The snapshot is at revision {snapshot.Applied.Revision}, but the table is already at {state.Revision}.");
+            if (request.StagedHash == 0)
+                await Task.Run(() => Verify(snapshot, request.Purpose == SnapshotPurpose.History ? table : null), cancellationToken)
+                    .ConfigureAwait(false);
+            if (request.SourceTable is not null)
                 snapshot = await Task.Run(() => ChangeIncarnation(snapshot, spec.Incarnation, cancellationToken), cancellationToken)
                     .ConfigureAwait(false);
         }
@@ -175,12 +206,15 @@ internal sealed partial class SnapshotStaging(
     /// Checks that a snapshot from another site can be opened and matches its manifest. The check uses a hard-linked copy.
     /// </summary>
     /// <remarks>If the installation of a bad snapshot were committed, every node would fail on that entry, even after a restart.</remarks>
-    private void Verify(FetchedSnapshot snapshot) =>
+    /// <param name="tableWithoutHistory">The state of the table, if the snapshot must only add history to it.</param>
+    private void Verify(FetchedSnapshot snapshot, AppliedState? tableWithoutHistory) =>
         WithLinkedCopy(snapshot, "try", $"The snapshot {snapshot.Applied} cannot be opened", copy =>
         {
             using TableStore store = TableStore.Open(copy, snapshot.Applied.Incarnation, environment);
             if (store.Applied != snapshot.Applied)
                 throw new InvalidDataException($"The snapshot was announced as {snapshot.Applied}, but contains {store.Applied}.");
+            if (tableWithoutHistory is { } table && HistorySnapshotCheck.FindProblem(store, table) is { } problem)
+                throw new SnapshotUnavailableException(SnapshotRefusal.Behind, problem);
         });
 
     /// <summary>Rewrites the snapshot's files. The other nodes then receive the rewritten files.</summary>
@@ -230,7 +264,7 @@ internal sealed partial class SnapshotStaging(
         int requiredCount = members.Ids.Length / 2;
         byte[] request = new byte[16];
         BinaryPrimitives.WriteUInt128LittleEndian(request, install.FilesHash);
-        while (WouldAdvance(install, slot.Storage!.Store))
+        while (install.Advances(slot.Storage!.Store.Applied))
         {
             bool[] results = await Task.WhenAll(peers.Where(static peer => peer.IsConnected)
                 .Select(peer => RequestStagingAsync(peer, groupId, request, cancellationToken))).ConfigureAwait(false);
@@ -239,9 +273,6 @@ internal sealed partial class SnapshotStaging(
             await Task.Delay(PollInterval, context.Time, cancellationToken).ConfigureAwait(false);
         }
     }
-
-    private static bool WouldAdvance(InstallCommand install, ITableStore store) =>
-        install.Advances(install.Incarnation, store.Revision, store.Epoch);
 
     private async Task<bool> RequestStagingAsync(
         IPeer peer, long groupId, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)

@@ -39,7 +39,9 @@ internal sealed partial class SnapshotFetch(
             manifest = null;
         for (int reopenCount = 0; ; reopenCount++)
         {
-            if (!request.IsCompacted)
+            if (request.IsContent)
+                request = request with { MaxBytes = Math.Max(0, GetMaxBytes(_files.Bytes)) };
+            if (request.IsContent || !request.IsCompacted)
                 manifest ??= await OpenAsync(client, peer.NodeId, request, cancellationToken).ConfigureAwait(false);
             // The stored manifest of a snapshot that is too large spares the other node from creating it again at each attempt.
             if (manifest is null || manifest.Bytes > GetMaxBytes(_files.Bytes))
@@ -88,6 +90,8 @@ internal sealed partial class SnapshotFetch(
         if (reply.Status == SnapshotOpenStatus.Busy)
             throw new SnapshotUnavailableException(
                 SnapshotRefusal.Busy, $"Group {group}: node {node} is already sending the maximum number of snapshots.");
+        if (reply.Manifest is null && request.IsContent)
+            throw new SnapshotDeclinedException($"Group {group}: node {node} does not send the table without its history.");
         if (reply.Manifest is not { } manifest || !request.IsMetBy(manifest))
             throw new SnapshotUnavailableException(SnapshotRefusal.Behind,
                 $"Group {group}: node {node} has not reached index {request.MinIndex} and revision {request.MinRevision} itself.");
@@ -113,12 +117,12 @@ internal sealed partial class SnapshotFetch(
         {
             return await OpenAsync(client, node, request with
             {
-                StagedHash = SnapshotOpenRequest.CompactedSentinelHash,
+                StagedHash = request.IsCompacted ? request.StagedHash : SnapshotOpenRequest.CompactedSentinelHash,
                 MaxBytes = maxBytes,
             }, cancellationToken)
                 .ConfigureAwait(false);
         }
-        catch (IOException e) when (e is not SyncFailedException)
+        catch (IOException e) when (e is not (SyncFailedException or SnapshotDeclinedException))
         {
             throw TooLargeError(fullManifest, e);
         }

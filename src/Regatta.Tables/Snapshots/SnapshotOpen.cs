@@ -12,7 +12,7 @@ namespace Regatta.Tables.Snapshots;
 /// </param>
 /// <param name="StagedHash">
 /// 0 to request the table's current state. Otherwise, the hash of a snapshot that the node has received from another site but not installed
-/// yet, or <see cref="CompactedSentinelHash"/>.
+/// yet, or <see cref="CompactedSentinelHash"/> or <see cref="ContentSentinelHash"/>.
 /// </param>
 internal readonly record struct SnapshotOpenRequest(long MinIndex, long MinRevision = 0, UInt128 StagedHash = default)
 {
@@ -23,7 +23,15 @@ internal readonly record struct SnapshotOpenRequest(long MinIndex, long MinRevis
     /// <summary>Selects the table's current state without its history and deleted keys.</summary>
     public static UInt128 CompactedSentinelHash => UInt128.MaxValue - 1;
 
-    public bool IsCompacted => StagedHash == CompactedSentinelHash;
+    /// <summary>
+    /// Selects the same, marked so that the history can be fetched later. The node refuses unless that saves much. Builds before storage
+    /// version 13 reject the request as malformed.
+    /// </summary>
+    public static UInt128 ContentSentinelHash => UInt128.MaxValue - 2;
+
+    public bool IsCompacted => StagedHash == CompactedSentinelHash || IsContent;
+
+    public bool IsContent => StagedHash == ContentSentinelHash;
 
     /// <summary>The largest compacted snapshot that the caller can store.</summary>
     public long MaxBytes { get; init; }

@@ -33,6 +33,8 @@ internal sealed class ReplaceableStore(TableStore initial, Func<bool> isDiskLow)
 
     public bool IsPendingDeleteOrReplace => _current.IsPendingDeleteOrReplace;
 
+    public bool LacksHistory => _current.LacksHistory;
+
     public HistoryBreak Break => _current.Break;
 
     public StagedRevisionScheme RevisionScheme => _current.RevisionScheme;

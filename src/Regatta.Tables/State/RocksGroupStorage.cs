@@ -120,8 +120,8 @@ internal sealed class RocksGroupStorage : IGroupStorage
         {
             lock (_storeSwitchLock)
                 return ListStagedSnapshots().Select(CreateInstallCommand).OfType<InstallCommand>()
-                    .Where(install => install.Advances(_spec.Incarnation, _store.Revision, _store.Epoch))
-                    .MaxBy(static install => (install.Epoch, install.Revision));
+                    .Where(install => install.Advances(_store.Applied))
+                    .MaxBy(static install => (install.Epoch, install.Revision, -install.HistoryOmittedThrough));
         }
     }
 
@@ -194,7 +194,11 @@ internal sealed class RocksGroupStorage : IGroupStorage
         try
         {
             AppliedState state = TableStore.ReadFlushed(_copies.PathOf(copyId));
-            return new InstallCommand(state.Incarnation, state.Revision, state.Chain, copyId) { Epoch = state.Epoch };
+            return new InstallCommand(state.Incarnation, state.Revision, state.Chain, copyId)
+            {
+                Epoch = state.Epoch,
+                HistoryOmittedThrough = state.HistoryOmittedThrough,
+            };
         }
         catch (StorageCorruptionException)
         {
@@ -321,8 +325,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
             if (!_mayHaveOtherCopies)
                 return;
             QuarantineReplaced();
-            foreach (string path in _copies
-                .ListObsolete(_currentCopyId, staged => (staged.Epoch, staged.Revision).CompareTo((_store.Epoch, _store.Revision)) > 0)
+            foreach (string path in _copies.ListObsolete(_currentCopyId, staged => staged.Supersedes(_store.Applied))
                 .Where(path => !IsReplacedCopyOpen(path)))
                 TableStore.Drop(path);
             _mayHaveOtherCopies = _copies.CopyIds.Count > 1;

@@ -182,6 +182,12 @@ let private installing =
       testCase "has the format of the golden file" (fun () ->
           Expect.equal (EntryReader.ReadInstall(Golden.check "install-v1.bin" (payload [ install ]))) install "read from the file")
 
+      testCase "says which history its snapshot omits, in the format of the golden file" (fun () ->
+          let content = InstallCommand(incarnation, 300L, install.Chain, install.FilesHash, HistoryOmittedThrough = 200L)
+          let encoded = payload [ content ]
+          Expect.equal (EntryReader.ReadInstall(Golden.check "install-content-v1.bin" encoded)) content "read from the file"
+          Expect.equal (EntryWriter.Measure content) (int64 (encoded.Length - EntryWriter.HeaderBytes)) "the measure")
+
       testCase "is distinguished from all other entries" (fun () ->
           for entry in [ ReadOnlyMemory.Empty; payload []; payload [ put "a" "1"; install ]; payload [ oneOfEach () ] ] do
               Expect.isNull (EntryReader.ReadInstall entry) "another entry")

@@ -12,16 +12,26 @@ open Regatta.Core.Tests.Build
 let private install revision = InstallCommand(incarnation, revision, ChainHash(UInt128.One), UInt128.One)
 let private batch before = ReplicatedBatch(incarnation, before, [||].ToImmutableArray())
 
+let private advances incarnation revision omittedThrough (install: InstallCommand) =
+    let table = AppliedState(0L, 0L, revision, incarnation, ChainHash(), HistoryOmittedThrough = omittedThrough)
+    install.Advances &table
+
 let private record (changes: Change list) = ChangeRecord(ChainHash(UInt128.One), (Array.ofList changes).ToImmutableArray()).ToCommand()
 
 let private states =
     [ testCase "an installation applies to tables of its incarnation with a lower revision" (fun () ->
-          Expect.isTrue ((install 5L).Advances(incarnation, 4L, SiteEpoch())) "one that is behind"
-          Expect.isFalse ((install 5L).Advances(incarnation, 5L, SiteEpoch())) "one that has come as far"
-          Expect.isFalse ((install 5L).Advances(Incarnation(incarnation.History, 8L), 4L, SiteEpoch())) "one of another life")
+          Expect.isTrue (install 5L |> advances incarnation 4L 0L) "one that is behind"
+          Expect.isFalse (install 5L |> advances incarnation 5L 0L) "one that has come as far"
+          Expect.isFalse (install 5L |> advances (Incarnation(incarnation.History, 8L)) 4L 0L) "one of another life")
+
+      testCase "an installation applies at the table's own revision only if it has more of the omitted history" (fun () ->
+          let omitting through = InstallCommand(incarnation, 5L, ChainHash(UInt128.One), UInt128.One, HistoryOmittedThrough = through)
+          let outcomes = [ for through in [ 0L; 2L; 3L; 4L ] -> omitting through |> advances incarnation 5L 3L ]
+          Expect.equal outcomes [ true; true; false; false ] "a table without its first three revisions"
+          Expect.isFalse (install 5L |> advances incarnation 6L 3L) "a table that has moved on")
 
       testCase "an erasure applies to any table that has a revision" (fun () ->
-          let erases revision = InstallCommand.Erasure(incarnation).Advances(incarnation, revision, SiteEpoch())
+          let erases revision = InstallCommand.Erasure incarnation |> advances incarnation revision 0L
           Expect.equal (erases 0L, erases 1L) (false, true) "at revisions 0 and 1")
 
       testCase "a replicated batch applies to tables that are at its first revision" (fun () ->

@@ -261,8 +261,10 @@ type FaultyHost(inner: IGroupHost) =
         member _.StageRemoteSnapshotAsync(groupId, remote, minRevision, copied, token) =
             inner.StageRemoteSnapshotAsync(groupId, remote, minRevision, copied, token)
 
-        member _.StageRemoteSnapshotIfSmallerAsync(groupId, remote, minRevision, token) =
-            inner.StageRemoteSnapshotIfSmallerAsync(groupId, remote, minRevision, token)
+        member _.StageUpstreamSnapshotAsync(groupId, remote, minRevision, purpose, token) =
+            inner.StageUpstreamSnapshotAsync(groupId, remote, minRevision, purpose, token)
+
+        member _.DownloadHistoryAsync(groupId, remote, minRevision, token) = inner.DownloadHistoryAsync(groupId, remote, minRevision, token)
 
         member _.GetDiskRefusal(groupId, command) = inner.GetDiskRefusal(groupId, command)
         member _.OpenReplacedCopy(replaced, table) = inner.OpenReplacedCopy(replaced, &table)

@@ -130,7 +130,7 @@ let tests =
                   )
 
               let encode hasHistory =
-                  AppliedStateCodec.Encode(Span(Array.zeroCreate AppliedStateCodec.EncodedBytes), &ring, hasHistory).ToArray()
+                  AppliedStateCodec.Encode(Span(Array.zeroCreate AppliedStateCodec.MaxEncodedBytes), &ring, hasHistory).ToArray()
 
               let decode (bytes: byte array) : bool * AppliedState = AppliedStateCodec.TryDecode(ReadOnlySpan bytes)
 
@@ -140,6 +140,11 @@ let tests =
               golden "applied" (encode true)
               Expect.equal (readGolden "applied" |> decode |> snd |> fields) (fields ring) "the state"
               refusesEveryFlip (encode true) (decode >> fst)
+              let content = AppliedState(1L, 2L, 9L, state.Incarnation, state.Chain, HistoryOmittedThrough = 8L, FormatVersion = 13)
+              let omitting = AppliedStateCodec.Encode(Span(Array.zeroCreate AppliedStateCodec.MaxEncodedBytes), &content, true).ToArray()
+              golden "applied-omitting-history" omitting
+              Expect.equal (readGolden "applied-omitting-history" |> decode |> snd).HistoryOmittedThrough 8L "the omitted history"
+              refusesEveryFlip omitting (decode >> fst)
 
               for hasHistory in [ false; true ] do
                   Expect.equal (AppliedStateCodec.HasHistory(ReadOnlySpan(encode hasHistory))) hasHistory "keeps earlier versions")

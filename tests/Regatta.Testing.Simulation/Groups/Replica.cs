@@ -49,7 +49,7 @@ internal sealed class Replica : ICommandResultSink
     {
         AppliedState before = Applied;
         InstallCommand? install = EntryReader.ReadInstall(entry.Payload);
-        bool installs = install?.Advances(before.Incarnation, before.Revision, before.Epoch) == true;
+        bool installs = install?.Advances(before) == true;
         if (installs)
             Install(install!, before.Index + 1, entry.Term);
         else

@@ -144,9 +144,14 @@ internal sealed partial class SimulatedHost(
             ? $"Disk space is short: {shortage}; nothing was written."
             : null;
 
-    public Task<InstallCommand> StageRemoteSnapshotIfSmallerAsync(
-        long groupId, RemoteSnapshotRpc remote, long minRevision, CancellationToken cancellationToken) =>
-        StageRemoteSnapshotAsync(groupId, remote, minRevision, sourceTable: null, cancellationToken);
+    public Task<InstallCommand> StageUpstreamSnapshotAsync(
+        long groupId, RemoteSnapshotRpc remote, long minRevision, SnapshotPurpose purpose, CancellationToken cancellationToken) =>
+        purpose == SnapshotPurpose.Content
+            ? throw new SnapshotDeclinedException("A simulated table keeps its history.")
+            : StageRemoteSnapshotAsync(groupId, remote, minRevision, sourceTable: null, cancellationToken);
+
+    public Task DownloadHistoryAsync(long groupId, RemoteSnapshotRpc remote, long minRevision, CancellationToken cancellationToken) =>
+        throw new NotSupportedException("A simulated table keeps its history.");
 
     public async Task<InstallCommand> StageRemoteSnapshotAsync(
         long groupId, RemoteSnapshotRpc remote, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken)

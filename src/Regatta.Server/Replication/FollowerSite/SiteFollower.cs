@@ -10,6 +10,7 @@ using Regatta.Server.Options;
 using Regatta.Server.Peers;
 using Regatta.Server.Replication.Staleness;
 using Regatta.Tables.Hosting;
+using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Replication.FollowerSite;
 
@@ -33,6 +34,7 @@ internal sealed class SiteFollower
     private readonly IRemoteSiteClient _remoteSites;
     private readonly IGroupHost _groupHost;
     private readonly ISnapshotSource _smallerOnlySnapshots;
+    private readonly IHistorySource _history;
     private readonly Dictionary<UpstreamKind, UpstreamLink> _links;
     private readonly SitePuller _nativePuller;
     private readonly PullLeadershipTransfer _leadershipTransfer;
@@ -47,12 +49,13 @@ internal sealed class SiteFollower
     public SiteFollower(
         TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, UpstreamRoutes routes,
         IRemoteSiteClient sites, IEnumerable<IUpstreamSource> sources, PeerRpcClient rpc, ServerOptions options, TimeProvider time,
-        IGroupHost groups, UpstreamSnapshotFetcher files, UpstreamWatermarkProbe probe, ILoggerFactory loggers)
+        IGroupHost groups, UpstreamSnapshotFetcher files, UpstreamHistorySource history, UpstreamWatermarkProbe probe,
+        ILoggerFactory loggers)
     {
         groups.LeaderChanged += _ => _pullTargetsChanged.Raise();
         (_catalogue, _servedTables, _leadership, _routes) = (catalogue, served, leadership, routes);
         (_remoteSites, _time) = (sites, time);
-        (_groupHost, _smallerOnlySnapshots) = (groups, files.SmallerOnlySource);
+        (_groupHost, _smallerOnlySnapshots, _history) = (groups, files.For(SnapshotPurpose.FreeSpace), history);
         _logger = loggers.CreateLogger<SiteFollower>();
         PullOptions pullOptions = new()
         {
@@ -183,6 +186,7 @@ internal sealed class SiteFollower
                 Epoch = epoch,
                 GetPause = PauseGate.GetPause,
                 DiskPolicy = new(batch => _groupHost.GetDiskRefusal(table.Group.GroupId, batch), smallerSnapshots),
+                History = _catalogue.UpstreamKind.SendsTableFiles ? _history : null,
             });
         if (_leadership.IsLeaderSite)
             return tables;

@@ -22,58 +22,73 @@ internal sealed class UpstreamSnapshotFetcher(IGroupHost groups, IRemoteSiteClie
 
     private readonly SemaphoreSlim _fetchSlots = new((int)options.ReplicationMaxRecoveries);
 
-    /// <summary>Fetches only snapshots that free disk space. See <see cref="IGroupHost.StageRemoteSnapshotIfSmallerAsync"/>.</summary>
-    public ISnapshotSource SmallerOnlySource => new SmallerOnlySnapshotSource(this);
+    // Histories take turns among themselves, so that they never delay a table that cannot serve or follow.
+    private readonly SemaphoreSlim _historySlot = new(1);
+
+    public ISnapshotSource For(SnapshotPurpose purpose) => new PurposeSource(this, purpose);
 
     public Task<InstallCommand> DownloadAndStageAsync(
         ITableGroup group, string table, Incarnation incarnation, long minRevision, CancellationToken cancellationToken) =>
-        StageWithSlotAsync(group, table, incarnation, minRevision, mustShrink: false, cancellationToken);
+        StageAsync(group, table, incarnation, minRevision, SnapshotPurpose.CatchUp, cancellationToken);
 
-    public void Dispose() => _fetchSlots.Dispose();
-
-    private async Task<InstallCommand> StageWithSlotAsync(
-        ITableGroup group, string table, Incarnation incarnation, long minRevision, bool mustShrink, CancellationToken cancellationToken)
+    /// <inheritdoc cref="IHistorySource.DownloadAsync"/>
+    public async Task DownloadHistoryAsync(ITableGroup group, string table, Incarnation incarnation, CancellationToken cancellationToken)
     {
-        bool needsSlot = table != LeaderSiteTables.CatalogueTableName;
-        if (needsSlot)
-            await _fetchSlots.WaitAsync(cancellationToken);
+        using SemaphoreScope held = await _historySlot.EnterAsync(cancellationToken);
+        long revision = group.Reader.Revision;
+        await FetchAsync(table, incarnation, remote => groups.DownloadHistoryAsync(group.GroupId, remote, revision, cancellationToken));
+    }
+
+    public void Dispose()
+    {
+        _fetchSlots.Dispose();
+        _historySlot.Dispose();
+    }
+
+    private async Task<InstallCommand> StageAsync(
+        ITableGroup group, string table, Incarnation incarnation, long minRevision, SnapshotPurpose purpose,
+        CancellationToken cancellationToken)
+    {
+        bool needsSlot = table != LeaderSiteTables.CatalogueTableName && purpose != SnapshotPurpose.History;
+        using SemaphoreScope? held = needsSlot ? await _fetchSlots.EnterAsync(cancellationToken) : null;
         try
         {
-            return await FetchAsync(
-                group.GroupId, CreateFetchCall(sites, table, incarnation, leadership.LatestEpoch), minRevision, mustShrink,
-                cancellationToken);
+            InstallCommand? install = null;
+            await FetchAsync(table, incarnation, async remote =>
+                install = await groups.StageUpstreamSnapshotAsync(group.GroupId, remote, minRevision, purpose, cancellationToken));
+            return install!;
         }
-        catch (InvalidDataException)
+        catch (IOException e)
+            when (purpose == SnapshotPurpose.Content && e.InnerException is LeaderSiteException { Failure: LeaderSiteFailure.Refused })
         {
-            // The files were damaged; another node of the leader site may have intact ones.
-            sites.UseNextNode();
-            throw;
-        }
-        finally
-        {
-            if (needsSlot)
-                _fetchSlots.Release();
+            // An upstream of an earlier release does not know the request.
+            throw new SnapshotDeclinedException(e.Message);
         }
     }
 
     /// <summary>Fetches a snapshot, and resumes at once after a broken connection, as long as each attempt makes progress.</summary>
-    private async Task<InstallCommand> FetchAsync(
-        long groupId, RemoteSnapshotRpc remote, long minRevision, bool mustShrink, CancellationToken cancellationToken)
+    private async Task FetchAsync(string table, Incarnation incarnation, Func<RemoteSnapshotRpc, Task> fetch)
     {
+        RemoteSnapshotRpc remote = CreateFetchCall(sites, table, incarnation, leadership.LatestEpoch);
         long receivedBytes = 0;
         while (true)
         {
             try
             {
-                if (mustShrink)
-                    return await groups.StageRemoteSnapshotIfSmallerAsync(groupId, CallAndCountAsync, minRevision, cancellationToken);
-                return await groups.StageRemoteSnapshotAsync(groupId, CallAndCountAsync, minRevision, sourceTable: null, cancellationToken);
+                await fetch(CallAndCountAsync);
+                return;
             }
             catch (IOException e)
                 when (e.InnerException is LeaderSiteException { Failure: LeaderSiteFailure.Unreachable }
                     && receivedBytes >= MinProgressBytes)
             {
                 receivedBytes = 0;
+            }
+            catch (InvalidDataException)
+            {
+                // The files were damaged; another node of the leader site may have intact ones.
+                sites.UseNextNode();
+                throw;
             }
         }
 
@@ -109,10 +124,10 @@ internal sealed class UpstreamSnapshotFetcher(IGroupHost groups, IRemoteSiteClie
         };
     }
 
-    private sealed class SmallerOnlySnapshotSource(UpstreamSnapshotFetcher snapshots) : ISnapshotSource
+    private sealed class PurposeSource(UpstreamSnapshotFetcher snapshots, SnapshotPurpose purpose) : ISnapshotSource
     {
         public Task<InstallCommand> DownloadAndStageAsync(
             ITableGroup group, string table, Incarnation incarnation, long minRevision, CancellationToken cancellationToken) =>
-            snapshots.StageWithSlotAsync(group, table, incarnation, minRevision, mustShrink: true, cancellationToken);
+            snapshots.StageAsync(group, table, incarnation, minRevision, purpose, cancellationToken);
     }
 }
