@@ -7,6 +7,7 @@ namespace Regatta.Platform;
 /// </summary>
 public static partial class MallocTuning
 {
+    private const int TrimThresholdOption = -1;
     private const int MmapThresholdOption = -3;
     private const int ArenaMaxOption = -8;
 
@@ -26,6 +27,18 @@ public static partial class MallocTuning
     /// </summary>
     private const int DefaultMmapThreshold = 128 << 10;
 
+    /// <summary>
+    /// With this much memory, malloc reuses the blocks of large values until the next trim. Mapping new pages for each of them took a
+    /// quarter of a put of 1 MB.
+    /// </summary>
+    private const long LargeMachineBytes = 1536L << 20;
+
+    /// <summary>Above the default limit of a value.</summary>
+    private const int LargeMachineMmapThreshold = 4 << 20;
+
+    /// <summary>How much free memory an arena keeps between trims on large machines. That is two memtables of the Raft log.</summary>
+    private const int LargeMachineTrimThreshold = 32 << 20;
+
     private static readonly TimeSpan TrimInterval = TimeSpan.FromMinutes(1);
     private static readonly Lazy<ITimer?> TrimTimer = new(Start);
 
@@ -39,12 +52,20 @@ public static partial class MallocTuning
     {
         if (!OperatingSystem.IsLinux())
             return null;
-        bool isSmall = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes < SmallMachineBytes;
+        long memoryBytes = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes;
+        (bool isSmall, bool isLarge) = (memoryBytes < SmallMachineBytes, memoryBytes >= LargeMachineBytes);
         try
         {
             // Pin the mmap threshold. By default, glibc raises it to the size of the largest freed block, which wasted 400 MB when storing
             // 1 MB values.
-            _ = SetOption(MmapThresholdOption, isSmall ? SmallMachineMmapThreshold : DefaultMmapThreshold);
+            _ = SetOption(MmapThresholdOption, memoryBytes switch
+            {
+                < SmallMachineBytes => SmallMachineMmapThreshold,
+                < LargeMachineBytes => DefaultMmapThreshold,
+                _ => LargeMachineMmapThreshold,
+            });
+            if (isLarge)
+                _ = SetOption(TrimThresholdOption, LargeMachineTrimThreshold);
             // Use one malloc arena on small machines, because arenas do not share free memory. With several arenas, we measured that half
             // the heap was unused while 20 tables were catching up.
             if (isSmall)

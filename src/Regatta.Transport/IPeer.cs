@@ -35,8 +35,10 @@ internal interface IPeer
     /// flow control, so the caller must limit how many are in flight.
     /// </summary>
     /// <param name="message">The message body, which the caller must not modify afterwards.</param>
-    void Post(PeerMethod method, ReadOnlyMemory<byte> message) => _ = CallAsync(0, method, message, CancellationToken.None).ContinueWith(
-        static call => call.Exception, CancellationToken.None, TaskContinuationOptions.OnlyOnFaulted, TaskScheduler.Default);
+    /// <param name="owner">Is disposed once the whole body has been sent, and otherwise never.</param>
+    void Post(PeerMethod method, ReadOnlyMemory<byte> message, IDisposable? owner = null) =>
+        _ = CallAsync(0, method, message, CancellationToken.None).ContinueWith(
+            static call => call.Exception, CancellationToken.None, TaskContinuationOptions.OnlyOnFaulted, TaskScheduler.Default);
 }
 
 /// <summary>

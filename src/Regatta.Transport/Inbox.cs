@@ -8,6 +8,9 @@ namespace Regatta.Transport;
 /// </summary>
 internal sealed class Inbox(PeerNetworkOptions options, Outbox outbox, RequestServer server, Action onPong) : IDisposable
 {
+    /// <summary>The pool keeps what it gets, so it gets no buffer that is rarely needed.</summary>
+    private const int MaxPooledBytes = 4 << 20;
+
     private readonly Dictionary<long, IncomingMessage> _partialMessages = [];
 
     /// <exception cref="MalformedFrameException">The frame is invalid, so the connection must be closed.</exception>
@@ -69,7 +72,23 @@ internal sealed class Inbox(PeerNetworkOptions options, Outbox outbox, RequestSe
             return;
         _partialMessages.Remove(frame.Group);
         using (message)
-            Deliver(frame, message.Assemble());
+            Deliver(frame, message);
+    }
+
+    private void Deliver(Frame frame, IncomingMessage message)
+    {
+        // Only a one-way message is known to be unused when its handler returns.
+        if (frame.Kind == FrameKind.Message && message.Length <= MaxPooledBytes)
+        {
+            using IMemoryOwner<byte> pooled = MemoryPool<byte>.Shared.Rent(message.Length);
+            message.CopyTo(pooled.Memory.Span);
+            server.Receive(frame.Method, pooled.Memory[..message.Length]);
+            return;
+        }
+
+        byte[] body = GC.AllocateUninitializedArray<byte>(message.Length);
+        message.CopyTo(body);
+        Deliver(frame, body);
     }
 
     private void Validate(Frame frame, int length)

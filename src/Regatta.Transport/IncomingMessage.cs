@@ -23,17 +23,14 @@ internal sealed class IncomingMessage(Frame firstFrame) : IDisposable
         Length += length;
     }
 
-    public byte[] Assemble()
+    /// <param name="target">Has at least <see cref="Length"/> bytes.</param>
+    public void CopyTo(Span<byte> target)
     {
-        byte[] message = GC.AllocateUninitializedArray<byte>(Length);
-        int position = 0;
         foreach ((byte[] buffer, int length) in _fragments)
         {
-            buffer.AsSpan(0, length).CopyTo(message.AsSpan(position));
-            position += length;
+            buffer.AsSpan(0, length).CopyTo(target);
+            target = target[length..];
         }
-
-        return message;
     }
 
     public void Dispose()

@@ -107,9 +107,9 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     /// Sends a one-way message without blocking, or drops it if the connection is down. If the connection is idle, the message is sent at
     /// once on the caller's thread. It never waits for the thread pool.
     /// </summary>
-    public void Post(PeerMethod method, ReadOnlyMemory<byte> message)
+    public void Post(PeerMethod method, ReadOnlyMemory<byte> message, IDisposable? owner = null)
     {
-        if (TryQueue(new OutgoingMessage(FrameKind.Message, OneWayGroup, 0, method, message, call: null)))
+        if (TryQueue(new OutgoingMessage(FrameKind.Message, OneWayGroup, 0, method, message, call: null) { BodyOwner = owner }))
             Writer?.WriteNow();
     }
 
@@ -179,6 +179,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
             while (_closeReason is null && bytes == 0)
             {
                 bytes = _sendQueue.Write(output, out OutgoingMessage? dequeued);
+                dequeued?.BodyOwner?.Dispose();
                 if (dequeued?.Call is { } call)
                     OnWritten(call, isFullySent: !call.IsCompleted);
                 if (bytes == 0 && dequeued is null)

@@ -12,6 +12,9 @@ internal sealed class OutgoingMessage(FrameKind kind, long group, uint id, PeerM
 
     public OutgoingCall? Call => call;
 
+    /// <summary>To be disposed once the last frame has been copied.</summary>
+    public IDisposable? BodyOwner { get; init; }
+
     /// <summary>
     /// If the message was cancelled partway, this is a final <c>Abandoned</c> frame. If it was cancelled before its first frame, nothing is
     /// sent.

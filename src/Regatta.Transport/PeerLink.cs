@@ -26,7 +26,8 @@ internal sealed class PeerLink(long nodeId, Action<PeerLink> onChanged) : IPeer
         return Outbox.Unavailable(nodeId, "there is no connection to it");
     }
 
-    public void Post(PeerMethod method, ReadOnlyMemory<byte> message) => Volatile.Read(ref _connection)?.Outbox.Post(method, message);
+    public void Post(PeerMethod method, ReadOnlyMemory<byte> message, IDisposable? owner = null) =>
+        Volatile.Read(ref _connection)?.Outbox.Post(method, message, owner);
 
     /// <summary>
     /// Switches to a new connection and closes the previous one. The handshake has already refused the new one if the previous one still

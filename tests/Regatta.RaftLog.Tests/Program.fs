@@ -9,6 +9,7 @@ let private tests =
     [ LogFormatTests.tests
       LogStoreTests.tests
       Tier.medium LogDamageTests.tests
+      LargeEntryTests.tests
       ByteBudgetTests.tests
       GroupLogSyncTests.tests
       GroupLogConflictTests.tests

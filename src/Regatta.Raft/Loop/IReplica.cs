@@ -107,5 +107,6 @@ public interface IPeerSender
     bool IsConnected { get; }
 
     /// <summary>Sends a frame without blocking. Frames can be lost, but are never reordered.</summary>
-    void Send(ReadOnlyMemory<byte> frame);
+    /// <param name="owner">The sender may dispose it once it no longer reads the frame.</param>
+    void Send(ReadOnlyMemory<byte> frame, IDisposable? owner);
 }

@@ -129,7 +129,7 @@ internal sealed class Peer(IPeerSender sender, long maxBytesInFlight, TimeProvid
         if (_outgoingFrame.WrittenCount == 0 && !IsAckDue && !ShouldRequestAck)
             return;
         FrameFlags flags = (ShouldRequestAck ? FrameFlags.AckRequested : 0) | (_hasMissedFrames ? FrameFlags.GapDetected : 0);
-        Memory<byte> bytes = GetFrameBuffer().TakeFrame();
+        Memory<byte> bytes = GetFrameBuffer().TakeFrame(out IDisposable? owner);
         Frame.WriteHeader(bytes.Span, new FrameHeader(flags, _localSession, ++_sentSequence, _remoteSession, _receivedSequence));
         // If the peer is disconnected, the frame will be dropped, so do not count its bytes as in flight. The peer will notice the gap in
         // the sequence numbers.
@@ -141,7 +141,7 @@ internal sealed class Peer(IPeerSender sender, long maxBytesInFlight, TimeProvid
         if (ShouldRequestAck)
             AckRequestedAt = now;
         (IsAckDue, ShouldRequestAck, _hasMissedFrames) = (false, false, false);
-        sender.Send(bytes);
+        sender.Send(bytes, owner);
     }
 
     private FrameBuffer GetFrameBuffer()

@@ -9,5 +9,5 @@ internal sealed class FrameSender(IPeer peer) : IPeerSender
 
     public bool IsConnected => peer.IsConnected;
 
-    public void Send(ReadOnlyMemory<byte> frame) => peer.Post(PeerMethod.Frame, frame);
+    public void Send(ReadOnlyMemory<byte> frame, IDisposable? owner) => peer.Post(PeerMethod.Frame, frame, owner);
 }

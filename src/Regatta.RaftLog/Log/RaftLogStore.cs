@@ -21,9 +21,13 @@ internal sealed class RaftLogStore : IDisposable
     private const int VerifyStepBytes = 1 << 20;
     private const int MinWalAllocationBytes = 1 << 20;
 
+    /// <summary>Entries of small writes stay below this, so a site with only such writes has no blob files.</summary>
+    private const int MinSeparateEntryBytes = 64 << 10;
+
     private static readonly byte[] MaxKey = LogKey.Of(long.MaxValue, long.MaxValue);
 
     private readonly LogDatabase _database;
+    private bool _separatesLargeEntries;
     private readonly SyncCountFile _syncCountFile;
     private readonly RaftLogWriter _writer;
 
@@ -107,6 +111,7 @@ internal sealed class RaftLogStore : IDisposable
 
             LogDatabase database = new(directory, options.BlockCacheBytes, BuildSettings(options, FreeSpace.BytesAvailable(directory)));
             store = new RaftLogStore(database, syncCountFile, directory, options, failStop, beforeWrite, trace);
+            database.VerifyBlobFilesExist();
             long groupCommits = store.VerifyGroupCommitCount(newestWal);
             ManifestSeal.Write(directory);
             // This empty write allocates the write-ahead log. Later, that could take the space of a table that is being opened.
@@ -239,6 +244,18 @@ internal sealed class RaftLogStore : IDisposable
             next = nextKey;
             yield return bytes;
         }
+    }
+
+    /// <summary>
+    /// Keeps large entries in blob files from now on, so that no compaction of the log rewrites them. Idempotent. Call it only from storage
+    /// version 13 on: a purge by an earlier build would miss those files.
+    /// </summary>
+    public void SeparateLargeEntries()
+    {
+        if (Interlocked.Exchange(ref _separatesLargeEntries, true))
+            return;
+        using DatabaseRef reference = new(this);
+        _database.EnableBlobFiles(MinSeparateEntryBytes);
     }
 
     public string? GetBackgroundError()

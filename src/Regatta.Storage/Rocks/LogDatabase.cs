@@ -1,3 +1,4 @@
+using System.Globalization;
 using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
@@ -40,6 +41,23 @@ public sealed unsafe class LogDatabase : IDisposable
         (_family, _batch) = (families[0], rocksdb_writebatch_create());
         (_readOptions, _writeOptions) = (rocksdb_readoptions_create(), rocksdb_writeoptions_create());
         rocksdb_writeoptions_set_sync(_writeOptions, 1);
+    }
+
+    /// <summary>RocksDB notices a missing SST file when it opens, but a missing blob file only when it reads that.</summary>
+    public void VerifyBlobFilesExist() => ListBlobFiles().ForEach(file => BlobFiles.VerifyLength(_directory, file));
+
+    /// <summary>
+    /// Makes later flushes write records of at least this size to blob files, so that compactions move only their addresses. A compaction
+    /// moves the live records of the oldest files, and starts by itself once half of those files is garbage.
+    /// </summary>
+    public void EnableBlobFiles(int minRecordBytes)
+    {
+        string[] names =
+            ["enable_blob_files", "min_blob_size", "enable_blob_garbage_collection", "blob_garbage_collection_force_threshold"];
+        string[] values = ["true", minRecordBytes.ToString(CultureInfo.InvariantCulture), "true", "0.5"];
+        rocksdb_set_options_cf(_database, _family, names.Length, names, values, out nint error);
+        // On a full disk RocksDB changes the options, and then fails to write its OPTIONS file. No build needs them from there.
+        if (error != 0) _ = RocksError.TakeMessage(error);
     }
 
     public long BackgroundErrorCount =>
@@ -124,11 +142,17 @@ public sealed unsafe class LogDatabase : IDisposable
     public void RewriteFiles(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last, CancellationToken cancellationToken)
     {
         Flush();
-        SstFileRewriter.Run(_database, _directory, _family, first, last, cancellationToken);
+        // A blob file mixes the records of all keys, and stays until none of them is live.
+        if (ListBlobFiles().Count > 0)
+            SstFileRewriter.Run(_database, _directory, _family, default, default, cancellationToken, blobShare: 1);
+        else
+            SstFileRewriter.Run(_database, _directory, _family, first, last, cancellationToken);
     }
 
     /// <summary>Lists the files in the database's directory that are obsolete or still being written.</summary>
     public HashSet<string> ListUnusedFiles(string directory) => SstFileRewriter.ListUnusedFiles(_database, directory);
+
+    private List<LiveFile> ListBlobFiles() => BlobFiles.List(_database, _directory);
 
     private void Flush()
     {

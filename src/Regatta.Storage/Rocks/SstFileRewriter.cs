@@ -59,6 +59,7 @@ internal static unsafe class SstFileRewriter
         return
         [
             .. ListFiles("*.sst").Except(SstMergePicker.List(database).Select(static file => Path.GetFileName(file.Name))),
+            .. ListFiles("*" + BlobFiles.Extension).Except(BlobFiles.List(database, directory).Select(static file => file.Name)),
             .. ListFiles("*.log").SkipLast(1),
             .. ListFiles("MANIFEST-*").SkipLast(1),
         ];

@@ -53,8 +53,4 @@ internal sealed partial class TableDatabase
 
         SstFileRewriter.Run(handle, Directory, FamilyHandle(Family.Values), default, default, Closing, blobShare);
     }
-
-    private IEnumerable<string> ListUnusedBlobFiles() => System.IO.Directory.GetFiles(Directory, "*" + BlobFiles.Extension)
-        .Select(static path => Path.GetFileName(path))
-        .Except(ListBlobFiles().Select(static file => file.Name));
 }

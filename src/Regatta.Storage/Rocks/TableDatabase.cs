@@ -246,8 +246,7 @@ internal sealed unsafe partial class TableDatabase : SafeHandle
     /// <summary>
     /// Lists the files in the database's directory that are obsolete or still being written. The caller must keep the database open.
     /// </summary>
-    internal HashSet<string> ListUnusedFiles() =>
-        [.. SstFileRewriter.ListUnusedFiles(handle, Directory), .. ListUnusedBlobFiles()];
+    internal HashSet<string> ListUnusedFiles() => SstFileRewriter.ListUnusedFiles(handle, Directory);
 
     /// <summary>Starts a new MANIFEST, which lists only the current files. The caller must keep the database open.</summary>
     /// <param name="flush">

@@ -330,6 +330,8 @@ public sealed class GroupHost : IGroupHost
     {
         if (Context.Log.GetBackgroundError() is { } error)
             Context.FailStop.Trigger(error);
+        if (_directory.Identity.FormatVersion >= StorageVersion.SeparateValues)
+            Context.Log.SeparateLargeEntries();
         if (Context.Log.Damage is { } damage)
             _logRepair.OnDamage(damage, PeerRpc, Context.FailStop);
         if (RollbackCheck is { HasFoundRollback: true } && Context.FailStop.Cause is null)

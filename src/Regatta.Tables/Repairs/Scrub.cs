@@ -67,7 +67,9 @@ internal sealed partial class Scrub(NodeDirectory directory, GroupContext contex
     {
         try
         {
-            Array.ForEach(Directory.GetFiles(directory.LogPath, "*.sst"), FileSystem.DropFromPageCache);
+            Array.ForEach(
+                [.. Directory.GetFiles(directory.LogPath, "*.sst"), .. Directory.GetFiles(directory.LogPath, "*.blob")],
+                FileSystem.DropFromPageCache);
             long startedAt = context.Time.GetTimestamp();
             foreach (long bytes in context.Log.VerifyChecksumsInSteps())
             {

@@ -105,7 +105,7 @@ type LoopSite(count: int, options: ConsensusLoopOptions) =
         { new IPeerSender with
             member _.Node = target
             member _.IsConnected = true
-            member _.Send frame = links[struct (from, target)].Enqueue frame }
+            member _.Send(frame, _) = links[struct (from, target)].Enqueue frame }
 
     let loops =
         Map

@@ -128,7 +128,7 @@ let private silent node =
     { new IPeerSender with
         member _.Node = node
         member _.IsConnected = true
-        member _.Send _ = () }
+        member _.Send(_, _) = () }
 
 /// A frame of group 1.
 let private frameWith number message (contents: ReadOnlyMemory<byte> array) =
@@ -150,7 +150,7 @@ type private ScriptedLink() =
         { new IPeerSender with
             member _.Node = 2
             member _.IsConnected = true
-            member _.Send frame = sent.Add(Frame.Read(1, 2, frame, options.ToLogRecord).Header) }
+            member _.Send(frame, _) = sent.Add(Frame.Read(1, 2, frame, options.ToLogRecord).Header) }
 
     let peer = Peer(sender, options.MaxBytesInFlight, Clock())
 
@@ -252,12 +252,13 @@ let tests =
               let buffer = FrameBuffer()
 
               let contents =
-                  [ 1; 40_000; 40_000; 0; 3_000_000; 7 ] |> List.mapi (fun seed size -> Array.init size (fun i -> byte (seed + i)))
+                  [ 1; 40_000; 40_000; 0; 3_000_000; 100_000; 100_000; 5_000_000; 7 ]
+                  |> List.mapi (fun seed size -> Array.init size (fun i -> byte (seed + i)))
 
               let frames =
                   [ for content in contents do
                         Buffers.BuffersExtensions.Write(buffer, ReadOnlySpan content)
-                        buffer.TakeFrame() ]
+                        fst (buffer.TakeFrame()) ]
 
               Expect.isTrue (frames |> List.map _.ToArray() = contents) "the frames")
 
