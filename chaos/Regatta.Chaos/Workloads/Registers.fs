@@ -7,6 +7,9 @@ open Regatta.Spec
 let private register number = Client.key $"reg/{number:D2}"
 let private keyCount = 12
 
+/// Other workloads read all registers as one page, which has room for one large value.
+let private valueFor (client: Client) key = if key = register 5 then Client.valueOfAnySize client 3 else Client.value client ""
+
 let registers =
     { Name = "register"
       Description = "puts, linearizable reads and deletes of a few keys, at any node of the leader site"
@@ -21,8 +24,7 @@ let registers =
 
                     let request =
                         match client.Rng.Next 20 with
-                        | roll when roll < 8 ->
-                            Request.Write(Command.Put { Key = key; Value = Client.valueOfAnySize client; PrevKv = roll < 3 })
+                        | roll when roll < 8 -> Request.Write(Command.Put { Key = key; Value = valueFor client key; PrevKv = roll < 3 })
                         | roll when roll < 10 -> Request.Write(Command.Delete { Range = KeyRange.single key; PrevKv = true; Count = true })
                         | _ -> Client.read (KeyRange.single key)
 

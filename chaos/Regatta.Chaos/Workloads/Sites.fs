@@ -22,7 +22,7 @@ let sessions =
                     client.NodeId <- Client.anyNode client (Client.anySite client)
 
                     if client.Rng.Next 20 < 7 then
-                        let put = Command.Put { Key = key number; Value = Client.valueOfAnySize client; PrevKv = false }
+                        let put = Command.Put { Key = key number; Value = Client.valueOfAnySize client 40; PrevKv = false }
                         let! _ = Client.call client mode (Request.Write put)
                         client.SharedTokens[number] <- (tokens.Token, tokens.SeenRevision)
                     else

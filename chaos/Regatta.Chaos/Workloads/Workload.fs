@@ -35,8 +35,9 @@ module Client =
         client.ValueCount <- client.ValueCount + 1
         Bytes.OfText $"{text}#{client.Caller.Number}.{client.ValueCount}"
 
-    /// Now and then so large that nodes store it apart from its key.
-    let valueOfAnySize (client: Client) = value client (if client.Rng.Next 40 = 0 then String.replicate (16 <<< 10) "x" else "")
+    /// One in `odds` is so large that nodes store it apart from its key.
+    let valueOfAnySize (client: Client) (odds: int) =
+        value client (if client.Rng.Next odds = 0 then String.replicate (16 <<< 10) "x" else "")
 
     let text (bytes: Bytes) = Text.Encoding.UTF8.GetString bytes.Memory.Span
 
