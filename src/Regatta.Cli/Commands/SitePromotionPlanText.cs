@@ -23,6 +23,7 @@ internal static class SitePromotionPlanText
         .. DescribeWarnings(plan.Sites),
         DescribeTable("the catalogue (tables and access rules)", plan.Tables[0], isCatalogue: true),
         .. plan.Tables.Skip(1).Select(DescribeTable),
+        .. DescribeWarnings(plan.Tables),
         "revisions jump to numbers of 13 or 14 digits, so that none of the old leader site's revisions is used again",
     ];
 
@@ -42,7 +43,7 @@ internal static class SitePromotionPlanText
         .. plan.Tables.Select(static table => table.Missing.Length > 0
             ? $"table {table.Name} is missing: {table.Missing}"
             : $"table {table.Name}: all {table.EqualKeys} keys and values are equal at both sites at revision {table.Revision}"),
-        .. plan.Tables.SelectMany(static table => table.Warnings, static (table, warning) => $"warning: table {table.Name}: {warning}"),
+        .. DescribeWarnings(plan.Tables),
         $"this site ({site}) becomes the leader site; writes through it wait for a few seconds, and none is lost",
         "Go Regatta keeps accepting writes: those that reach it afterwards, from its clients or its other follower sites, are lost",
         "revisions jump, watches end with a compaction error, and follower sites that run Go Regatta fetch all tables again",
@@ -64,6 +65,9 @@ internal static class SitePromotionPlanText
             lines.Add($"{DescribeGroup(rest)} is in another state; {rest.Count(static site => site.IsLoss)} of them are a loss");
         return lines;
     }
+
+    private static IEnumerable<string> DescribeWarnings(RepeatedField<PlannedTable> tables) =>
+        tables.SelectMany(static table => table.Warnings, static (table, warning) => $"warning: table {table.Name}: {warning}");
 
     private static IEnumerable<string> DescribeWarnings(RepeatedField<AskedSite> sites) =>
         sites.SelectMany(static site => site.Warnings, static (site, warning) => (Site: site, Warning: warning))

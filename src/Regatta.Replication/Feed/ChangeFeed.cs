@@ -109,7 +109,11 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         // Check by hash that these records continue the follower's history. This is needed on every read, because a snapshot with a
         // different history can replace our table at any time.
         if (ChainHashBefore(position) is { } before && !ChangeCodec.ContinuesChain(before, records[0].Revision, records[0].Record))
-            return new FeedItem.Diverged(incarnation);
+        {
+            // A follower without any revision gets this for a table that began as a copy, and then needs all of it.
+            return new FeedItem.Diverged(incarnation) { BytesBehind = position.NextRevision == 1 ? source.UnreadBytes : 0 };
+        }
+
         if (records[0].Record.Length > maxRevisionBytes)
             return new FeedItem.UseSnapshot { BytesBehind = source.UnreadBytes + records[0].Record.Length };
         StoredChange last = records[^1];

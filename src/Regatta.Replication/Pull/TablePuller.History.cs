@@ -37,8 +37,7 @@ public sealed partial class TablePuller
     // The clients of a staged table switch between its copies, and must find the past in each.
     private bool AnnouncesLongHistory(PulledItem item, long revision) =>
         History is not null && revision == 0 && !_isContentDeclined && !item.IsStaged
-        && item.Item is (FeedItem.Commands or FeedItem.UseSnapshot) and { BytesBehind: >= MinOmittedBytes }
-        && FindHistoryMismatch(item, revision) is null;
+        && item.Item.BytesBehind >= MinOmittedBytes && FindHistoryMismatch(item, revision) is null or { State: PullState.Snapshot };
 
     /// <inheritdoc cref="PullAsync"/>
     private async Task<TimeSpan?> ReplicateAsync(Backoff backoff, CancellationToken cancellationToken)
@@ -109,7 +108,9 @@ public sealed partial class TablePuller
                 continue;
             try
             {
-                if (await ReadOmittedRevisionAsync(cancellationToken).ConfigureAwait(false) is { Item: FeedItem.Commands } item)
+                // A large batch arrives in parts, and its first message has no commands yet.
+                PulledItem item = await ReadOmittedRevisionAsync(cancellationToken).ConfigureAwait(false);
+                if (item.Item is FeedItem.Commands or FeedItem.CaughtUp)
                 {
                     await DownloadUntilShortAsync(source, cancellationToken).ConfigureAwait(false);
                     return item;

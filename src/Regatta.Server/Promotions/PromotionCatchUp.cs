@@ -125,6 +125,8 @@ internal sealed partial class PromotionCatchUp(
             remotes.Where(static node => node.Response is not null).ToLookup(static node => node.Site, static node => node.Response!);
         foreach (AskedSite site in plan.Sites.DistinctBy(static site => site.Name))
             site.Warnings.AddRange(forecast.Describe(answers[site.Name]));
+        foreach (PlannedTable row in plan.Tables.Where(row => served.Snapshot.Find(row.Name)?.Group.Reader.LacksHistory == true))
+            row.Warnings.Add("this site has not fetched the changes from before it joined, and will not be able to read or undo them");
         return plan;
     }
 

@@ -24,8 +24,8 @@ internal sealed class LocalReads(
 
     private static readonly ServerError NoPastReadsError = new(
         ErrorKind.Compacted,
-        "this node no longer has the table as it was at this revision; use a newer revision, or run `regatta kv history KEY -o json` "
-            + "to see a key's earlier values");
+        "this node does not have the table as it was at this revision; use a newer revision, or ask another site. "
+            + "`regatta kv history KEY -o json` shows the earlier values that this node has");
 
     private readonly int _pageBytes = (int)options.PageBytes;
 

@@ -64,14 +64,21 @@ let private standby =
             do! expectValue nodes.Head "state" (version 1)
         })
 
+/// A leader site that the site `edge` may only follow.
+let private startWithRules (fleet: Fleet) (ca: Authority) =
+    task {
+        let! home = fleet.Leader(named "home" @ ca.Tls "home")
+        let rules = [ "root * admin"; "home * follow,forward,promote"; "edge * follow" ]
+        do! runAll (ca.RunAsRoot home) [ for rule in rules -> $"access grant {rule}" ]
+        do! untilUpgraded home.Data
+        return home
+    }
+
 let private edge =
     onRealNodes "an edge site fetches only the content and says where its history begins, until it becomes a relay" (fun fleet ->
         task {
             let ca = Authority(fleet.Certificates "certificates")
-            let! home = fleet.Leader(named "home" @ ca.Tls "home")
-            let rules = [ "root * admin"; "home * follow,forward,promote"; "edge * follow" ]
-            do! runAll (ca.RunAsRoot home) [ for rule in rules -> $"access grant {rule}" ]
-            do! untilUpgraded home.Data
+            let! home = startWithRules fleet ca
             let! first = write (ca.RunAsRoot home) (fun _ -> "state")
             let! edge = fleet.Follower(home, named "edge" @ ca.Tls "edge")
             let! current = ca.RunAsRoot edge "kv get state" |> output
@@ -81,6 +88,9 @@ let private edge =
             let omitted = first + int64 versionCount - 1L
             Expect.stringContains watch.Errors $"up to revision {omitted} were compacted" "where a watch can begin"
 
+            // On a new connection, these changes make the upstream's first answer about the history a batch in parts.
+            do! runAll (ca.RunAsRoot home) [ for number in 1..3 -> $"kv put other {version number}" ]
+            do! untilPrints (version 3) (fun () -> ca.RunAsRoot edge "kv get other")
             // The table is idle, so the snapshot with the history has the table's own revision.
             do! edge.Stop()
             do! edge.Start()
@@ -105,6 +115,27 @@ let private relayed =
             do! untilHasHistory shop.Run first
         })
 
+let private restored =
+    onRealNodes "a restored table also starts from its content, and a forced promotion's plan names the missing history" (fun fleet ->
+        task {
+            let ca, backups = Authority(fleet.Certificates "certificates"), fleet.Path "backups"
+            let! home = startWithRules fleet ca
+            let! first = write (ca.RunAsRoot home) (fun _ -> "state")
+            do! runAll (ca.RunAsRoot home) [ $"backup create {backups}"; $"backup restore {backups} --tables default --replace --yes" ]
+            let! edge = fleet.Follower(home, named "edge" @ ca.Tls "edge")
+            do! untilPrints (version versionCount) (fun () -> ca.RunAsRoot edge "kv get state")
+            Expect.isLessThan home.Link.Relay.DownstreamBytes 1_000_000L "the bytes for 100 kB of content and 3 MB of history"
+
+            // A purge leaves the upstream no history to give.
+            let! listing = ca.RunAsRoot home "table log default -o jsonl" |> output
+            let revision = Text.RegularExpressions.Regex.Match(listing, "\"revision\": ?\"?([0-9]+)").Groups[1].Value
+            let promotable = "access grant edge * follow,forward,promote"
+            do! runAll (ca.RunAsRoot home) [ $"table purge default --through {revision} --yes"; promotable ]
+            do! untilPrints "default: this site has not fetched" (fun () -> ca.RunAsRoot edge "site promote --force --dry-run")
+            let! past = ca.RunAsRoot edge $"kv get state --revision {first}"
+            Expect.notEqual past.Code 0 "a read of the omitted history"
+        })
+
 let private appendOnly =
     onRealNodes "a table whose history is no larger than its content arrives once, with the history" (fun fleet ->
         task {
@@ -117,4 +148,4 @@ let private appendOnly =
             Expect.isLessThan leader.Link.Relay.DownstreamBytes 3_500_000L "the bytes for 3 MB of content"
         })
 
-let tests = testList "omitted history" [ Tier.medium standby; Tier.medium edge; Tier.medium relayed; appendOnly ]
+let tests = testList "omitted history" (List.map Tier.medium [ standby; edge; relayed; restored; appendOnly ])
