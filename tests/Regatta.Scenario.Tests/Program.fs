@@ -28,7 +28,6 @@ let private tests =
       SiteRightsTests.tests
       EdgeTrustTests.tests
       RegistrationTests.tests
-      OmittedHistoryTests.tests
       AuditTests.tests
       StartTests.tests
       StatusTests.tests
@@ -111,6 +110,7 @@ let private needsNoFeature (name: string) =
 let private slowTests =
     [ Sites.Drills.withoutFeatures needsNoFeature (testList "without features" coreTests)
       FencingTests.tests
+      OmittedHistoryTests.tests
       PromotionTests.tests
       InterruptionTests.tests
       HistoryBreakTests.tests

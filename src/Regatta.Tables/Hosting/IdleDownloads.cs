@@ -39,7 +39,8 @@ internal sealed class IdleDownloads(NodeDirectory directory, SnapshotCatchUp cat
     private bool TryDeleteIfAdvanced(long groupId, GroupSlot slot, WatchedDownload download) =>
         TryRunWhileIdle(groupId, download.FetchLock, () =>
         {
-            if (slot.Storage?.Store is { LacksHistory: false, Revision: var revision } && (download.IdleAtRevision ??= revision) != revision)
+            if (slot.Storage?.Store is { LacksHistory: false, Revision: var revision }
+                && (download.IdleAtRevision ??= revision) != revision)
                 download.Paths.Remove();
         });
 

@@ -192,7 +192,7 @@ let private refusals =
 
       testCase "an unknown format is refused" (fun () -> refuses "format 2 is unknown" (fun () -> read (withByte 0 2uy (validPayload ()))))
       testCase "an unknown kind of command is refused" (fun () ->
-          refuses "unknown kind of command 21" (fun () -> read (withByte kind 21uy (validPayload ())))
+          refuses "unknown kind of command 22" (fun () -> read (withByte kind 22uy (validPayload ())))
           refuses "unknown kind of command 0" (fun () -> read (withByte kind 0uy (validPayload ()))))
       testCase "unknown flags are refused" (fun () -> refuses "unknown flags 0x03" (fun () -> read (withByte flags 3uy (validPayload ()))))
 

@@ -116,8 +116,8 @@ let private results =
       testCase "of an unknown kind is refused, and so is a response" (fun () ->
           let kind, responseKind = 1, 5
 
-          Malformed.withByte kind 21uy (everyResponse ())
-          |> fun bytes -> refuses "unknown kind of command 21" (fun () -> decodeResult bytes)
+          Malformed.withByte kind 22uy (everyResponse ())
+          |> fun bytes -> refuses "unknown kind of command 22" (fun () -> decodeResult bytes)
 
           Malformed.withByte responseKind 9uy (everyResponse ())
           |> fun bytes -> refuses "unknown kind of response 9" (fun () -> decodeResult bytes))

@@ -68,7 +68,7 @@ type private CatchUp(openStream: unit -> ChannelReader<PulledItem>, ?pause: Time
     let snapshots = ref 0
 
     let fetchSnapshot name _ =
-        if name = "StageRemoteSnapshotAsync" then
+        if name = "StageUpstreamSnapshotAsync" then
             Interlocked.Increment &snapshots.contents |> ignore
             raise (LeaderSiteException(LeaderSiteFailure.SnapshotFetchFailed, "the snapshot broke off"))
 

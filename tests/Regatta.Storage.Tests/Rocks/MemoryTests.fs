@@ -1,6 +1,7 @@
 /// Tests that freed native memory is returned to the kernel.
 module Regatta.Storage.Tests.MemoryTests
 
+open System
 open System.IO
 open System.Runtime.InteropServices
 open Expecto
@@ -26,8 +27,12 @@ let private returnsLargeBlocks =
         use _ = Store.environment StorageOptions.Default
         // After this one glibc would keep all that are smaller.
         withBlocks 1 (8 <<< 20) ignore
+        // A machine with 1.5 GiB or more reuses blocks of up to 4 MiB.
+        let isLargeMachine = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes >= (1536L <<< 20)
+        let mebibytes = if isLargeMachine then 5 else 1
         // The first ones may take the place of small blocks that other tests have freed.
-        Expect.isTrue (withBlocks 256 (1 <<< 20) hasOwnMapping) "a block of 1 MiB has a mapping of its own"
+        Expect.isTrue (withBlocks 256 (mebibytes <<< 20) hasOwnMapping) $"a block of {mebibytes} MiB has a mapping of its own"
+        Expect.equal (withBlocks 256 (1 <<< 20) hasOwnMapping) (not isLargeMachine) "whether a block of 1 MiB has one"
         Expect.isFalse (withBlocks 1 (32 <<< 10) hasOwnMapping) "a small one has none")
 
 let tests = testList "memory" [ testSequenced returnsLargeBlocks ]
