@@ -34,10 +34,16 @@ public sealed partial class TablePuller
     /// <summary>If null, the table always gets its history with its content.</summary>
     public IHistorySource? History { get; init; }
 
-    // The clients of a staged table switch between its copies, and must find the past in each.
-    private bool AnnouncesLongHistory(PulledItem item, long revision) =>
-        History is not null && revision == 0 && !_isContentDeclined && !item.IsStaged
-        && item.Item.BytesBehind >= MinOmittedBytes && FindHistoryMismatch(item, revision) is null or { State: PullState.Snapshot };
+    private bool AnnouncesLongHistory(PulledItem item, long revision)
+    {
+        if (History is null || revision > 0 || _isContentDeclined)
+            return false;
+        // The clients of a staged table switch between its copies, and must find the past in each.
+        if (item.IsStaged || item.Item.BytesBehind < MinOmittedBytes)
+            return false;
+        // A table that began as a copy, as in a restore, asks for a snapshot. Any other mismatch stops the replication.
+        return FindHistoryMismatch(item, revision) is null or { State: PullState.Snapshot };
+    }
 
     /// <inheritdoc cref="PullAsync"/>
     private async Task<TimeSpan?> ReplicateAsync(Backoff backoff, CancellationToken cancellationToken)
