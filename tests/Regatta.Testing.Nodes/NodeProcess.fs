@@ -7,7 +7,6 @@ open System.Diagnostics
 open System.IO
 open System.Net
 open System.Net.Http
-open System.Net.Security
 open System.Reflection
 open System.Threading
 open System.Threading.Tasks
@@ -60,9 +59,7 @@ type Readiness =
 /// A `regatta` node in a process of its own. What it prints is kept, and is part of every failure's message. Disposing it kills it if it still runs.
 type NodeProcess private (proc: Process, rest: Uri, tail: Tail, internalErrors: ConcurrentQueue<string>) =
     /// Asks nodes of any CA.
-    static let http =
-        let tls = SslClientAuthenticationOptions(RemoteCertificateValidationCallback = fun _ _ _ _ -> true)
-        new HttpClient(new SocketsHttpHandler(UseProxy = false, SslOptions = tls), Timeout = TimeSpan.FromSeconds 10.0)
+    static let http = new HttpClient(NodeHttp.createTrustingHandler (), Timeout = TimeSpan.FromSeconds 10.0)
 
     /// Generous: a debug build that shares two cores with another test project.
     static let defaultTimeout = TimeSpan.FromSeconds 120.0

@@ -111,8 +111,8 @@ let private standardError =
 
 let create () =
     // Disposing a response closes its connection at once.
-    let handler = new SocketsHttpHandler(UseProxy = false, MaxResponseDrainSize = 0)
-    handler.SslOptions.RemoteCertificateValidationCallback <- Net.Security.RemoteCertificateValidationCallback(fun _ _ _ _ -> true)
+    let handler = NodeHttp.createTrustingHandler ()
+    handler.MaxResponseDrainSize <- 0
     let http = new HttpMessageInvoker(handler)
 
     { new IBackend with

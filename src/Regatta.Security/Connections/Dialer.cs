@@ -151,10 +151,15 @@ internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)
             }
 
             // Creating the socket belongs to the phase, because it fails if the system lacks the address family.
-            Task OpenAsync(CancellationToken limit)
+            async Task OpenAsync(CancellationToken limit)
             {
                 socket = new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
-                return Mtu?.ConnectAsync(socket, address, target.Port, limit) ?? socket.ConnectAsync(address, target.Port, limit).AsTask();
+                if (Mtu is null)
+                    await socket.ConnectAsync(address, target.Port, limit).ConfigureAwait(false);
+                else
+                    await Mtu.ConnectAsync(socket, address, target.Port, limit).ConfigureAwait(false);
+                // The first read of this property fails after a reset, and SocketsHttpHandler would not wrap that SocketException.
+                _ = socket.RemoteEndPoint;
             }
         };
     }

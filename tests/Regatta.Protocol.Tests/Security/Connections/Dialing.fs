@@ -25,6 +25,16 @@ let private addresses =
               Expect.equal (Array.map string sorted) [| "fd00::2"; "10.0.0.1"; "fd00::1"; "fd00::3" |] "the order"
           })
 
+      case "a socket that is reset after it has connected still knows its peer, as SocketsHttpHandler needs" (fun () ->
+          task {
+              use server = listen ()
+              let address = server.LocalEndpoint
+              use! socket = (dialer (Clock()) [ second ]).ConnectAsync(named server, noCancel)
+              server.Stop()
+              socket.Poll(-1, SelectMode.SelectRead) |> ignore
+              Expect.equal socket.RemoteEndPoint address "the address"
+          })
+
       case "an address that refuses is skipped without delay" (fun () ->
           task {
               use server = listen ()
