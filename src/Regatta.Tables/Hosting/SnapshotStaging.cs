@@ -112,9 +112,17 @@ internal sealed partial class SnapshotStaging(
             .ConfigureAwait(false);
     }
 
-    /// <summary>A later revision would need the check of its history again, so only the table's own state counts.</summary>
-    private static InstallCommand? FindStagedHistory(GroupSlot slot) =>
-        slot.Storage is { NewestStagedInstall: { } staged } storage && staged.Chain == storage.Store.Applied.Chain ? staged : null;
+    /// <summary>
+    /// Only the table's own state counts, because any other would need the check of its history again. A compaction changes that state
+    /// without a revision.
+    /// </summary>
+    private static InstallCommand? FindStagedHistory(GroupSlot slot)
+    {
+        if (slot.Storage is not { NewestStagedInstall: { } staged } storage || storage.FindStagedPath(staged.FilesHash) is not { } path)
+            return null;
+        AppliedState table = storage.Store.Applied;
+        return staged.Chain == table.Chain && TableStore.ReadFlushed(path).Compacted >= table.Compacted ? staged : null;
+    }
 
     private async Task StageFromAsync(GroupSlot slot, IPeer peer, UInt128 snapshotHash, TaskCompletionSource done)
     {
