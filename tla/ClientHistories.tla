@@ -2,7 +2,8 @@
 (* A client that comes from another history is told so. One table name at several sites, and one client that moves between them. Sites lag,
    hand over and are promoted by force. A replaced leader site goes on writing, replacing the table and making breaks, so two histories can
    use the same revisions. A lost site is one that takes no further step; no invariant counts on a step of such a site. The client's token
-   names the latest forced promotion that it has seen. Decision 0098.
+   names the latest forced promotion that it has seen. A watch continues across a forced promotion that has kept all that the client has
+   seen. Decision 0098.
    Assumed: a later forced promotion reads a later time from its clock. *)
 EXTENDS Naturals, Sequences
 
@@ -97,22 +98,41 @@ AnswerToSession(s) ==
 (* A watch starts at the token's revision + 1. It may start exactly at a break. *)
 StartsBeforeBreak(s) == Token.revision + 1 < LastBreak(s)
 
+(* Only promotions lie between the token and the site's newest change. Any other break ends a watch. *)
+IsPromotion(s, i) == i > 1 /\ ForcedEpoch(history[s][i]) > ForcedEpoch(history[s][i - 1])
+
+OnlyPromotionsFollow(s) ==
+    \A i \in 1..Len(history[s]) : (history[s][i].isBreak /\ history[s][i].revision > Token.revision + 1) => IsPromotion(s, i)
+
+(* Two histories can share a revision only after a break. So below FirstBreak, the revision alone says what the client has seen. *)
+IsUnambiguous == kind # "revision" \/ Token.revision < FirstBreak \/ Broken = "trusts-every-bare-revision"
+
+(* What the site can check of the token. A watcher with a chain hash also needs IsPrefix. *)
+IsPresent(s) ==
+    \/ Broken = "continues-after-a-discarded-write"
+    \/ Find(s, Token.revision) # {} /\ (kind = "epoch" => ~IsReused(s))
+
+CrossesPromotions(s) ==
+    /\ Broken # "ends-watches-at-every-promotion"
+    /\ StartsBeforeBreak(s) /\ IsUnambiguous /\ IsPresent(s)
+    /\ OnlyPromotionsFollow(s) \/ Broken = "crosses-every-break"
+
 AnswerToHashWatcher(s) ==
     IF HasMissedEpoch(s) THEN AnswerToLaterEpoch(s)
     ELSE IF IsAhead(s) /\ (IsOldRule \/ (Broken = "resumes-in-the-near-future" /\ ~IsFarAhead(s))) THEN "wait"
     ELSE IF IsAhead(s) THEN (IF IsCurrent(s) THEN "restart" ELSE "lag")
-    ELSE IF StartsBeforeBreak(s) \/ ~IsPrefix(seen, history[s]) THEN "restart"
+    ELSE IF (StartsBeforeBreak(s) /\ ~CrossesPromotions(s)) \/ ~IsPrefix(seen, history[s]) THEN "restart"
     ELSE "serve"
 
 AnswerToRevisionWatcher(s) ==
     IF IsFarAhead(s) /\ ~IsOldRule THEN (IF IsCurrent(s) THEN "restart" ELSE "lag")
     ELSE IF IsAhead(s) THEN "wait"
-    ELSE IF StartsBeforeBreak(s) THEN "restart"
+    ELSE IF StartsBeforeBreak(s) /\ ~CrossesPromotions(s) THEN "restart"
     ELSE "serve"
 
 AnswerToEpochWatcher(s) ==
     IF HasMissedEpoch(s) THEN AnswerToLaterEpoch(s)
-    ELSE IF IsFromEarlierEpoch(s) THEN "restart"
+    ELSE IF IsFromEarlierEpoch(s) /\ ~CrossesPromotions(s) THEN "restart"
     ELSE AnswerToRevisionWatcher(s)
 
 Answer(s) ==
@@ -245,7 +265,15 @@ NoSilentSwitch ==
         \/ IsInHistory(s) /\ (kind = "session" => Token.incarnation = Newest(s).incarnation)
         \/ CannotTell(s)
 
-(* Only a later forced promotion, or a later incarnation in the same history, restarts a session. Any later break ends a watch. Lag and
+(* No kind of watcher crosses a break after a discarded write, not even one that has only a revision. None crosses a restore. *)
+CrossesOnlyInHistory ==
+    \A s \in Sites : (kind # "session" /\ Answer(s) = "serve" /\ StartsBeforeBreak(s)) => IsInHistory(s) /\ OnlyPromotionsFollow(s)
+
+(* A forced promotion that has kept all that a watcher has seen does not end its watch. *)
+SurvivorsContinue ==
+    \A s \in Sites : (kind # "session" /\ IsUnambiguous /\ IsInHistory(s) /\ OnlyPromotionsFollow(s)) => Answer(s) = "serve"
+
+(* Only a later forced promotion, or a later incarnation in the same history, restarts a session. Only a later break ends a watch. Lag and
    planned promotions do neither. Without an epoch, a watcher can be sent back to a replaced leader site. *)
 RestartsOnlyForward ==
     \A s \in Sites : (Answer(s) = "restart" /\ kind # "revision") =>
