@@ -81,7 +81,8 @@ public sealed class CertificateAuthority : IDisposable
         CertificateRequest request = new(BuildSubject(site, site, CertificateNames.JoinedNodeOrgUnit), key, HashAlgorithmName.SHA256);
         try
         {
-            return Sign(request, hosts, now, lifetime);
+            // Without hosts the node serves nobody, and must not pass for a server.
+            return Sign(request, hosts.Count > 0 ? [.. hosts, CertificateNames.SharedHostOf(site)] : [], now, lifetime);
         }
         catch (Exception e) when (e is ArgumentException or CryptographicException)
         {

@@ -2,6 +2,7 @@ using System.Collections.Immutable;
 using System.Formats.Asn1;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
+using System.Text;
 
 namespace Regatta.Security;
 
@@ -11,6 +12,7 @@ public static class CertificateNames
     /// <summary>The organizational unit in the certificates of nodes that have joined with a token.</summary>
     internal const string JoinedNodeOrgUnit = "Regatta joined site";
 
+    private const int MaxLabelLength = 63;
     private const string CommonNameOid = "2.5.4.3";
     private const string OrganizationOid = "2.5.4.10";
     private const string OrgUnitOid = "2.5.4.11";
@@ -20,6 +22,18 @@ public static class CertificateNames
     private const byte DerNullTag = 0x05;
     private const byte DerOidTag = 0x06;
     private const byte UncompressedPointPrefix = 0x04;
+
+    /// <summary>
+    /// The host name that all nodes of a site share, so that a client can verify any of them by it. It is in no DNS. A site's name that is
+    /// no lower-case DNS label is replaced by a hash, so that two sites never share the name.
+    /// </summary>
+    internal static string SharedHostOf(string site)
+    {
+        bool isLabel = site is { Length: > 0 and <= MaxLabelLength } and [not '-', ..] and [.., not '-']
+            && site.All(static character => char.IsAsciiLetterLower(character) || char.IsAsciiDigit(character) || character == '-');
+        string label = isLabel ? site : Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(site)).AsSpan(0, 8)) + ".hashed";
+        return label + ".regatta.internal";
+    }
 
     /// <summary>The certificate's host names and IP addresses, separated by commas, or "no host" if it has none.</summary>
     public static string Of(X509Certificate2 certificate)

@@ -28,7 +28,9 @@ internal static class CertsCommand
                 + "add another name that clients use to reach the node.",
             defaultValue: "");
         ValueOption<string> site = new("--site", "NAME",
-            "Name of the site these nodes belong to. Access rules can then refer to all of its nodes as group:NAME.", defaultValue: "");
+            "Name of the site these nodes belong to. Access rules can then refer to all of its nodes as group:NAME. Their certificates "
+                + "share the host name NAME.regatta.internal, or default.regatta.internal without this option.",
+            defaultValue: "");
         ValueOption<string> clients = new(
             "--clients", "NAME,...", "Comma-separated list of names to create client certificates for.", defaultValue: "");
         ValueOption<int> days = new(
@@ -46,10 +48,11 @@ internal static class CertsCommand
             if (parsed.GetValue(days) is not (>= 1 and <= 3650))
                 throw CommandException.UsageError($"--days must be from 1 to 3650, not {parsed.GetValue(days)}");
             string root = Path.GetFullPath(parsed.GetValue(directory)!);
+            string sharedHost = CertificateNames.SharedHostOf(parsed.GetValue(site) is { Length: > 0 } siteName ? siteName : "default");
             List<(string Name, string[] Hosts)> subjects =
             [
                 .. CommaList.Split(parsed.GetValue(nodes)!).Select(static node => node.Split('+'))
-                    .Select(static names => (names[0], WithLoopbackHosts(names))),
+                    .Select(names => (names[0], (string[])[.. WithLoopbackHosts(names), sharedHost])),
                 .. CommaList.Split(parsed.GetValue(clients)!).Select(static client => (client, Array.Empty<string>())),
             ];
             if (subjects.Count == 0 && !parsed.GetValue(join))

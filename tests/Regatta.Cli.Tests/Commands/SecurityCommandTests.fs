@@ -33,6 +33,12 @@ let private certificates =
                     let loaded = CertificateStore(files, TimeProvider.System, NullLogger.Instance).Current
                     Expect.isTrue (loaded.NotAfter.Value > DateTimeOffset.UtcNow.AddDays 364.0) $"{name} is valid for a year"
 
+                    use certificate =
+                        Security.Cryptography.X509Certificates.X509CertificateLoader.LoadCertificateFromFile files.Certificate
+
+                    let hasSharedName = certificate.MatchesHostname("default.regatta.internal", allowCommonName = false)
+                    Expect.equal hasSharedName (name.Contains '.') $"whether {name} has the name that the site's nodes share"
+
                     if not (OperatingSystem.IsWindows()) then
                         Expect.equal
                             (File.GetUnixFileMode files.Key)
