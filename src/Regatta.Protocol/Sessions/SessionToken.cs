@@ -25,7 +25,7 @@ namespace Regatta.Protocol.Sessions;
 /// of the name hash and of the revision are inverted.
 /// </para>
 /// </remarks>
-public sealed class SessionToken
+public sealed partial class SessionToken
 {
     /// <summary>The gRPC metadata key that carries a session token in request headers and response trailers.</summary>
     public const string MetadataName = "regatta-session";
@@ -174,6 +174,8 @@ public sealed class SessionToken
         SortedList<TableKey, SeenTable> entries = new(_tables);
         foreach ((TableKey key, SeenTable entry) in other._tables)
             entries[key] = entries.TryGetValue(key, out SeenTable existing) ? SeenTable.Max(existing, entry) : entry;
+        DropTablesUnknownTo(this, entries);
+        DropTablesUnknownTo(other, entries);
         return new SessionToken(entries);
     }
 
@@ -253,7 +255,8 @@ public sealed class SessionToken
         SortedList<TableKey, SeenTable> entries = [];
         foreach ((TableKey key, SeenTable entry) in _tables)
         {
-            if (key.NameHash == nameHash || key.NameHash == ~nameHash)
+            bool isNeededMarker = IsDropMarker(key) && MayHaveDropped(key.History, table);
+            if (key.NameHash == nameHash || key.NameHash == ~nameHash || isNeededMarker)
                 entries.Add(key, entry);
         }
 

@@ -12,8 +12,12 @@ internal sealed record StoredToken(string Id, string Hash, Caller Owner)
 {
     private const char ExpirySeparator = '@';
     private const int TokenBytes = 32;
+    private const int PublicIdLength = 16;
 
     public DateTimeOffset? ExpiresAt => Owner.ExpiresAt;
+
+    /// <summary>Names the token to an administrator.</summary>
+    public string PublicId => Hash[..Math.Min(Hash.Length, PublicIdLength)];
 
     /// <summary>Returns a new token itself, of which only the hash may be stored.</summary>
     public static string Generate() => Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(TokenBytes));

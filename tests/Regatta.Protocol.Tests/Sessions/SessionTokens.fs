@@ -351,10 +351,52 @@ let private joins =
           let replaced = (joinAll [ inEpoch 0L 5L; latest ]).Instead(ReadOnlySpan(bytes "t"), &latest)
           Expect.equal (text replaced) (text (tokenOf [ "t", latest ])) "the token") ]
 
+let private capacity =
+    let history = histories[0]
+
+    let see (token: SessionToken) (table: int, revision: int64) =
+        let name, seen = bytes $"table-{table}", SeenTable(history, 1L, revision)
+        token.WithRoomFor(history, ReadOnlySpan name).With(ReadOnlySpan name, &seen)
+
+    /// Each step is a write in one of two copies of a session, or their merge.
+    let steps = Gen.listOfLength 400 (Gen.zip (Gen.choose (0, 9)) (Gen.choose (0, 119)))
+
+    [ testCase "stay within their length, and have the highest revision of each table or say that they may have dropped it" (fun () ->
+          Property.check "drops" 20 steps (fun _ -> Seq.empty) (fun steps ->
+              let copies = [| SessionToken.Empty; SessionToken.Empty |]
+
+              for revision, (kind, table) in List.indexed steps do
+                  if kind = 0 then
+                      copies[0] <- copies[0].Merge(copies[1]).WithinMaxLength()
+                  else
+                      copies[kind % 2] <- see copies[kind % 2] (table, int64 revision + 1L)
+
+              let merged = copies[1].Merge(copies[0]).WithinMaxLength()
+              Expect.isLessThanOrEqual (string merged).Length SessionToken.MaxLength "the length"
+
+              let writes =
+                  [ for revision, (kind, table) in List.indexed steps do
+                        if kind > 0 then table, int64 revision + 1L ]
+
+              for KeyValue(table, revision) in Map writes do
+                  let name = bytes $"table-{table}"
+                  let entry = merged.Find(history, ReadOnlySpan name)
+
+                  let isSafe =
+                      if entry.HasValue then entry.Value.Revision = revision else merged.MayHaveDropped(history, ReadOnlySpan name)
+
+                  Expect.isTrue isSafe $"table {table} has {entry}, and the session has seen {revision}"))
+
+      testCase "keep the latest epoch of the tables that they drop" (fun () ->
+          let full = List.fold see SessionToken.Empty [ for table in 1..200 -> table, 5L ]
+          let later = tokenOf [ "t", SeenTable(history, 1L, SeenTable.LowestBreak, Epoch = 7L) ]
+          Expect.equal (full.Merge(later).FindLatestEpoch history) 7L "the epoch") ]
+
 let tests =
     testList
         "sessions"
         [ general
           testList "session tokens, exactly," exact
           testList "session tokens with epochs" epochs
-          testList "joined session tokens" joins ]
+          testList "joined session tokens" joins
+          testList "session tokens of many tables" capacity ]

@@ -32,7 +32,12 @@ internal sealed class SessionConsistency(
     /// </summary>
     /// <returns>The table's revision in the session token, or 0 if the token has none or the call has no session.</returns>
     public ValueTask<long> WaitForSessionTableAsync(Call call, ByteString name) =>
-        call.Session is { } session ? ValidateSessionAsync(call, session, name) : default;
+        WaitForSessionTableAsync(call, name, seesLatestRevision: false);
+
+    /// <inheritdoc cref="WaitForSessionTableAsync(Call, ByteString)"/>
+    /// <param name="seesLatestRevision">Whether the leader site answers the call at its latest revision, as it does a write.</param>
+    public ValueTask<long> WaitForSessionTableAsync(Call call, ByteString name, bool seesLatestRevision) =>
+        call.Session is { } session ? ValidateSessionAsync(call, session, name, seesLatestRevision) : default;
 
     /// <summary>
     /// Refuses a call from another site if the call's session token has the id of a different deployment. The named table does not have to
@@ -66,7 +71,8 @@ internal sealed class SessionConsistency(
             return false;
         if (session.Find(_historyId, name.Span) is { } seen)
             return session.FindLowest(_historyId, name.Span) is null && IsInHistory(seen, replaced);
-        return session.HasRoomFor(_historyId, name.Span) && session.OtherHistory(_historyId, name.Span) is null;
+        return session.HasRoomFor(_historyId, name.Span) && !session.MayHaveDropped(_historyId, name.Span)
+            && session.OtherHistory(_historyId, name.Span) is null;
     }
 
     public void Record(Call call, ByteString name, in ReplyHeader header)
@@ -128,24 +134,14 @@ internal sealed class SessionConsistency(
         throw ResetAndRefuse(call, name, table, $"the table that the session has seen was {cause}");
     }
 
-    private async ValueTask<long> ValidateSessionAsync(Call call, SessionToken session, ByteString name)
+    private async ValueTask<long> ValidateSessionAsync(Call call, SessionToken session, ByteString name, bool seesLatestRevision)
     {
         if (!session.HasRoomFor(_historyId, name.Span))
-            call.Session = session = tables.Snapshot.Tables.Aggregate(session, DropLowestRevisionIfSafe);
-        if (!session.HasRoomFor(_historyId, name.Span))
-        {
-            // If the client sent several session tokens, the merged token can be too long for any node to accept. In that case, return no
-            // token, so that the client keeps the ones it has.
-            if (session.ToString().Length > SessionToken.MaxLength)
-                call.Session = null;
-            throw ServerError.FailedPrecondition(
-                $"the session has seen {session.Count} tables, and its token cannot track any more; start a new session, "
-                    + "or use one session per task")
-                    .ToException();
-        }
-
+            session = MakeRoom(call, session, name);
         if (HasMissedRecovery(name, session))
             await WaitForRecoveryAsync(call, name, session);
+        if (session.MayHaveDropped(_historyId, name.Span))
+            session = await ResumeDroppedTableAsync(call, session, name, seesLatestRevision);
         SeenTable? entry = session.Find(_historyId, name.Span);
         if (entry is { Number: > SeenTable.NoIncarnation } seen)
         {
@@ -162,6 +158,43 @@ internal sealed class SessionConsistency(
         if (entry is null && session.OtherHistory(_historyId, name.Span) is { } other && tables.Find(name) is { } local)
             throw RefuseOtherDeployment(call, name, local, other);
         return entry?.Revision ?? 0;
+    }
+
+    private SessionToken MakeRoom(Call call, SessionToken session, ByteString name)
+    {
+        if (session.HasLowestRevisions)
+            session = tables.Snapshot.Tables.Aggregate(session, DropLowestRevisionIfSafe);
+        session = session.WithRoomFor(_historyId, name.Span);
+        if (session.HasRoomFor(_historyId, name.Span))
+            return call.Session = session;
+        // No node would accept the token, so the client keeps the ones that it has.
+        call.Session = null;
+        throw ServerError.FailedPrecondition("the session has seen too many deployments; start a new session").ToException();
+    }
+
+    /// <summary>
+    /// The token no longer says which revision the session has seen. But the leader site had committed it before this call, so this node
+    /// has it once it has caught up.
+    /// </summary>
+    private async Task<SessionToken> ResumeDroppedTableAsync(Call call, SessionToken session, ByteString name, bool seesLatestRevision)
+    {
+        long epoch = histories.GetEpoch(name);
+        if (!call.IsFromSite && session.FindDroppedEpoch(_historyId) < epoch)
+        {
+            call.Session = session.WithDroppedEpoch(_historyId, epoch);
+            throw ServerError.FailedPrecondition(
+                "a forced promotion may have discarded writes that the session has seen, and it has used too many tables to tell; "
+                + $"start a new session, or continue with the session token from this reply's gRPC trailer {SessionToken.MetadataName}")
+                .ToException();
+        }
+
+        if (seesLatestRevision)
+            return session;
+        using CallDeadline deadline = deadlines.StartWait(call);
+        await histories.CatchUpAsync(name, "the session has used too many tables to remember their revisions", deadline);
+        if (tables.Find(name) is { } table)
+            Record(call, name, sources.LatestHeader(table));
+        return call.Session!;
     }
 
     /// <summary>The error tells a client that keeps a copy of the table whether this table descends from that copy's source.</summary>
@@ -220,38 +253,10 @@ internal sealed class SessionConsistency(
 
     private bool IsInHistory(in SeenTable seen, ServedTable table)
     {
-        if (seen.Number != table.Incarnation.Number || seen.Epoch > table.ForcedEpoch)
-            return false;
         ServedTable source = sources.GetReadSource(table);
-        ITableReader reader = source.Group.Reader;
-        if (seen.Revision > reader.Revision || !reader.RevisionScheme.OwnsRevision(seen.Revision))
-            return false;
-        return !reader.MayHaveDiscarded(seen.Revision) && !IsFromOutrankedHistory(seen, source);
-    }
-
-    /// <summary>
-    /// Whether the session comes from a former leader site whose revisions have jumped past the break that replaced them. Such a revision
-    /// looks like one of this table's, or like a future one.
-    /// </summary>
-    private bool IsFromOutrankedHistory(in SeenTable seen, ServedTable table)
-    {
-        if (!table.IsInitialSyncDone || seen.Epoch >= table.ForcedEpoch)
-            return false;
-        // The record cannot tell if the table is ahead of the catalogue, or if it is a stored record without the clock's revision.
-        long latestBreak = table.Group.Reader.Break.Revision;
-        return (latestBreak > 0 && seen.Revision >= latestBreak) || !catalogue.Recovery.MayContain(seen.Epoch, seen.Revision);
-    }
-
-    /// <summary>
-    /// Whether the session has seen another table with this incarnation number. A leader site that starts from older copies of its disks
-    /// can use the number of a lost table again. The new table then starts above the session's revision.
-    /// </summary>
-    private bool IsFromLostTable(in SeenTable seen, ServedTable table)
-    {
-        if (seen.Revision == 0 || seen.Revision >= table.Group.Reader.Break.Revision)
-            return false;
-        // A node that had the lost table keeps its ServedTable, so only the catalogue has the new first revision.
-        return catalogue.Find(table.Name) is { } entry && entry.IncarnationNumber == seen.Number && seen.Revision < entry.FirstRevision;
+        return seen.Number == table.Incarnation.Number
+            && source.Group.Reader.RevisionScheme.OwnsRevision(seen.Revision)
+            && catalogue.Judge(source, new ClientPosition(seen.Revision) { Epoch = seen.Epoch }) == PositionVerdict.Present;
     }
 
     /// <summary>Whether the session has seen a recovery that this node has not. The node must then neither serve nor restart it.</summary>
@@ -326,10 +331,9 @@ internal sealed class SessionConsistency(
         ITableReader reader = source.Group.Reader;
         SeenTable? seen = call.Session?.Find(_historyId, name.Span);
         bool isSessionRevision = seen?.Revision == revision;
-        bool isOutranked = isSessionRevision && IsFromOutrankedHistory(seen!.Value, source);
-        bool isFromLostTable = isSessionRevision && redirect is null && IsFromLostTable(seen!.Value, table);
+        ClientPosition position = new(revision) { Epoch = isSessionRevision ? seen!.Value.Epoch : null };
         string reason;
-        if (isOutranked || isFromLostTable || reader.MayHaveDiscarded(revision))
+        if (catalogue.Judge(source, position) == PositionVerdict.Discarded)
         {
             reason = $"revision {revision} may have been discarded in a history break (for example, a forced promotion): "
                 + $"the table continues at revision {reader.Break.Revision}";

@@ -42,6 +42,45 @@ let watch (invoker: CallInvoker) (headers: Metadata) =
             :> Task
     }
 
+let private rotation =
+    simulated "a token with a successor causes no warning, and can be deleted alone" (fun fleet ->
+        task {
+            let! leader, root, old = startWithAdmins fleet
+
+            let expiries () =
+                task {
+                    use request = new Net.Http.HttpRequestMessage(Net.Http.HttpMethod.Get, $"{leader.Rest}/metrics")
+                    request.Headers.Add("Authorization", $"Bearer {root}")
+                    use! reply = http.SendAsync request
+                    let! text = reply.Content.ReadAsStringAsync()
+                    let found = Text.RegularExpressions.Regex.Matches(text, "regatta_token_expiry_seconds{.*used=\"(\\w+)\".*} (\\d+)")
+
+                    return
+                        [ for line in found ->
+                              line.Groups[1].Value, (int64 line.Groups[2].Value - now().ToUnixTimeSeconds() + 600L) / 3600L ]
+                }
+
+            do! eventually "the metric has the unused token" ((=) [ "false", 1L ]) expiries
+            do! runWithToken old leader "kv get a" |> succeeds
+            do! eventually "the metric has the used token" ((=) [ "true", 1L ]) expiries
+            let! successor = runWithToken root leader "access token create guest --ttl 30d" |> output
+            do! eventually "the metric has the successor" ((=) [ "true", 720L ]) expiries
+            let! status = runWithToken root leader "status --wait 1m"
+            Expect.isFalse (status.Errors.Contains "expire") status.Errors
+
+            let id = Convert.ToHexStringLower(Security.Cryptography.SHA256.HashData(Text.Encoding.UTF8.GetBytes old)).Substring(0, 16)
+            let! credentials = runWithToken root leader "access list --credentials" |> output
+            Expect.stringContains credentials id "the list"
+            let! wrongOwner = runWithToken root leader $"access token delete root --id {id}"
+            Expect.stringContains wrongOwner.Errors "root has no token with that id" "another identity's token"
+            let! own = runWithToken old leader $"access token delete guest --id {id}"
+            Expect.stringContains own.Errors "you are using that token" "the caller's token"
+            do! runWithToken root leader $"access token delete guest --id {id}" |> succeeds
+            let! retired = runWithToken old leader "kv get a"
+            Expect.stringContains retired.Errors "the token is unknown" "the old token"
+            do! runWithToken successor leader "kv get a" |> succeeds
+        })
+
 let private expiry =
     onlySimulated "status warns before a token expires, and then a site that is cut off refuses it and ends its watch" (fun fleet ->
         task {
@@ -266,5 +305,5 @@ let private certificateRequired =
 let tests =
     testList
         "stolen tokens"
-        ([ expiry; uploads; restoreUnderWay; backupUnderWay; successors; pruning ]
+        ([ expiry; rotation; uploads; restoreUnderWay; backupUnderWay; successors; pruning ]
          @ List.map Tier.medium [ withdrawn; restore; forgottenAdministrator; certificateRequired ])
