@@ -73,6 +73,10 @@ public sealed class AccessCalls
     public Task<InviteResponse> InviteAsync(InviteRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).InviteAsync(request, options), token);
 
+    /// <summary>Deletes one token, by the id that <see cref="ListAsync"/> shows. The identity's other tokens stay valid.</summary>
+    public Task<AccessChanged> DeleteTokenAsync(string id, CancellationToken token) =>
+        _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).DeleteTokensAsync(new() { Id = id }, options), token);
+
     public Task<AccessChanged> DeleteTokensAsync(string who, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).DeleteTokensAsync(new() { Who = who }, options), token);
 }

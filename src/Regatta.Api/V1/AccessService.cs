@@ -1,6 +1,7 @@
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server;
 using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Membership.Joining;
@@ -14,10 +15,10 @@ internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInvi
     : Access.AccessBase
 {
     public override Task<AccessChanged> Grant(WireRule request, ServerCallContext context) =>
-        admin.GrantAsync(IncomingGrpcCall.Of(context), FromWire(request));
+        admin.GrantAsync(IncomingGrpcCall.Of(context), AccessRule.FromMessage(request));
 
     public override Task<AccessChanged> Revoke(WireRule request, ServerCallContext context) =>
-        ToResponseAsync(admin.RevokeAsync(IncomingGrpcCall.Of(context), FromWire(request)));
+        ToResponseAsync(admin.RevokeAsync(IncomingGrpcCall.Of(context), AccessRule.FromMessage(request)));
 
     public override async Task<ListAccessResponse> List(ListAccessRequest request, ServerCallContext context)
     {
@@ -25,8 +26,14 @@ internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInvi
         IEnumerable<AccessRule> rules = policy.Rules.OrderBy(static rule => rule.Principal, StringComparer.Ordinal)
             .ThenBy(static rule => rule.TablePattern, StringComparer.Ordinal);
         TokenInfo[] tokens = [.. policy.TokensByHash.Values
-            .Select(static token => new TokenInfo { Who = token.Owner.Name, ExpiryMs = token.ExpiresAt?.ToUnixTimeMilliseconds() ?? 0 })
-            .OrderBy(static token => token.Who, StringComparer.Ordinal).ThenBy(static token => token.ExpiryMs)];
+            .Select(token => new TokenInfo
+            {
+                Who = token.Owner.Name,
+                ExpiryMs = token.ExpiresAt?.ToUnixTimeMilliseconds() ?? 0,
+                Id = token.PublicId,
+                CreatedMs = policy.CreationTimesByTokenId[token.Id].ToUnixTimeMilliseconds(),
+            })
+            .OrderBy(static token => token.Who, StringComparer.Ordinal).ThenBy(static token => (token.ExpiryMs, token.CreatedMs))];
         return new ListAccessResponse
         {
             Rules = { rules.Select(ToWire) },
@@ -43,7 +50,12 @@ internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInvi
         ToResponseAsync(admin.RevokeKeyAsync(IncomingGrpcCall.Of(context), request.KeyHash));
 
     public override Task<AccessChanged> DeleteTokens(DeleteTokensRequest request, ServerCallContext context) =>
-        ToResponseAsync(admin.DeleteTokensAsync(IncomingGrpcCall.Of(context), request.Who));
+        ToResponseAsync(request switch
+        {
+            { Id: "" } => admin.DeleteTokensAsync(IncomingGrpcCall.Of(context), request.Who),
+            { Who: "" } => admin.DeleteTokenAsync(IncomingGrpcCall.Of(context), request.Id),
+            _ => throw ServerError.Invalid("set either who or id, not both").ToException(),
+        });
 
     public override Task<SignInInfo> GetSignIn(GetSignInRequest request, ServerCallContext context) =>
         Task.FromResult(access.GetSignInInfo(IncomingGrpcCall.Of(context)));
@@ -85,30 +97,6 @@ internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInvi
         new() { Tokens = { await inviter.InviteAsync(IncomingGrpcCall.Of(context), request) } };
 
     private static async Task<AccessChanged> ToResponseAsync(Task<long> revision) => new() { Revision = (ulong)await revision };
-
-    private static AccessRule FromWire(WireRule rule)
-    {
-        (bool IsGranted, AccessRights Right)[] flags =
-        [
-            (rule.Read, AccessRights.Read),
-            (rule.Write, AccessRights.Write),
-            (rule.Admin, AccessRights.Admin),
-            (rule.Follow, AccessRights.Follow),
-            (rule.Forward, AccessRights.Forward),
-            (rule.Promote, AccessRights.Promote),
-            (rule.Release, AccessRights.Release),
-            (rule.Hotfix, AccessRights.Hotfix),
-            (rule.Reject, AccessRights.Reject),
-        ];
-        AccessRights rights = AccessRights.None;
-        foreach ((bool isGranted, AccessRights right) in flags)
-        {
-            if (isGranted)
-                rights |= right;
-        }
-
-        return new(rule.Who, rule.Tables, rule.Prefix, rights);
-    }
 
     private static WireRule ToWire(AccessRule rule) => new()
     {

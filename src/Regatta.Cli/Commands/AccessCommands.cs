@@ -10,16 +10,6 @@ namespace Regatta.Cli.Commands;
 
 internal static class AccessCommands
 {
-    private const string ReadRight = "read";
-    private const string WriteRight = "write";
-    private const string AdminRight = "admin";
-    private const string ReleaseRight = "release";
-    private const string HotfixRight = "hotfix";
-    private const string RejectReleaseRight = "reject";
-    private const string FollowRight = "follow";
-    private const string ForwardRight = "forward";
-    private const string PromoteRight = "promote";
-
     public static Command Create(CommonCliOptions common) => common.WithClientOptions(new Command(
         "access",
         "Manage access rules and tokens. Until you add a rule, anyone who can connect has full access. The first rule must be `regatta "
@@ -69,7 +59,7 @@ internal static class AccessCommands
             AccessChanged response;
             if (isGrant)
             {
-                SetRights(rule, run.Get(rights));
+                RightsText.Set(rule, run.Get(rights));
                 response = await run.Client.Access.GrantAsync(rule, token);
             }
             else
@@ -83,72 +73,34 @@ internal static class AccessCommands
         });
     }
 
-    private static void SetRights(AccessRule rule, string rights)
-    {
-        foreach (string right in CommaList.Split(rights))
-        {
-            _ = right switch
-            {
-                ReadRight => rule.Read = true,
-                WriteRight => rule.Write = true,
-                AdminRight => rule.Admin = true,
-                ReleaseRight => rule.Release = true,
-                HotfixRight => rule.Hotfix = true,
-                RejectReleaseRight => rule.Reject = true,
-                FollowRight => rule.Follow = true,
-                ForwardRight => rule.Forward = true,
-                PromoteRight => rule.Promote = true,
-                _ => throw CommandException.UsageError(
-                    $"\"{right}\" is not a known right",
-                    $"use {ReadRight}, {WriteRight}, {AdminRight}, {ReleaseRight}, {HotfixRight}, {RejectReleaseRight}, {FollowRight}, "
-                        + $"{ForwardRight} or {PromoteRight}, or a comma-separated list of them"),
-            };
-        }
-    }
-
-    private static string FormatRights(AccessRule rule)
-    {
-        (bool IsGranted, string Name)[] rights =
-        [
-            (rule.Read, ReadRight),
-            (rule.Write, WriteRight),
-            (rule.Admin, AdminRight),
-            (rule.Release, ReleaseRight),
-            (rule.Hotfix, HotfixRight),
-            (rule.Reject, RejectReleaseRight),
-            (rule.Follow, FollowRight),
-            (rule.Forward, ForwardRight),
-            (rule.Promote, PromoteRight),
-        ];
-        return string.Join(',', rights.Where(static right => right.IsGranted).Select(static right => right.Name));
-    }
-
     private static Command BuildList(CommonCliOptions common)
     {
-        Flag credentials = new("--credentials", "List the tokens with their expiry, and the revoked keys, instead of the rules.");
+        Flag credentials = new("--credentials", "List the tokens with their ids and expiry, and the revoked keys, instead of the rules.");
         Command command = new("list", "List access rules.") { credentials };
         return common.SetAction(command, async (run, token) =>
         {
             ListAccessResponse reply = await run.Client.Access.ListAsync(token);
             if (run.Get(credentials))
             {
-                await run.PrintRowsAsync(["kind", "who", "expires"], GetCredentialRows(reply));
+                await run.PrintRowsAsync(["kind", "who", "expires", "id", "created"], GetCredentialRows(reply));
                 return;
             }
 
             await run.PrintRowsAsync(["who", "tables", "prefix", "rights"], reply.Rules.Select(
-                static rule => (object[])[rule.Who, rule.Tables, rule.Prefix, FormatRights(rule)]));
+                static rule => (object[])[rule.Who, rule.Tables, rule.Prefix, RightsText.Format(rule)]));
         });
     }
 
     private static IEnumerable<object?[]> GetCredentialRows(ListAccessResponse reply)
     {
         foreach (TokenInfo token in reply.TokenDetails)
-            yield return ["token", token.Who, token.ExpiryMs == 0 ? null : FormatTime(token.ExpiryMs)];
-        foreach (string hash in reply.RevokedKeys)
-            yield return ["revoked key", hash, null];
+        {
+            yield return
+                ["token", token.Who, ResultPrinter.FormatUnixTime(token.ExpiryMs), token.Id, ResultPrinter.FormatUnixTime(token.CreatedMs)];
+        }
 
-        static string FormatTime(long milliseconds) => ResultPrinter.FormatTime(DateTimeOffset.FromUnixTimeMilliseconds(milliseconds));
+        foreach (string hash in reply.RevokedKeys)
+            yield return ["revoked key", hash, null, null, null];
     }
 
     private static Command BuildTokenCommand(CommonCliOptions common)
@@ -177,12 +129,27 @@ internal static class AccessCommands
                 ? run.Context.PrintLineAsync(newToken)
                 : run.PrintFieldsAsync(("token", newToken)));
         });
-        Command delete = new("delete", "Delete all of an identity's tokens, except the one used to run this command.") { identity };
+        ValueOption<string?> id = new("--id", "ID", "Delete only this token. `regatta access list --credentials` shows the ids.");
+        Command delete =
+            new("delete", "Delete one or all of an identity's tokens, except the one used to run this command.") { identity, id };
         common.SetAction(delete, async (run, token) =>
         {
-            AccessChanged response = await run.Client.Access.DeleteTokensAsync(run.Get(identity), token);
+            AccessChanged response = await (run.Get(id) is { } tokenId
+                ? DeleteTokenAsync(run.Client, run.Get(identity), tokenId, token)
+                : run.Client.Access.DeleteTokensAsync(run.Get(identity), token));
             await run.PrintFieldsAsync(("revision", response.Revision));
         });
         return new Command("token", "Manage tokens for clients that have no certificate.") { create, delete };
+    }
+
+    /// <summary>Checks the owner first, so that an id from the wrong row does not cut off another identity.</summary>
+    private static async Task<AccessChanged> DeleteTokenAsync(RegattaClient client, string who, string id, CancellationToken token)
+    {
+        ListAccessResponse all = await client.Access.ListAsync(token);
+        if (all.TokenDetails.Any(details => details.Who == who && details.Id == id))
+            return await client.Access.DeleteTokenAsync(id, token);
+        throw new CommandException(
+            ExitCode.NotFound, $"{who} has no token with that id; nothing was deleted",
+            "`regatta access list --credentials` shows the ids");
     }
 }

@@ -52,6 +52,9 @@ internal sealed class NodeMetrics
                     new Measurement<long>(entry.NotAfter.ToUnixTimeSeconds(), new KeyValuePair<string, object?>("file", entry.File))),
             null,
             "Earliest expiry time in a certificate or CA file that is in use, in seconds since the Unix epoch.");
+        meter.CreateObservableGauge("regatta_token_expiry_seconds", () => MeasureTokenExpiries(access), null,
+            "Earliest expiry time of a token without a successor, in seconds since the Unix epoch. The label used says whether its "
+            + "identity has used a token at this node since the node started.");
         if (releases is not null)
             ReleaseGauges.AddTo(meter, releases);
         if (backups is not null)
@@ -62,6 +65,12 @@ internal sealed class NodeMetrics
 
     /// <inheritdoc cref="ScrapeCache{T}.Refresh"/>
     public void Refresh() => _tables.RefreshStatuses();
+
+    // Every identity can read the metrics, so they name no owner.
+    private static IEnumerable<Measurement<long>> MeasureTokenExpiries(AccessPolicyCache access) => access.GetTokenExpiries()
+        .DistinctBy(static token => token.IsUsed)
+        .Select(static token => new Measurement<long>(
+            token.ExpiresAt.ToUnixTimeSeconds(), new KeyValuePair<string, object?>("used", token.IsUsed ? "true" : "false")));
 
     private static IEnumerable<Measurement<int>> MeasureStalls(NodeStallDetector progress)
     {

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.V1Ext;
@@ -19,6 +20,7 @@ internal sealed partial class AccessPolicyCache(
     private static readonly TimeSpan TokenExpiryCheckInterval = TimeSpan.FromSeconds(2);
 
     private readonly Lock _gate = new();
+    private readonly ConcurrentDictionary<string, bool> _seenTokenOwners = new();
     private volatile bool _hasReceivedRules;
     private AccessPolicy _policy = AccessPolicy.Unrestricted;
 
@@ -36,10 +38,17 @@ internal sealed partial class AccessPolicyCache(
             return Policy.AdmitSignedIn(issuers.Verify(token));
         }
 
-        if (Policy.TokensByHash.TryGetValue(AccessRecords.HashToken(token), out StoredToken? stored))
-            return stored.Identify(time);
-        return Caller.Refused("the token is unknown to this site: it may have been deleted");
+        if (!Policy.TokensByHash.TryGetValue(AccessRecords.HashToken(token), out StoredToken? stored))
+            return Caller.Refused("the token is unknown to this site: it may have been deleted");
+        // The lookup takes no lock, unlike an addition.
+        if (!_seenTokenOwners.ContainsKey(stored.Owner.Name))
+            _seenTokenOwners.TryAdd(stored.Owner.Name, true);
+        return stored.Identify(time);
     }
+
+    /// <summary>Returns the tokens that will expire without a successor, and whether their owner has used a token at this node.</summary>
+    public IEnumerable<(DateTimeOffset ExpiresAt, bool IsUsed)> GetTokenExpiries() =>
+        Policy.LastTokens(time.GetUtcNow()).Select(token => (token.ExpiresAt!.Value, _seenTokenOwners.ContainsKey(token.Owner.Name)));
 
     /// <summary>Returns the identity in a certificate, or a refused caller if its key was revoked after the handshake.</summary>
     public Caller Identify(Caller certificateIdentity)

@@ -178,13 +178,14 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     {
         ImmutableArray<string>.Builder pending = ImmutableArray.CreateBuilder<string>();
         List<AccessRule> rules = view.ReadPrefix(RulePrefix, cursor => TrackPending(Decode(cursor.Value, Default.RuleRecord)).Rule);
-        List<KeyValuePair<string, string>> tokens = view.ReadPrefix(TokenPrefix, cursor => KeyValuePair.Create(
-            Encoding.ASCII.GetString(cursor.Key[TokenPrefix.Length..]), TrackPending(Decode(cursor.Value, Default.TokenRecord)).Who));
+        List<(string Id, TokenRecord Record)> tokens = view.ReadPrefix(TokenPrefix, cursor =>
+            (Encoding.ASCII.GetString(cursor.Key[TokenPrefix.Length..]), TrackPending(Decode(cursor.Value, Default.TokenRecord))));
         List<(byte[] Key, InvitationRecord Record)> invitations = view.ReadPrefix(
             InvitationPrefix, cursor => (cursor.Key.ToArray(), TrackPending(Decode(cursor.Value, Default.InvitationRecord))));
 
-        return new AccessPolicy(view.Revision, [.. rules], tokens.ToFrozenDictionary())
+        return new AccessPolicy(view.Revision, [.. rules], tokens.ToFrozenDictionary(token => token.Id, token => token.Record.Who))
         {
+            CreationTimesByTokenId = tokens.ToDictionary(static token => token.Id, static token => token.Record.Created),
             Invitations = new SiteInvitations(invitations),
             RevocationsDeferredForLockout = pending.DrainToImmutable(),
             PlacementsBySitePattern = ReadPlacements(view),

@@ -66,6 +66,22 @@ internal sealed partial class AccessAdmin
         }
     }
 
+    /// <param name="id">A <see cref="StoredToken.PublicId"/>.</param>
+    public Task<long> DeleteTokenAsync(Call call, string id)
+    {
+        access.AuthorizeAccessChange(call, $"the token {id.Abbreviate()}");
+        return writer.ChangeAsync(CreateOps, call);
+
+        TxnOp[] CreateOps(AccessPolicy policy)
+        {
+            StoredToken token = policy.TokensByHash.Values.FirstOrDefault(stored => stored.PublicId == id)
+                ?? throw ServerError.NotFound("no token has that id; `regatta access list --credentials` shows all").ToException();
+            if (call.BearerToken is { } own && AccessRecords.HashToken(own) == token.Hash)
+                throw ServerError.FailedPrecondition("you are using that token; to delete it, use another credential").ToException();
+            return [DeleteTokenOp(token)];
+        }
+    }
+
     /// <summary>Revokes every certificate with the given public key, for good. Idempotent.</summary>
     public Task<long> RevokeKeyAsync(Call call, string keyHash)
     {
