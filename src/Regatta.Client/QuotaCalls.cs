@@ -23,4 +23,13 @@ public sealed class QuotaCalls
     /// <summary>Lists the quotas that the caller has permission to see, sorted by name.</summary>
     public Task<QuotaList> ListAsync(CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Quotas.QuotasClient(invoker).ListAsync(new(), options), token);
+
+    /// <summary>Returns the tables that already use more than the quota which these changes would give them. Changes nothing.</summary>
+    internal async Task<IReadOnlyList<SizeQuota>> FindExceededAsync(IEnumerable<SizeQuota> changes, CancellationToken token)
+    {
+        ListQuotasRequest request = new() { Changes = { changes } };
+        QuotaList reply = await _runner.ReadAsync((invoker, options) => new Quotas.QuotasClient(invoker).ListAsync(request, options), token)
+            .ConfigureAwait(false);
+        return reply.Exceeded;
+    }
 }

@@ -25,5 +25,5 @@ internal sealed class QuotaService(QuotaAdmin admin) : Quotas.QuotasBase, IFeatu
         admin.SetAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<QuotaList> List(ListQuotasRequest request, ServerCallContext context) =>
-        admin.ListAsync(IncomingGrpcCall.Of(context));
+        admin.ListAsync(IncomingGrpcCall.Of(context), request.Changes);
 }

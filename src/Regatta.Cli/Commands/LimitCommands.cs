@@ -1,20 +1,17 @@
 using System.CommandLine;
-using System.Globalization;
 using Grpc.Core;
 using Regatta.Cli.Input;
-using Regatta.Cli.Running;
 using Regatta.Client;
-using Regatta.Node.Options;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
 internal static class LimitCommands
 {
-    private const string TableSizeKind = "table-size";
-    private const string WriteRateKind = "write-rate";
+    private const string TableSizeKind = QuotaText.TableSizeKind;
+    private const string WriteRateKind = QuotaText.WriteRateKind;
     private const string SiteTablesKind = "site-tables";
-    private const string UnlimitedKeyword = "unlimited";
+    private const string UnlimitedKeyword = QuotaText.UnlimitedKeyword;
 
     private static readonly string[] LimitKinds = [TableSizeKind, WriteRateKind, SiteTablesKind];
 
@@ -29,8 +26,8 @@ internal static class LimitCommands
         Positional<string> kind = new("LIMIT", "table-size, write-rate or site-tables.");
         kind.AcceptOnlyFromAmong(LimitKinds);
         Positional<string> subject = new("SUBJECT",
-            "table-size: a table.\nwrite-rate: an identity, or '*' for each one without a rate of its own.\n"
-                + "site-tables: a site, a prefix followed by *, or '*'. The most specific match applies.");
+            "A table for table-size, an identity for write-rate, or a site for site-tables. A prefix followed by *, or '*', gives each "
+                + "match a limit of its own. The most specific match applies.");
         Positional<string> value = new("VALUE",
             "table-size: the size of all keys and values, such as 500MiB.\nwrite-rate: writes, bytes or both, such as 100/s,1MiB/s.\n"
                 + "site-tables: table names, or prefixes followed by *, separated by commas.\n"
@@ -48,18 +45,19 @@ internal static class LimitCommands
                 return;
             }
 
-            SizeQuota? size = null;
-            if (limit == TableSizeKind)
-                size = new() { Table = name, MaxBytes = text == UnlimitedKeyword ? 0 : ParseSize(text) };
-            WriteRate? rate = limit == WriteRateKind ? ParseRate(name, text) : null;
+            SizeQuota? size = limit == TableSizeKind ? QuotaText.ParseSizeQuota(name, text) : null;
+            WriteRate? rate = limit == WriteRateKind ? QuotaText.ParseRate(name, text) : null;
+            string[] warnings = await QuotaText.DescribeExceededAsync(run, size is null ? [] : [size], token);
             if (confirmation.IsDryRun(run))
             {
-                await confirmation.ConfirmAsync(run, [$"set {limit} of {name} to {text}"], name, token);
+                await confirmation.ConfirmAsync(run, [$"set {limit} of {name} to {text}", .. warnings], name, token);
                 await run.CheckAsync(SetAsync);
                 return;
             }
 
             await SetAsync(run.Client);
+            foreach (string warning in warnings)
+                run.Warn(warning);
             await run.PrintFieldsAsync(("limit", limit), ("subject", name), ("value", text));
 
             Task SetAsync(RegattaClient client) =>
@@ -76,39 +74,13 @@ internal static class LimitCommands
             new() { Placement = new() { Sites = sites, Tables = { CommaList.Split(tables) } }, DryRun = isDryRun }, token);
     }
 
-    // Rejects 0: the API treats it as "no limit", whereas an operator who types 0 wants to stop all writes.
-    private static long ParseSize(string text)
-    {
-        if (ByteSize.TryParse(text, out long size, out _) && size > 0)
-            return size;
-        throw CommandException.UsageError($"\"{text}\" is not a valid size",
-            $"use a whole number above 0 with a unit, such as 500MiB; for no limit, use \"{UnlimitedKeyword}\"");
-    }
-
-    private static WriteRate ParseRate(string identity, string text)
-    {
-        WriteRate rate = new() { Who = identity };
-        foreach (string part in text == UnlimitedKeyword ? [] : text.Split(','))
-        {
-            if (part is [.., 'B' or 'b', '/', 's'] && rate.BytesPerSecond == 0)
-                rate.BytesPerSecond = ParseSize(part[..^2]);
-            else if (part is [.. var number, '/', 's'] && rate.WritesPerSecond == 0
-                && long.TryParse(number, NumberStyles.None, CultureInfo.InvariantCulture, out long writes) && writes > 0)
-                rate.WritesPerSecond = writes;
-            else
-                throw CommandException.UsageError(
-                    $"\"{text}\" is not a valid write rate",
-                    "specify writes per second (100/s), bytes per second (1MiB/s) or both (100/s,1MiB/s), in whole numbers above 0; "
-                    + $"for no limit, use \"{UnlimitedKeyword}\"");
-        }
-        return rate;
-    }
-
     private static Command BuildList(CommonCliOptions common)
     {
         Positional<string?> kind = new("LIMIT", "List only table-size, write-rate or site-tables.") { Arity = ArgumentArity.ZeroOrOne };
         kind.AcceptOnlyFromAmong(LimitKinds);
-        Command command = new("list", "List limits. Sizes are in bytes. The leader site also shows how much each table uses.") { kind };
+        Command command = new("list",
+            "List limits. Sizes are in bytes. A table that has its limit from a pattern has a row too. The leader site also shows how much "
+                + "each table uses.") { kind };
         return common.SetAction(command, async (run, token) =>
         {
             List<object?[]> rows = [];
@@ -124,7 +96,7 @@ internal static class LimitCommands
                     run.Warn($"the limit {SiteTablesKind} is not listed: {e.Message}");
                 }
             }
-            await run.PrintRowsAsync(["limit", "subject", "value", "used"], rows);
+            await run.PrintRowsAsync(["limit", "subject", "value", "used", "from"], rows);
         });
     }
 
@@ -132,19 +104,15 @@ internal static class LimitCommands
     private static async Task<IEnumerable<object?[]>> GetRowsAsync(
         RegattaClient client, string limit, CancellationToken token) => limit switch
         {
-            TableSizeKind => (await client.Quotas.ListAsync(token)).Sizes.Select(
-                object?[] (quota) => [limit, quota.Table, $"{quota.MaxBytes}", quota.HasUsedBytes ? quota.UsedBytes : null]),
-            WriteRateKind =>
-                (await client.Quotas.ListAsync(token)).Rates.Select(object?[] (rate) => [limit, rate.Who, FormatRate(rate), null]),
+            TableSizeKind => (await client.Quotas.ListAsync(token)).Sizes.Select(object?[] (quota) =>
+            [
+                limit, quota.Table, $"{quota.MaxBytes}", quota.HasUsedBytes ? quota.UsedBytes : null,
+                quota.Pattern.Length > 0 ? quota.Pattern : null,
+            ]),
+            WriteRateKind => (await client.Quotas.ListAsync(token)).Rates.Select(
+                object?[] (rate) => [limit, rate.Who, QuotaText.FormatRate(rate), null, null]),
             _ => (await client.Access.ListPlacementsAsync(token)).Placements.Select(
                 object?[] (placement) =>
-                    [limit, placement.Sites, placement.Tables.Count > 0 ? string.Join(',', placement.Tables) : "(forgotten)", null]),
+                    [limit, placement.Sites, placement.Tables.Count > 0 ? string.Join(',', placement.Tables) : "(forgotten)", null, null]),
         };
-
-    private static string FormatRate(WriteRate rate) => (rate.WritesPerSecond, rate.BytesPerSecond) switch
-    {
-        (var writes, 0) => $"{writes}/s",
-        (0, var bytes) => $"{bytes}B/s",
-        var (writes, bytes) => $"{writes}/s,{bytes}B/s",
-    };
 }

@@ -17,7 +17,7 @@ internal static class QuotaRestore
         {
             if (await run.Client.Quotas.ListAsync(token) is not { Sizes.Count: 0, Rates.Count: 0 })
                 return;
-            foreach (SizeQuota quota in quotas.Sizes.Where(quota => backup.Manifest.Tables.Any(table => table.Name == quota.Table)))
+            foreach (SizeQuota quota in quotas.Sizes.Where(IsForRestoredTables))
                 await run.Client.Quotas.SetSizeAsync(quota, token);
             foreach (WriteRate rate in quotas.Rates)
                 await run.Client.Quotas.SetRateAsync(rate, token);
@@ -29,5 +29,8 @@ internal static class QuotaRestore
                 $"not all quotas of backup {backup.Id} are installed: {e.Message}",
                 $"set them with `regatta limit set`: {json}");
         }
+
+        bool IsForRestoredTables(SizeQuota quota) =>
+            quota.Table.EndsWith('*') || backup.Manifest.Tables.Any(table => table.Name == quota.Table);
     }
 }

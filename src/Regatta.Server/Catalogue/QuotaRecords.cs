@@ -8,7 +8,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>The size quota of a table, at the catalogue's key <c>quota/size/TABLE</c>.</summary>
+/// <summary>The size quota of a table or a pattern, at the catalogue's key <c>quota/size/TABLE</c>.</summary>
 internal sealed record SizeRecord(long MaxBytes);
 
 /// <summary>The write rate limits of one identity, stored in the catalogue under <c>quota/rate/IDENTITY</c>. 0 means no limit.</summary>
@@ -18,10 +18,32 @@ internal sealed record RateRecord(long WritesPerSecond, long BytesPerSecond);
 internal sealed record QuotaSet(
     ImmutableSortedDictionary<string, SizeRecord> SizeQuotasByTable, ImmutableSortedDictionary<string, RateRecord> Rates)
 {
+    private readonly PatternMap<SizeRecord> _sizes = new(SizeQuotasByTable);
+    private readonly PatternMap<RateRecord> _rates = new(Rates);
+
     public bool IsEmpty { get; } = SizeQuotasByTable.IsEmpty && Rates.IsEmpty;
 
     /// <summary>Returns a table's size quota in bytes, or null if it has none. <c>NAME@draft</c> uses the quota of <c>NAME</c>.</summary>
-    public long? MaxBytesOf(string table) => SizeQuotasByTable.GetValueOrDefault(StagedTableNames.TableOf(table))?.MaxBytes;
+    public long? MaxBytesOf(string table) => _sizes.Find(StagedTableNames.TableOf(table))?.MaxBytes;
+
+    /// <summary>Returns the quota that applies to a table that is no draft or ring, or null if none does.</summary>
+    public SizeQuota? FindSize(string table)
+    {
+        if (_sizes.FindKey(table) is not { } key)
+            return null;
+        return new SizeQuota { Table = table, MaxBytes = SizeQuotasByTable[key].MaxBytes, Pattern = key == table ? "" : key };
+    }
+
+    public RateRecord? FindRate(string identity) => _rates.Find(identity);
+
+    /// <param name="changes">A size of 0 removes a quota.</param>
+    public QuotaSet With(IEnumerable<SizeQuota> changes)
+    {
+        ImmutableSortedDictionary<string, SizeRecord> sizes = SizeQuotasByTable;
+        foreach (SizeQuota change in changes)
+            sizes = change.MaxBytes > 0 ? sizes.SetItem(change.Table, new SizeRecord(change.MaxBytes)) : sizes.Remove(change.Table);
+        return new QuotaSet(sizes, Rates);
+    }
 
     public QuotaList ToMessage() => new()
     {

@@ -18,11 +18,8 @@ internal sealed class QuotaAdmin(
     Authorizer access, TableCatalogue catalogue, ServedTables served, WriteGate gate, QuotaCache quotas, TableSizeMonitor sizes,
     DryRunProposals dryRuns, CallDeadlinePool deadlines, TimeProvider time)
 {
-    private const int MaxIdentityLength = 512;
-
     private static readonly TimeSpan SizeScanTimeout = TimeSpan.FromSeconds(1);
 
-    private static readonly ServerError NegativeLimitError = ServerError.Invalid("a limit cannot be negative; use 0 to remove the limit");
 
     private static readonly ServerError NotLeaderSiteError = ServerError.FailedPrecondition(
         "table size and write rate limits can be changed only at the leader site; send the request to one of its nodes");
@@ -30,16 +27,13 @@ internal sealed class QuotaAdmin(
     public async Task<QuotaChanged> SetAsync(Call call, SizeQuota quota)
     {
         AdmitChange(call, $"the quota of {quota.Table.Abbreviate()}: {quota.MaxBytes} bytes");
-        if (quota.MaxBytes < 0)
-            throw NegativeLimitError.ToException();
-        if (StagedTableNames.IsDraftOrRing(quota.Table))
-            throw ServerError.Invalid(
-                "cannot set a quota on a draft or a ring table; "
-                + $"set the quota on '{StagedTableNames.TableOf(quota.Table)}' instead, and it will apply to the draft too").ToException();
+        if (QuotaValidation.FindProblem(quota) is { } problem)
+            throw ServerError.Invalid(problem).ToException();
+        bool isPattern = quota.Table.EndsWith('*');
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         // Deleting a table does not delete its quota. So an existing quota can be changed or removed even if the table is gone.
-        if (catalogue.Find(quota.Table) is null && quotas.Current.MaxBytesOf(quota.Table) is null)
+        if (!isPattern && catalogue.Find(quota.Table) is null && !quotas.Current.SizeQuotasByTable.ContainsKey(quota.Table))
             throw ServerError.TableNotFound(quota.Table).ToException();
         return await ChangeAsync(call, QuotaRecords.ToCommand(quota), deadline);
     }
@@ -47,14 +41,8 @@ internal sealed class QuotaAdmin(
     public async Task<QuotaChanged> SetAsync(Call call, WriteRate rate)
     {
         AdmitChange(call, $"the rate of {rate.Who.Abbreviate()}: {rate.WritesPerSecond} writes and {rate.BytesPerSecond} bytes per second");
-        if (rate.WritesPerSecond < 0 || rate.BytesPerSecond < 0)
-            throw NegativeLimitError.ToException();
-        if (rate.Who.Length is 0 or > MaxIdentityLength || rate.Who.Any(char.IsControl))
-            throw ServerError.Invalid($"the identity must have 1 to {MaxIdentityLength} characters, and no control characters")
-                .ToException();
-        if (rate.Who.StartsWith(AccessRule.GroupPrefix, StringComparison.Ordinal))
-            throw ServerError.Invalid("a write rate limit cannot apply to a group; name one identity, or * for all identities")
-                .ToException();
+        if (QuotaValidation.FindProblem(rate) is { } problem)
+            throw ServerError.Invalid(problem).ToException();
         using CallDeadline deadline = deadlines.Start(call);
         return await ChangeAsync(call, QuotaRecords.ToCommand(rate), deadline);
     }
@@ -63,9 +51,12 @@ internal sealed class QuotaAdmin(
     /// Lists the size quotas of the tables that the caller can read, and the write rate limits that apply to the caller. A caller that can
     /// read all tables gets all rate limits.
     /// </summary>
-    public async Task<QuotaList> ListAsync(Call call)
+    /// <param name="changes">Changes of size quotas to check against the tables' sizes.</param>
+    public async Task<QuotaList> ListAsync(Call call, IReadOnlyCollection<SizeQuota> changes)
     {
         access.AuthorizeListing(call);
+        if (changes.Count > 0)
+            AdmitChange(call, $"a check of {changes.Count} quotas");
         served.ThrowIfNoCatalogue();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.ReadBarrierOrThrowAsync(deadline);
@@ -76,11 +67,21 @@ internal sealed class QuotaAdmin(
         return new QuotaList
         {
             Sizes = { sizes.GetUsage().Where(quota => access.Allows(call, RequiredAccess.ReadAll(quota.Table))) },
-            Rates =
-            {
-                quotas.Current.ToMessage().Rates.Where(rate => canReadAll || rate.Who == caller || rate.Who == AccessRule.Everybody),
-            },
+            Rates = { quotas.Current.ToMessage().Rates.Where(rate => canReadAll || Placement.Matches(rate.Who, caller)) },
+            Exceeded = { changes.Count > 0 ? await FindExceededAsync(changes, deadline) : [] },
         };
+    }
+
+    private async Task<List<SizeQuota>> FindExceededAsync(IEnumerable<SizeQuota> changes, CallDeadline deadline)
+    {
+        try
+        {
+            return await sizes.FindExceededAsync(quotas.Current.With(changes), deadline.Token);
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.ExpiredError("the tables could not be measured in time; set a later deadline");
+        }
     }
 
     private void AdmitChange(Call call, string subject)

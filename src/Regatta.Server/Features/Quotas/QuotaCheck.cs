@@ -68,12 +68,8 @@ internal sealed class QuotaCheck(
     /// <returns>Zero if the write is accepted. Otherwise, how long to wait before the next attempt.</returns>
     public TimeSpan ChargeRate(Call call, long bytes) => ChargeRate(quotas.Current, access.GetCaller(call).Name, bytes);
 
-    private TimeSpan ChargeRate(QuotaSet quotaSet, string identity, long bytes)
-    {
-        if (quotaSet.Rates.TryGetValue(identity, out RateRecord? rate) || quotaSet.Rates.TryGetValue(AccessRule.Everybody, out rate))
-            return rates.Charge(identity, rate, bytes);
-        return TimeSpan.Zero;
-    }
+    private TimeSpan ChargeRate(QuotaSet quotaSet, string identity, long bytes) =>
+        quotaSet.FindRate(identity) is { } rate ? rates.Charge(identity, rate, bytes) : TimeSpan.Zero;
 
     private ServerException TableFullError(string subject, string remedy, string table, long maxBytes)
     {

@@ -28,8 +28,36 @@ internal sealed partial class TableSizeMonitor(
             return Find(table) ?? (_trackers[table] = Start(table));
     }
 
-    public IEnumerable<SizeQuota> GetUsage() => quotas.Current.ToMessage().Sizes.Select(quota =>
-        FindTableToMeasure(quota.Table) is { } table && Find(table)?.Bytes is { } used ? new SizeQuota(quota) { UsedBytes = used } : quota);
+    /// <summary>Lists the quotas as they were set, and each table that a pattern covers. Sorted by name.</summary>
+    public IEnumerable<SizeQuota> GetUsage()
+    {
+        QuotaSet current = quotas.Current;
+        foreach (string name in current.SizeQuotasByTable.Keys.Union(GetTablesWithQuota(current)).Order(StringComparer.Ordinal))
+        {
+            SizeQuota quota = current.FindSize(name)!;
+            if (FindTableToMeasure(name) is { } table && Find(table)?.Bytes is { } used)
+                quota.UsedBytes = used;
+            yield return quota;
+        }
+    }
+
+    /// <summary>Finds the tables that would get another quota, and already use more than that.</summary>
+    /// <exception cref="OperationCanceledException">The token was cancelled.</exception>
+    public async Task<List<SizeQuota>> FindExceededAsync(QuotaSet planned, CancellationToken cancellationToken)
+    {
+        QuotaSet current = quotas.Current;
+        List<SizeQuota> exceeded = [];
+        foreach (SizeQuota quota in GetTablesWithQuota(planned).Order(StringComparer.Ordinal).Select(name => planned.FindSize(name)!))
+        {
+            if (quota.MaxBytes == current.MaxBytesOf(quota.Table) || FindTableToMeasure(quota.Table) is not { } table)
+                continue;
+            quota.UsedBytes = Find(table)?.Bytes ?? await MeasureAsync(table, cancellationToken);
+            if (quota.UsedBytes > quota.MaxBytes)
+                exceeded.Add(quota);
+        }
+
+        return exceeded;
+    }
 
     /// <summary>Starts tracking the size of every table that has a size quota. Does nothing at a follower site.</summary>
     /// <returns>A task that completes when the initial scans of those tables have finished.</returns>
@@ -61,7 +89,25 @@ internal sealed partial class TableSizeMonitor(
     }
 
     private IEnumerable<ServedTable> GetMeasuredTables() =>
-        quotas.Current.SizeQuotasByTable.Keys.Select(FindTableToMeasure).OfType<ServedTable>();
+        GetTablesWithQuota(quotas.Current).Select(FindTableToMeasure).OfType<ServedTable>();
+
+    private IEnumerable<string> GetTablesWithQuota(QuotaSet set) => served.Snapshot.Tables
+        .Select(static table => table.Name)
+        .Where(name => !StagedTableNames.IsDraftOrRing(name) && set.MaxBytesOf(name) is not null);
+
+    private async Task<long> MeasureAsync(ServedTable table, CancellationToken cancellationToken)
+    {
+        TableSizeCounter counter = new();
+        using ITableView view = table.Group.Reader.OpenView();
+        await CountAsync(view, counter, cancellationToken);
+        return counter.Bytes;
+    }
+
+    private async Task CountAsync(ITableView view, TableSizeCounter counter, CancellationToken cancellationToken)
+    {
+        using ITableCursor cursor = view.Scan(KeyRange.WithPrefix(default));
+        await scheduler.RunAsync(units => SizeScan.Advance(cursor, counter, units), isLarge: false, cancellationToken);
+    }
 
     /// <summary>
     /// Returns the table to measure for a quota: the named table, or its draft if it is staged. Null at a follower site, or if the table is
@@ -97,8 +143,7 @@ internal sealed partial class TableSizeMonitor(
     {
         try
         {
-            using ITableCursor cursor = view.Scan(KeyRange.WithPrefix(default));
-            await scheduler.RunAsync(units => SizeScan.Advance(cursor, counter, units), isLarge: false, CancellationToken.None);
+            await CountAsync(view, counter, CancellationToken.None);
         }
         catch (TableClosedException)
         {

@@ -62,7 +62,7 @@ let private full =
             for key in 0..9 do
                 do! etcdPut node $"a{key}" :> Task
 
-            do! expectOutput node "limit list table-size" "table-size default 1000 1000"
+            do! expectOutput node "limit list table-size" "table-size default 1000 1000 -"
             do! expectRefused node "kv put k3 v" "regatta limit set table-size default"
             do! expectRefused node $"kv put k1 {value}v" "quota"
             do! expectRefused node "status" "table 'default' uses at least 90% of its quota"
@@ -157,6 +157,41 @@ let private restored =
             do! expectRefused rebuilt "kv put k2 v" "(120 bytes)"
         })
 
+let private patterns =
+    simulated "a pattern gives each table and identity a limit of its own, and the most specific one applies" (fun fleet ->
+        task {
+            let! node = fleet.Leader()
+            do! run node [ "table create t-a"; "limit set table-size t-* 100"; "limit set table-size t-big* 200"; "table create t-b" ]
+            do! run node [ "table create t-big"; $"kv put k1 {value} -t t-a"; $"kv put k1 {value} -t t-b"; $"kv put k1 {value}{value}" ]
+            do! run node [ $"kv put k1 {value} -t t-big"; $"kv put k2 {value} -t t-big" ]
+
+            for table in [ "t-a"; "t-b"; "t-big" ] do
+                do! expectRefused node $"kv put k3 v -t {table}" $"quota of table '{table}'"
+
+            do! run node [ "limit set table-size t-b 1KiB"; "kv put k3 v -t t-b" ]
+            let! rows = node.Run "limit list table-size -o jsonl" |> output
+            Expect.stringContains rows "\"subject\":\"t-a\",\"value\":\"100\",\"used\":100,\"from\":\"t-*\"" "the list"
+            do! expectRefused node "limit set table-size t/* 100" "a prefix followed by *"
+
+            let! token = node.Run "access token create app-1" |> output
+            do! run node [ "limit set write-rate app-* 1/s"; "limit set write-rate * 1000/s" ]
+            do! untilPrints "'app-1' has exceeded" (fun () -> node.Run $"kv put k v --token={token}")
+        })
+
+let private belowUse =
+    simulated "a quota below a table's size shows in the plan, and as a warning" (fun fleet ->
+        task {
+            let! node = fleet.Leader()
+            let problem = "table default already uses 200 bytes, more than its new quota of 150B"
+            do! run node [ $"kv put k1 {value}"; $"kv put k2 {value}" ]
+            let! plan = node.Run "limit set table-size def* 150 --dry-run" |> output
+            Expect.stringContains plan problem "the plan"
+            let! fitting = node.Run "limit set table-size default 200"
+            Expect.equal fitting.Errors "" "a quota that fits"
+            let! lower = node.Run "limit set table-size default 150"
+            Expect.stringContains lower.Errors problem "the warning"
+        })
+
 let private guide =
     simulated "the commands of docs/how-to/quotas.md set and remove quotas" (fun fleet ->
         task {
@@ -164,8 +199,9 @@ let private guide =
             let page = File.ReadAllLines(Path.Combine(Build.repository, "docs/how-to/quotas.md"))
             let commands = page |> Seq.filter _.StartsWith("regatta ", StringComparison.Ordinal)
             do! run node [ for line in commands -> line.Replace("regatta ", "").Replace("'", "") ]
-            do! expectOutput node "limit list write-rate" "write-rate * 100/s,1048576B/s -"
+            do! expectOutput node "limit list write-rate" "write-rate * 100/s,1048576B/s - -"
             do! expectOutput node "limit list table-size" ""
         })
 
-let tests = testList "quotas" (full :: List.map Tier.medium [ sites; rates; staged; restored; guide ])
+let tests =
+    testList "quotas" (full :: patterns :: belowUse :: List.map Tier.medium [ sites; rates; staged; restored; guide ])
