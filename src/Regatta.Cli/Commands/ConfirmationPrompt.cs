@@ -21,6 +21,8 @@ internal sealed class ConfirmationPrompt
         command.Add(_dryRunFlag);
     }
 
+    public Option DryRunFlag => _dryRunFlag;
+
     public bool IsDryRun(CommandInvocation run) => run.Get(_dryRunFlag);
 
     /// <summary>

@@ -1,6 +1,5 @@
 using System.CommandLine;
 using Regatta.Cli.Input;
-using Regatta.Cli.Running;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 using Regatta.Security;
@@ -38,29 +37,16 @@ internal static class TableCommands
         return common.SetAction(command, async (run, token) =>
         {
             string table = run.Get(name);
-            string? id = await FindIdAsync();
-            AffectedKeyCount keys = await AffectedKeyCount.ReadAsync(run, table, KeySelection.All, Consistency.Global, token);
-            string[] plan = [$"delete table {table}, which has {keys}, at every site", "only a backup can bring it back"];
-            if (!await confirmation.ConfirmAsync(run, plan, table, token))
+            TableDeletion deletion = await TableDeletion.PlanAsync(run, [table], confirmation, token);
+            if (!await confirmation.ConfirmAsync(run, deletion.Plan, table, token))
             {
-                await run.CheckAsync(client => client.Tables.DeleteAsync(table, token));
+                await deletion.CheckAsync(token);
                 return;
             }
 
-            string? currentId = await FindIdAsync();
-            if (currentId != id)
-                throw new CommandException(ExitCode.Failed,
-                    $"table '{table}' was {(currentId is null ? "deleted" : "replaced")} by someone else before you confirmed; "
-                    + "nothing was changed", currentId is null ? "" : "to delete the new table, repeat the command");
+            await deletion.ThrowIfReplacedAsync(token);
             await run.Client.Tables.DeleteAsync(table, token);
             await run.PrintFieldsAsync(("deleted", table));
-
-            async Task<string?> FindIdAsync()
-            {
-                if (confirmation.WillPrompt(run) || confirmation.IsDryRun(run))
-                    return (await run.Client.Tables.ListAsync(token)).Tables.FirstOrDefault(info => info.Name == table)?.Id;
-                return null;
-            }
         });
     }
 

@@ -29,6 +29,30 @@ internal sealed record AccessRule(string Principal, string TablePattern, ByteStr
     /// <summary>Whether this rule grants admin on all tables. A non-empty set of rules must contain at least one such rule.</summary>
     public bool IsFullAdmin => Rights.HasFlag(AccessRights.Admin) && TablePattern == AllTables && KeyPrefix.IsEmpty;
 
+    public static AccessRule FromMessage(Protocol.V1Ext.AccessRule rule)
+    {
+        (bool IsGranted, AccessRights Right)[] flags =
+        [
+            (rule.Read, AccessRights.Read),
+            (rule.Write, AccessRights.Write),
+            (rule.Admin, AccessRights.Admin),
+            (rule.Follow, AccessRights.Follow),
+            (rule.Forward, AccessRights.Forward),
+            (rule.Promote, AccessRights.Promote),
+            (rule.Release, AccessRights.Release),
+            (rule.Hotfix, AccessRights.Hotfix),
+            (rule.Reject, AccessRights.Reject),
+        ];
+        AccessRights rights = AccessRights.None;
+        foreach ((bool isGranted, AccessRights right) in flags)
+        {
+            if (isGranted)
+                rights |= right;
+        }
+
+        return new(rule.Who, rule.Tables, rule.Prefix, rights);
+    }
+
     /// <summary>Formats rights as the comma-separated list that `regatta access grant` accepts.</summary>
     public static string FormatRights(AccessRights rights) =>
         string.Join(',', RightNames.Where(name => rights.HasFlag(name.Right)).Select(static name => name.Text));

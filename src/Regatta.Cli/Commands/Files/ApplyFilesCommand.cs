@@ -1,5 +1,6 @@
 using System.CommandLine;
 using Google.Protobuf;
+using Regatta.Cli.Commands.Administration;
 using Regatta.Cli.Commands.Releases;
 using Regatta.Cli.Files;
 using Regatta.Cli.Input;
@@ -31,16 +32,27 @@ internal static class ApplyFilesCommand
         Flag wait = new("--wait",
             "With --release: wait for a release in progress first, and then follow this one. Exits with 0 when it completes or if there "
                 + "is nothing to release, 1 if it is aborted, or 8 if it is stuck.");
+        Flag admin = new("--admin",
+            "PATH is a YAML file of tables, access rules and quotas, as from `export --admin`: make the site match it, instead of keys. "
+                + "--prune then removes what the file lacks. Asks for confirmation only before it deletes a table.");
         Command command = new("apply",
             "Make keys match files. Shows a plan, asks for confirmation, and writes all changes as one revision. "
                 + "Writes nothing if the keys have changed since the plan.")
         {
-            path, prune, noValidate, lenientJson, release, wait, common.WriteMessageOption, common.ShowValuesFlag,
+            path, prune, noValidate, lenientJson, release, wait, admin, common.WriteMessageOption, common.ShowValuesFlag,
         };
         ConfirmationPrompt confirmation = new(command);
         KeyPrefixOptions options = new(command, common);
         return common.SetAction(command, async (run, token) =>
         {
+            if (run.Get(admin))
+            {
+                options.ThrowIfUsedWith(
+                    run, admin, [noValidate, lenientJson, release, wait, common.WriteMessageOption, common.ShowValuesFlag]);
+                await AdminApply.RunAsync(run, run.Get(path), run.Get(prune), confirmation, token);
+                return;
+            }
+
             TableReleaseClient stagedTable = TableReleaseClient.FindIfTableIsDraft(run) ?? new(run, run.Table);
             if (run.Get(wait) && !run.Get(release))
                 throw CommandException.UsageError("--wait needs --release, because it waits for the release to finish");

@@ -1,5 +1,6 @@
 using System.CommandLine;
 using Google.Protobuf;
+using Regatta.Cli.Commands.Administration;
 using Regatta.Cli.Files;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
@@ -20,17 +21,25 @@ internal static class ExportCommand
             "Write one file per key instead, for `regatta apply`. Asks for confirmation before it overwrites or deletes a file.");
         Flag prune = new("--prune", "With --dir: also delete the files that have no key. Ignored files, such as .git, are kept.");
         Flag escaped = BytesArgument.CreateEscapedOption();
+        Flag admin = new("--admin", "Write the site's tables, access rules and quotas instead of keys, for `regatta apply --admin`.");
         Command command = new("export",
             "Write the keys and values of one revision as JSON lines, which `regatta import` reads. Identical tables give identical files. "
                 + "Ignores keys with a lease.")
         {
-            file, directory, prune, escaped, common.ShowValuesFlag,
+            file, directory, prune, admin, escaped, common.ShowValuesFlag,
         };
         ConfirmationPrompt confirmation = new(command);
         ReadConsistencyOptions readOptions = new(command, common, "global");
         KeyPrefixOptions options = new(command, common);
         return common.SetAction(command, async (run, token) =>
         {
+            if (run.Get(admin))
+            {
+                options.ThrowIfUsedWith(run, admin, [directory, prune, escaped, common.ShowValuesFlag, confirmation.DryRunFlag]);
+                await AdminExport.RunAsync(run, run.Get(file) ?? "-", token);
+                return;
+            }
+
             RangeRequest read = readOptions.CreateRequest(run, Consistency.Global);
             if (run.Get(directory) is { } root)
             {

@@ -12,7 +12,7 @@ internal static class ReleasePlanParser
     /// <exception cref="CommandException">The file, or a schema that it names, is unreadable or malformed.</exception>
     public static ReleasePlan Read(string path)
     {
-        ReleasePlanYamlField plan = new("the plan", Parse(path));
+        YamlField plan = YamlField.Read("the plan", path);
         plan.ThrowOnUnknownFields("rings", "checks", "thresholds", "guards", "hotfix-keys", "second-person", "webhook");
         return new ReleasePlan
         {
@@ -26,19 +26,7 @@ internal static class ReleasePlanParser
         };
     }
 
-    private static ConfigElement Parse(string path)
-    {
-        try
-        {
-            return ConfigParser.ReadYaml(path, FileArgumentReader.ReadText(path));
-        }
-        catch (FormatException e)
-        {
-            throw CommandException.UsageError(e.Message);
-        }
-    }
-
-    private static RingPlan ParseRing(ReleasePlanYamlField ring)
+    private static RingPlan ParseRing(YamlField ring)
     {
         ring.ThrowOnUnknownFields("name", "sites", "bake", "deadline", "approve");
         return new RingPlan
@@ -52,7 +40,7 @@ internal static class ReleasePlanParser
         };
     }
 
-    private static ReleaseCheck ParseHealthCheck(ReleasePlanYamlField check)
+    private static ReleaseCheck ParseHealthCheck(YamlField check)
     {
         check.ThrowOnUnknownFields("http", "prometheus", "query", "min", "max", "allowed-failures");
         uint allowedFailures = check["allowed-failures"]?.AsCount() ?? 0;
@@ -69,7 +57,7 @@ internal static class ReleasePlanParser
         };
     }
 
-    private static ReleaseThresholds ParseThresholds(ReleasePlanYamlField field)
+    private static ReleaseThresholds ParseThresholds(YamlField field)
     {
         field.ThrowOnUnknownFields("min-sites", "min-readers", "max-rejections", "max-lost-watchers");
         ReleaseThresholds thresholds = new() { MaxRejections = field["max-rejections"]?.AsCount() ?? 0, Line = field.Line };
@@ -82,7 +70,7 @@ internal static class ReleasePlanParser
         return thresholds;
     }
 
-    private static ReleaseGuards ParseGuards(ReleasePlanYamlField field, string directory)
+    private static ReleaseGuards ParseGuards(YamlField field, string directory)
     {
         field.ThrowOnUnknownFields("max-growth", "max-deleted", "schemas", "lenient-json");
         ReleaseGuards guards = new() { Line = field.Line };
@@ -97,7 +85,7 @@ internal static class ReleasePlanParser
         return guards;
     }
 
-    private static ValueSchema ReadSchema(ReleasePlanYamlField entry, string directory)
+    private static ValueSchema ReadSchema(YamlField entry, string directory)
     {
         const string Hint = "give the path of a JSON Schema file, relative to the plan";
         if (entry.Node is not ConfigScalar { Text: { } file })

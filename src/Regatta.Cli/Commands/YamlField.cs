@@ -4,26 +4,39 @@ using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Cli.Settings;
 
-namespace Regatta.Cli.Commands.Releases;
+namespace Regatta.Cli.Commands;
 
-/// <summary>A value in a plan file. Reading it as the wrong type throws a <see cref="CommandException"/> with the file and line.</summary>
-internal sealed record ReleasePlanYamlField(string Name, ConfigElement Node)
+/// <summary>A value in a YAML file. Reading it as the wrong type throws a <see cref="CommandException"/> with the file and line.</summary>
+internal sealed record YamlField(string Name, ConfigElement Node)
 {
     public uint Line => (uint)Node.Line;
 
-    public IEnumerable<ReleasePlanYamlField> Entries
+    public IEnumerable<YamlField> Entries
     {
         get
         {
             if (Node is not ConfigMap map)
                 throw TypeError("a map", "{ name: value }");
-            return map.Entries.Select(static entry => new ReleasePlanYamlField(entry.Key, entry.Value));
+            return map.Entries.Select(static entry => new YamlField(entry.Key, entry.Value));
         }
     }
 
     private string? Scalar => (Node as ConfigScalar)?.Text;
 
-    public ReleasePlanYamlField? this[string field] => Entries.FirstOrDefault(entry => entry.Name == field);
+    public YamlField? this[string field] => Entries.FirstOrDefault(entry => entry.Name == field);
+
+    /// <param name="name">What errors call the file's top level.</param>
+    public static YamlField Read(string name, string path)
+    {
+        try
+        {
+            return new YamlField(name, ConfigParser.ReadYaml(path, FileArgumentReader.ReadText(path)));
+        }
+        catch (FormatException e)
+        {
+            throw CommandException.UsageError(e.Message);
+        }
+    }
 
     public void ThrowOnUnknownFields(params string[] fields)
     {
@@ -34,17 +47,31 @@ internal sealed record ReleasePlanYamlField(string Name, ConfigElement Node)
             throw unknown.CreateError($"unknown field {unknown.Name} in {Name}{TypoSuggestions.DidYouMean(unknown.Name, fields)}", hint);
     }
 
-    public ReleasePlanYamlField GetRequired(string field) =>
+    public YamlField GetRequired(string field) =>
         this[field] ?? throw CreateError($"{Name} has no {field} field", $"add `{field}: ...`");
 
-    public IEnumerable<ReleasePlanYamlField> GetItems(string field, string itemName) => this[field] switch
+    public IEnumerable<YamlField> GetItems(string field, string itemName) => this[field] switch
     {
         null => [],
-        { Node: ConfigList list } => list.Items.Select(item => new ReleasePlanYamlField(itemName, item)),
+        { Node: ConfigList list } => list.Items.Select(item => new YamlField(itemName, item)),
         var other => throw other.TypeError("a list", $"[{other.Scalar ?? "first, second"}]"),
     };
 
     public string AsText() => Scalar ?? throw CreateError($"{Name} must be a string", "put its value in quotes");
+
+    /// <summary>Reads the text as a command's argument is read, and adds the file and line to its error.</summary>
+    public T Parse<T>(Func<string, T> parse)
+    {
+        string text = AsText();
+        try
+        {
+            return parse(text);
+        }
+        catch (CommandException e)
+        {
+            throw CreateError(e.Message, e.Hint);
+        }
+    }
 
     public bool AsBoolean()
     {
