@@ -2,6 +2,7 @@ using Grpc.Core;
 using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.Features.Purges;
 using Regatta.Server.Kv.History;
@@ -84,9 +85,21 @@ internal sealed class HistoryService(TableHistory history, KeyReverts keys, Hist
 
     private static DiffTarget? ParsePastState(PastState request) => request.StateCase switch
     {
-        PastState.StateOneofCase.Revision => new DiffTarget.AtRevision((long)Math.Min(request.Revision, long.MaxValue)),
+        PastState.StateOneofCase.Revision => AtRevision(request.Revision),
         PastState.StateOneofCase.TimeMs => new DiffTarget.AtTime(request.TimeMs),
         PastState.StateOneofCase.OtherTable => new DiffTarget.OtherTable(request.OtherTable),
+        PastState.StateOneofCase.OfPrefix => ParsePastState(request.OfPrefix) with { Prefix = request.OfPrefix.Prefix.Memory },
         _ => null,
     };
+
+    private static DiffTarget ParsePastState(PastPrefix request) => request switch
+    {
+        { Prefix.IsEmpty: true } => throw ServerError.Invalid("of_prefix needs a prefix; leave it out for the whole table").ToException(),
+        { HasRevision: true } => AtRevision(request.Revision),
+        { HasTimeMs: true } => new DiffTarget.AtTime(request.TimeMs),
+        { HasOtherTable: true } => new DiffTarget.OtherTable(request.OtherTable),
+        _ => throw ServerError.Invalid("of_prefix needs a revision, a time or another table").ToException(),
+    };
+
+    private static DiffTarget.AtRevision AtRevision(ulong revision) => new((long)Math.Min(revision, long.MaxValue));
 }

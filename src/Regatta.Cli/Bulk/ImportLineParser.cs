@@ -12,7 +12,7 @@ namespace Regatta.Cli.Bulk;
 /// Parses one input line of <c>import</c>: a JSON object with a key ("key" or "key_b64") and a value ("value" or "value_b64"). Ignores the
 /// revision fields that <c>kv get -o jsonl</c> prints, and rejects any other field to catch typos. Reuses its buffer for each line.
 /// </summary>
-/// <param name="keyPrefix">Is put before each key. Can be empty.</param>
+/// <param name="keyPrefix">Is put before each key, unless the first key has it already. Can be empty.</param>
 internal sealed class ImportLineParser(ByteString keyPrefix)
 {
     private const string SyntaxHint = "a record is an object with key (or key_b64) and value (or value_b64)";
@@ -22,6 +22,9 @@ internal sealed class ImportLineParser(ByteString keyPrefix)
     private int _usedBytes;
     private Range? _keyBufferRange;
     private Range? _valueBufferRange;
+
+    /// <summary>Whether the keys have the prefix already, as those of <c>export --prefix</c> do. Null before the first record.</summary>
+    private bool? _hasWholeKeys;
 
     /// <summary>The key of the last valid line, with the prefix. The next line overwrites it.</summary>
     public ReadOnlyMemory<byte> Key => _fullKey.WrittenMemory;
@@ -67,14 +70,22 @@ internal sealed class ImportLineParser(ByteString keyPrefix)
         ReadOnlySpan<byte> key = _decodeBuffer.AsSpan(_keyBufferRange.Value);
         if (!keyPrefix.IsEmpty && key.IsEmpty)
             return "the key is empty";
-        // `export --prefix` writes whole keys. If they got the prefix twice, --prune would delete every key that was exported.
-        if (!keyPrefix.IsEmpty && key.StartsWith(keyPrefix.Span))
-            return $"the key already begins with {ByteEscaping.Escape(keyPrefix.Span)}, and --prefix would add that again; "
-                + "remove it from the keys, or import without --prefix and --prune";
+        bool isWholeKey = key.StartsWith(keyPrefix.Span);
+        _hasWholeKeys ??= isWholeKey;
+        if (isWholeKey != _hasWholeKeys)
+            return DescribeMixedKeys(isWholeKey);
         _fullKey.ResetWrittenCount();
-        _fullKey.Write(keyPrefix.Span);
+        _fullKey.Write(isWholeKey ? [] : keyPrefix.Span);
         _fullKey.Write(key);
         return null;
+    }
+
+    // Such a file is most likely the export of more than the prefix.
+    private string DescribeMixedKeys(bool isWholeKey)
+    {
+        string prefix = ByteEscaping.Escape(keyPrefix.Span);
+        string problem = isWholeKey ? $"begins with {prefix}, but the first key does not" : $"lacks {prefix}, but the first key has it";
+        return $"the key {problem}; with --prefix, either all keys or none must begin with it";
     }
 
     private string? ReadField(ref Utf8JsonReader reader, ReadOnlySpan<byte> line)

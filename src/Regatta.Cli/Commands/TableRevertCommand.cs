@@ -1,6 +1,7 @@
 using System.CommandLine;
 using Google.Protobuf;
 using Regatta.Cli.Bulk;
+using Regatta.Cli.Files;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
@@ -11,6 +12,8 @@ namespace Regatta.Cli.Commands;
 /// <summary><c>regatta table revert</c>: restores a table's earlier content by writing it as one new revision.</summary>
 internal static class TableRevertCommand
 {
+    private const string Action = "a table can be reverted";
+
     public static Command Create(CommonCliOptions common)
     {
         Positional<string> name = new("TABLE", "Name of the table.");
@@ -22,20 +25,24 @@ internal static class TableRevertCommand
         {
             Arity = ArgumentArity.ZeroOrOne,
         };
+        ValueOption<string?> prefix = new(
+            "--prefix", "PREFIX", "Revert only the keys with this prefix, and leave all others alone. Needs rights only to those keys.");
         Flag escaped = BytesArgument.CreateEscapedOption();
         Command command = new(
             "revert",
-            "Restore an earlier state of one key or a whole table. This is one new revision, so you can revert it too. For a whole table, "
-                + "prints a plan and asks for confirmation; --dry-run lists the keys. Keys written while the command runs keep their new "
-                + "values, and keys that have or had a lease are skipped.")
+            "Restore an earlier state of one key, a prefix or a whole table. This is one new revision, so you can revert it too. For more "
+                + "than one key, prints a plan and asks for confirmation; --dry-run lists the keys. Keys written while the command runs "
+                + "keep their new values, and keys that have or had a lease are skipped.")
         {
-            name, key, to, like, escaped, common.WriteMessageOption, common.SessionFileOption, common.ShowValuesFlag,
+            name, key, to, like, prefix, escaped, common.WriteMessageOption, common.SessionFileOption, common.ShowValuesFlag,
         };
         ConfirmationPrompt confirmation = new(command);
         return common.SetAction(command, (run, token) =>
         {
             PastState state = (run.Get(key), run.Get(to), run.Get(like)) switch
             {
+                (not null, _, _) when run.Get(prefix) is not null =>
+                    throw CommandException.UsageError("specify either KEY or --prefix, not both"),
                 (not null, _, var other) when other is not null || confirmation.IsDryRun(run) => throw CommandException.UsageError(
                     "--like and --dry-run cannot be used when reverting a single key",
                     "to see the key's earlier values before you revert it, run `regatta kv history KEY`"),
@@ -48,31 +55,35 @@ internal static class TableRevertCommand
             };
             state.Table = ByteString.CopyFromUtf8(run.Get(name));
             if (run.Get(key) is not { } keyText)
-                return RevertTableAsync(run, state, confirmation, token);
+            {
+                ByteString keyPrefix = BytesArgument.Parse(run.Get(prefix) ?? "", prefix.Name, run.Get(escaped));
+                return RevertTableAsync(run, state, keyPrefix, confirmation, token);
+            }
+
             state.Key = BytesArgument.Parse(keyText, "KEY", run.Get(escaped));
             return KeyRevert.RunAsync(run, state, token);
         });
     }
 
     private static async Task RevertTableAsync(
-        CommandInvocation run, PastState state, ConfirmationPrompt confirmation, CancellationToken token)
+        CommandInvocation run, PastState state, ByteString prefix, ConfirmationPrompt confirmation, CancellationToken token)
     {
         string table = state.Table.ToStringUtf8();
         if (!confirmation.IsDryRun(run))
-            await RequireLeaderSiteAsync(run, token);
+            await run.RequireLeaderSiteAsync(Action, token);
         List<CompareResponse> pages = await LongRunningCall.RunAsync(
-            run, $"comparing table {table}", client => client.History.CompareAsync(state, token).ToListAsync(token).AsTask());
+            run, $"comparing table {table}", client => client.History.CompareAsync(Request(), token).ToListAsync(token).AsTask());
         Difference[] differences = [.. pages.SelectMany(static page => page.Differences)];
-        string[] plan = DescribePlan(table, state.OtherTable, pages[0], differences);
+        string[] plan = DescribePlan(new KeyFolder(state.Table, prefix), state.OtherTable, pages[0], differences);
         if (confirmation.IsDryRun(run))
         {
             ConfirmationPrompt.PrintPlan(run, plan);
             await PrintDifferencesAsync(run, differences);
-            await RequireLeaderSiteAsync(run, token);
+            await run.RequireLeaderSiteAsync(Action, token);
             await run.CheckAsync(
                 run.HasExplicitTimeout ? run.ConnectionOptions : LongRunningCall.WithoutTimeout(run.ConnectionOptions),
                 client => ProgressDisplay.RunAsync(
-                    run.Context, static () => "checking the revert", () => client.History.RevertAsync(state, token)));
+                    run.Context, static () => "checking the revert", () => client.History.RevertAsync(Request(), token)));
             return;
         }
 
@@ -82,8 +93,8 @@ internal static class TableRevertCommand
             state.Revision = pages[0].Revision;
         state.PlannedAt = pages[0].Header.Revision;
         RevertResponse reply = await (state.StateCase == PastState.StateOneofCase.OtherTable
-            ? LongRunningCall.RunAsync(run, $"reverting table {table}", client => client.History.RevertAsync(state, token))
-            : run.Client.History.RevertAsync(state, token));
+            ? LongRunningCall.RunAsync(run, $"reverting table {table}", client => client.History.RevertAsync(Request(), token))
+            : run.Client.History.RevertAsync(Request(), token));
         await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed), ("skipped", reply.Skipped),
             ("as_of_revision", reply.Revision > 0 || state.StateCase != PastState.StateOneofCase.OtherTable ? reply.Revision : null));
         if (reply.Header.Revision > state.PlannedAt + (reply.Changed > 0 ? 1UL : 0))
@@ -91,28 +102,27 @@ internal static class TableRevertCommand
             run.Context.StandardError.WriteLine("warning: others wrote to the table after the plan was made, and their changes "
                 + "were kept; run the command with --dry-run to see what still differs");
         }
+
+        PastState Request() => prefix.IsEmpty ? state : LimitTo(prefix, state);
     }
 
-    /// <summary>Fails at a follower site, which can plan a revert but cannot execute it.</summary>
-    private static async Task RequireLeaderSiteAsync(CommandInvocation run, CancellationToken token)
+    private static PastState LimitTo(ByteString prefix, PastState state) => new(state)
     {
-        SitesResponse response = await run.Client.Site.SitesAsync(token);
-        if (response.Sites[0].Leads)
-            return;
-        string leader = response.Sites.FirstOrDefault(static site => site.Leads) is { } leaderSite ? $" ({leaderSite.Name})" : "";
-        string message = $"{response.Sites[0].Name} is a follower site, and a table can be reverted only at the leader site{leader}";
-        string hint =
-            "run the command with" + (run.SuggestedFlags.ForLeaderSite(response) ?? " the --context or --endpoints of the leader site");
-        throw new CommandException(ExitCode.Failed, message, hint);
-    }
+        OfPrefix = state.StateCase switch
+        {
+            PastState.StateOneofCase.Revision => new PastPrefix { Prefix = prefix, Revision = state.Revision },
+            PastState.StateOneofCase.TimeMs => new PastPrefix { Prefix = prefix, TimeMs = state.TimeMs },
+            _ => new PastPrefix { Prefix = prefix, OtherTable = state.OtherTable },
+        },
+    };
 
-    private static string[] DescribePlan(string table, string sourceTable, CompareResponse firstPage, Difference[] differences)
+    private static string[] DescribePlan(KeyFolder keys, string sourceTable, CompareResponse firstPage, Difference[] differences)
     {
         int deleted = differences.Count(static difference => difference.Then is null);
         int created = differences.Count(static difference => difference.Now is null);
         return
         [
-            $"give table {table}, which is at revision {firstPage.Header.Revision}, the content of "
+            $"give {keys}, which is at revision {firstPage.Header.Revision}, the content of "
                 + (sourceTable.Length == 0 ? $"revision {firstPage.Revision}" : $"table {sourceTable}"),
             $"delete {AffectedKeyCount.Format(deleted)}, overwrite {differences.Length - deleted - created}, bring back {created}",
             $"skip {AffectedKeyCount.Format((long)firstPage.Skipped)} with a current or former lease",

@@ -4,13 +4,20 @@ namespace Regatta.Core.Queries;
 /// <param name="onDifference">
 /// Called for each such key with copies of its records in the first and second view. A record is null if that view lacks the key.
 /// </param>
-public sealed class ViewComparison(ITableView first, ITableView second, Action<KeyRecord?, KeyRecord?> onDifference) : IDisposable
+public sealed class ViewComparison(ITableView first, ITableView second, KeyRange keys, Action<KeyRecord?, KeyRecord?> onDifference)
+    : IDisposable
 {
-    private readonly ITableCursor _first = first.Scan(KeyRange.From(default));
-    private readonly ITableCursor _second = second.Scan(KeyRange.From(default));
+    private readonly ITableCursor _first = first.Scan(keys);
+    private readonly ITableCursor _second = second.Scan(keys);
     private bool _hasFirst;
     private bool _hasSecond;
     private int _keyOrder;
+
+    /// <summary>Compares all keys.</summary>
+    public ViewComparison(ITableView first, ITableView second, Action<KeyRecord?, KeyRecord?> onDifference)
+        : this(first, second, KeyRange.From(default), onDifference)
+    {
+    }
 
     public long FirstViewKeyCount { get; private set; }
 

@@ -188,18 +188,26 @@ let private prefixes =
           let shop = [ "shop", "old"; "shop/a", "old"; "shop/b", "new"; "shop/d", "new"; "shop0", "old"; "shopping/a", "old" ]
           Expect.equal (shell.Output(ExitCode.Ok, $"export {root}")) (lines (numberedPairs 1 100 "v" @ shop)) "the table")
 
-      oneSite "is refused without a slash, with --replace, and for keys that are empty or already have it" (fun shell ->
+      oneSite "reads what export wrote for the same prefix, with any separator" (fun shell ->
+          load shell [ "a/1", "v"; "a:1", "v"; "b/1", "v" ]
+
+          for prefix in [ "a/"; "a:" ] do
+              List.iter shell.Do [ $"export ~/feed --prefix {prefix}"; $"kv put {prefix}1 bad"; $"kv put {prefix}stray bad" ]
+              shell.Do $"{prune} --prefix {prefix} --yes --max-delete-percent 100"
+              shell.Do $"import ~/feed --prefix {prefix}"
+              Expect.equal shell.Keys "a/1=v a:1=v b/1=v" "the table")
+
+      oneSite "is refused without a separator, with --replace, for an empty key, and if only some keys have it" (fun shell ->
           let before = [ "other", "v"; "shop/a", "v" ]
           load shell before
           let force = "--yes --max-delete-percent 100"
           shell.ExpectFailure(ExitCode.Usage, $"{prune} --prefix shop {force}", "must end with a slash")
           shell.ExpectFailure(ExitCode.Usage, $"{prune} --prefix  {force}", "--prefix is empty")
           shell.ExpectFailure(ExitCode.Usage, $"import ~/feed --replace --prefix shop/ {force}", "outside the prefix")
-          shell.Do "export ~/feed --prefix shop/"
-
-          for line in [ "import ~/feed --prefix shop/"; $"{prune} --prefix shop/ {force}" ] do
-              shell.ExpectFailure(ExitCode.Failed, line, "line 1: the key already begins with shop/")
-
+          shell.Do "export ~/feed"
+          shell.ExpectFailure(ExitCode.Failed, $"{prune} --prefix shop/ {force}", "line 2: the key begins with shop/, but the first key")
+          writeFeed shell (List.rev before)
+          shell.ExpectFailure(ExitCode.Failed, $"{prune} --prefix shop/ {force}", "line 2: the key lacks shop/, but the first key has it")
           writeFeed shell [ "", "v" ]
           shell.ExpectFailure(ExitCode.Failed, "import ~/feed --prefix shop/", "line 1: the key is empty")
           expectTable shell before)

@@ -44,13 +44,14 @@ internal sealed class ImportCommand
         };
         ConfirmationPrompt confirmation = new(command);
         KeyPrefixOptions prefixOptions = new(command, common,
-            "Put this prefix before each key of the file. It must end with a slash. --prune then changes only the keys under it.");
+            "Put this prefix before each key of the file, unless all have it, as after `export --prefix`. It must end with a separator, "
+                + "such as a slash or a colon. --prune then changes only the keys under it.");
         return common.SetAction(command, async (run, token) =>
         {
             Flag[] selectedModes = [.. new[] { _replaceFlag, _pruneFlag }.Where(mode => run.Get(mode))];
             if (FindUsageError(run, selectedModes, confirmation) is { } error)
                 throw CommandException.UsageError(error);
-            KeyFolder folder = prefixOptions.GetFolder(run);
+            KeyFolder folder = prefixOptions.GetSeparatedPrefix(run);
             if (run.Get(_replaceFlag) && !folder.Prefix.IsEmpty)
                 throw CommandException.UsageError(
                     "--replace cannot be used with --prefix, because it would also delete all keys outside the prefix",

@@ -9,6 +9,7 @@ namespace Regatta.Cli.Commands.Files;
 internal sealed class KeyPrefixOptions
 {
     private readonly ValueOption<string?> _prefixOption;
+    private readonly Option _tableOption;
 
     /// <summary>For a command whose first argument can be a directory.</summary>
     public KeyPrefixOptions(Command command, CommonCliOptions common)
@@ -19,9 +20,17 @@ internal sealed class KeyPrefixOptions
     public KeyPrefixOptions(Command command, CommonCliOptions common, string description)
     {
         _prefixOption = new("--prefix", "PREFIX", description);
+        _tableOption = common.Table;
         command.Add(_prefixOption);
         command.Add(common.Table);
         common.WithClientOptions(command);
+    }
+
+    /// <summary>Refuses the options that select keys, and the given others, together with a mode that is not about keys.</summary>
+    public void ThrowIfUsedWith(CommandInvocation run, Option mode, Option[] others)
+    {
+        if (others.Prepend(_tableOption).Prepend(_prefixOption).FirstOrDefault(run.IsSpecified) is { } option)
+            throw CommandException.UsageError($"{option.Name} cannot be used with {mode.Name}");
     }
 
     public ByteString GetPrefix(CommandInvocation run, bool escaped) =>
@@ -40,5 +49,17 @@ internal sealed class KeyPrefixOptions
         }
 
         return new KeyFolder(run.TableNameUtf8, GetPrefix(run, escaped));
+    }
+
+    /// <summary>Like <see cref="GetFolder"/>, for keys that do not stand for files. Their separator need not be a slash.</summary>
+    public KeyFolder GetSeparatedPrefix(CommandInvocation run)
+    {
+        if (run.Get(_prefixOption) is [.., var last] text && (char.IsLetterOrDigit(last) || char.IsWhiteSpace(last)))
+        {
+            throw CommandException.UsageError(
+                "--prefix must end with a slash or another separator, so that it matches no longer name", $"write --prefix {text}/");
+        }
+
+        return new KeyFolder(run.TableNameUtf8, GetPrefix(run, escaped: false));
     }
 }

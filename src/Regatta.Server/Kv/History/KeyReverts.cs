@@ -28,6 +28,8 @@ internal sealed class KeyReverts(
     public async Task<(ReplyHeader Header, TableDifference Difference)> PreviewRevertAsync(
         Call call, ByteString table, ReadOnlyMemory<byte> key, DiffTarget? state, long? previewRevision)
     {
+        if (state is { Prefix.IsEmpty: false })
+            throw ServerError.Invalid("give either a key or a prefix, not both").ToException();
         if (state is DiffTarget.OtherTable)
             throw ServerError.Invalid("a single key cannot be reverted to match another table; give a revision or a time").ToException();
         // The values stay in memory during the later steps. Authorize first, so that an unauthorized caller cannot reserve memory.

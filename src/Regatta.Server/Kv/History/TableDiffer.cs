@@ -52,10 +52,11 @@ internal sealed class TableDiffer(ReadScheduler scheduler, ServerOptions options
     /// <summary>Limits concurrent comparisons, because each keeps its differences in memory.</summary>
     private SemaphoreSlim ConcurrencySlots { get; } = new(2);
 
-    /// <summary>Returns the keys that differ between the table's current state and its state at the given revision.</summary>
+    /// <summary>Returns the keys with a prefix that differ between the table's current state and its state at a revision.</summary>
     /// <exception cref="ServerException">The revision is not in the changelog, or the differences exceed the limits.</exception>
     /// <exception cref="OperationCanceledException">The token was cancelled.</exception>
-    public Task<TableDifference> CompareToRevisionAsync(ITableReader table, long revision, ComparisonMode mode, CancellationToken token) =>
+    public Task<TableDifference> CompareToRevisionAsync(
+        ITableReader table, long revision, ReadOnlyMemory<byte> prefix, ComparisonMode mode, CancellationToken token) =>
         RunThrottledAsync(
             async () =>
             {
@@ -66,7 +67,7 @@ internal sealed class TableDiffer(ReadScheduler scheduler, ServerOptions options
                 DifferenceCollector differences = new(this, mode);
                 try
                 {
-                    PastRecordReconstructor past = new(table, revision, view.Revision);
+                    PastRecordReconstructor past = new(table, revision, view.Revision) { Prefix = prefix };
                     await scheduler.RunAsync(
                         _ =>
                         {
@@ -105,15 +106,15 @@ internal sealed class TableDiffer(ReadScheduler scheduler, ServerOptions options
 
     /// <inheritdoc cref="CompareToRevisionAsync"/>
     public Task<TableDifference> CompareToTableAsync(
-        ITableReader table, ITableReader other, ComparisonMode mode, CancellationToken token) =>
+        ITableReader table, ITableReader other, ReadOnlyMemory<byte> prefix, ComparisonMode mode, CancellationToken token) =>
         RunThrottledAsync(
             async () =>
             {
                 using ITableView view = table.OpenView();
                 using ITableView past = other.OpenView();
                 DifferenceCollector differences = new(this, mode);
-                using ViewComparison comparison =
-                    new(view, past, (current, earlier) => differences.Add((current ?? earlier)!.Key, current, earlier));
+                using ViewComparison comparison = new(
+                    view, past, KeyRange.WithPrefix(prefix), (current, earlier) => differences.Add((current ?? earlier)!.Key, current, earlier));
                 await scheduler.RunAsync(_ => comparison.Advance(PageBytes), isLarge: true, token);
                 return new TableDifference(view.Revision, 0, differences.Differences, differences.SkippedLeasedKeyCount);
             },

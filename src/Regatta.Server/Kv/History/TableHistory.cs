@@ -19,6 +19,9 @@ namespace Regatta.Server.Kv.History;
 
 internal abstract record DiffTarget
 {
+    /// <summary>Only the keys with this prefix count. Empty for the whole table.</summary>
+    public ReadOnlyMemory<byte> Prefix { get; init; }
+
     public sealed record AtRevision(long Revision) : DiffTarget;
 
     /// <param name="UnixTimeMs">Unix time in milliseconds.</param>
@@ -85,8 +88,7 @@ internal sealed class TableHistory(
         Call call, ByteString name, DiffTarget? state, long? previewRevision)
     {
         access.Authorize(
-            call,
-            [.. RequiredReadAccess(name, state), new RequiredAccess(AccessRights.Write, name.DecodeName(), RequiredAccess.AllKeys)]);
+            call, [.. RequiredReadAccess(name, state), new RequiredAccess(AccessRights.Write, name.DecodeName(), KeysOf(state))]);
         if (!gate.IsLeaderSite)
             throw NotLeaderSiteError.ToException();
         ServedTable table = gate.GetWritable(tables.Get(name));
@@ -100,7 +102,7 @@ internal sealed class TableHistory(
         {
             diff = await DiffAsync(table, state, ComparisonMode.UnleasedKeys, deadline.Token);
             if (previewRevision < diff.CurrentRevision)
-                diff = await WithoutChangesAfterAsync(previewRevision.Value, diff, table, deadline.Token);
+                diff = await WithoutChangesAfterAsync(previewRevision.Value, diff, table, state!.Prefix, deadline.Token);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
@@ -215,10 +217,12 @@ internal sealed class TableHistory(
 
     private static RequiredAccess[] RequiredReadAccess(ByteString table, DiffTarget? state)
     {
-        if (state is DiffTarget.OtherTable other)
-            return [RequiredAccess.ReadAll(table.DecodeName()), RequiredAccess.ReadAll(other.Name)];
-        return [RequiredAccess.ReadAll(table.DecodeName())];
+        RequiredAccess read = new(AccessRights.Read, table.DecodeName(), KeysOf(state));
+        return state is DiffTarget.OtherTable other ? [read, read with { Table = other.Name }] : [read];
     }
+
+    private static KeyRange KeysOf(DiffTarget? state) =>
+        state is { Prefix.IsEmpty: false } ? KeyRange.WithPrefix(state.Prefix) : RequiredAccess.AllKeys;
 
     /// <summary>Runs a read barrier. For a staged table, returns this site's ring table.</summary>
     private async Task<ServedTable> GetFreshSourceAsync(Call call, ServedTable table)
@@ -232,12 +236,12 @@ internal sealed class TableHistory(
     }
 
     private async Task<TableDifference> WithoutChangesAfterAsync(
-        long revision, TableDifference diff, ServedTable table, CancellationToken token)
+        long revision, TableDifference diff, ServedTable table, ReadOnlyMemory<byte> prefix, CancellationToken token)
     {
         // Exclude the keys that changed after the given revision. A deleted key has no mod revision to check, so find deletions by
         // comparing the table with its state at that revision.
         TableDifference laterDiff =
-            await comparison.CompareToRevisionAsync(table.Group.Reader, revision, ComparisonMode.WithLeasedKeys, token);
+            await comparison.CompareToRevisionAsync(table.Group.Reader, revision, prefix, ComparisonMode.WithLeasedKeys, token);
         HashSet<ReadOnlyMemory<byte>> changed = new(laterDiff.Keys.Select(static entry => entry.Key), KeyComparer.Instance);
         return diff with
         {
@@ -252,17 +256,17 @@ internal sealed class TableHistory(
             case DiffTarget.AtRevision target when !table.Group.Reader.RevisionScheme.OwnsRevision(target.Revision):
                 throw ServerError.OtherRing(target.Revision).ToException();
             case DiffTarget.AtRevision target:
-                return await comparison.CompareToRevisionAsync(table.Group.Reader, target.Revision, mode, token);
+                return await comparison.CompareToRevisionAsync(table.Group.Reader, target.Revision, target.Prefix, mode, token);
             case DiffTarget.AtTime target:
                 return await comparison.CompareToRevisionAsync(
-                    table.Group.Reader, await RevisionAtAsync(table, target.UnixTimeMs, token), mode, token);
+                    table.Group.Reader, await RevisionAtAsync(table, target.UnixTimeMs, token), target.Prefix, mode, token);
             case DiffTarget.OtherTable target:
                 ServedTable other = tables.Get(ByteString.CopyFromUtf8(target.Name));
                 BarrierOutcome barrier = await other.Group.ReadBarrierAsync(token);
                 if (!barrier.Succeeded)
                     throw new ServerError(ErrorKind.Unavailable, $"table '{other.Name}' cannot be read now: {barrier.Reason}")
                         .ToException();
-                return await comparison.CompareToTableAsync(table.Group.Reader, other.Group.Reader, mode, token);
+                return await comparison.CompareToTableAsync(table.Group.Reader, other.Group.Reader, target.Prefix, mode, token);
             default:
                 throw MissingTargetError.ToException();
         }
