@@ -104,9 +104,6 @@ public sealed record NodeOptions : ServerOptions
 
     public TimeSpan ChangelogMaxAge { get; init; } = TimeSpan.FromDays(7);
 
-    /// <summary>The memory budget for in-flight calls, in bytes. If 0, it is derived from the process's memory limit.</summary>
-    public long MaxCallBytes { get; init; }
-
     public GroupOptions Groups { get; init; } = new() { RetainedLogBytes = 64L << 20 };
 
     public RaftLogOptions Log { get; init; } = new();

@@ -309,7 +309,8 @@ public static partial class OptionCatalog
         RangedOption("limits.max-txn-operations", OptionKinds.Number, o => o.MaxTxnOperations, (o, v) => o with { MaxTxnOperations = v },
             1, 1_000_000, "Maximum number of comparisons in a transaction, and of operations in each branch.", "operations"),
         RangedOption("limits.max-iterations", OptionKinds.Number, o => o.MaxOpenIterations, (o, v) => o with { MaxOpenIterations = v },
-            1, 100_000, "Maximum number of IterateRange and RangeStream calls at once. Each holds a RocksDB snapshot open.", "calls"),
+            1, 100_000, "Maximum number of IterateRange and RangeStream calls that are served at once, each with a RocksDB snapshot. "
+                + "Others wait their turn. A node with little memory serves fewer.", "calls"),
         RangedOption("limits.max-tables", OptionKinds.Number,
             o => o.OpenFiles.ConfiguredMaxTables, (o, v) => o with { OpenFiles = o.OpenFiles with { ConfiguredMaxTables = (int)v } },
             0, 1_000_000,

@@ -15,21 +15,15 @@ internal sealed class PortBudgets(NodeOptions options)
     // A connection of another site also holds batches of changes.
     private const long HeapBytesPerSiteConnection = 1 << 20;
 
-    // The default is only an eighth of the GC heap limit, because a message can have three copies in memory: the received bytes, the parsed
-    // object, and the bytes sent to the log or the client.
-    private readonly long _callBytes = options.MaxCallBytes > 0
-        ? options.MaxCallBytes
-        : Math.Clamp(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / 8, 16L << 20, 1L << 30);
-
     /// <summary>The limits that api.address and etcd.listen share.</summary>
-    public ListenerLimits Clients => CreateLimits(_callBytes, ClientConnectionLimit);
+    public ListenerLimits Clients => CreateLimits(options.CallBytes, ClientConnectionLimit);
 
     /// <summary>The HTTP port has its own memory for calls, but its connections count toward the limit of the other client ports.</summary>
-    public ListenerLimits Http => CreateLimits(_callBytes / 4, ClientConnectionLimit);
+    public ListenerLimits Http => CreateLimits(options.CallBytes / 4, ClientConnectionLimit);
 
     /// <summary>The replication port has its own limits, so that clients cannot starve replication.</summary>
     public ListenerLimits Replication =>
-        CreateLimits(_callBytes / 2, GetConnectionLimit(ReplicationFiles, options.HeapBytes / HeapBytesPerSiteConnection));
+        CreateLimits(options.CallBytes / 2, GetConnectionLimit(ReplicationFiles, options.HeapBytes / HeapBytesPerSiteConnection));
 
     private long ClientConnectionLimit
     {

@@ -11,6 +11,8 @@ internal sealed class OpenViewLimiter(int maxViews, string callName)
 
     public int OpenCount => Volatile.Read(ref _openCount);
 
+    public bool IsFull => FreeSlots.CurrentCount == 0;
+
     public Task WaitForIdleAsync(CancellationToken cancellationToken)
     {
         lock (_gate)
@@ -26,18 +28,11 @@ internal sealed class OpenViewLimiter(int maxViews, string callName)
         return Enter();
     }
 
-    /// <summary>Like <see cref="Acquire"/>, but first waits for a free slot until the token is cancelled.</summary>
+    /// <summary>Like <see cref="Acquire"/>, but waits for a free slot. Callers get their slots in the order of their calls.</summary>
     public async ValueTask<IDisposable> AcquireAsync(CancellationToken cancellationToken)
     {
-        try
-        {
-            await FreeSlots.WaitAsync(cancellationToken);
-            return Enter();
-        }
-        catch (OperationCanceledException)
-        {
-            return Acquire();
-        }
+        await FreeSlots.WaitAsync(cancellationToken);
+        return Enter();
     }
 
     private ServerException LimitReachedError() =>

@@ -46,6 +46,15 @@ public record ServerOptions
     /// </summary>
     public long HeapBytes { get; init; } = 8L << 30;
 
+    /// <summary>The memory budget for in-flight calls, in bytes. If 0, it is derived from the process's memory limit.</summary>
+    public long MaxCallBytes { get; init; }
+
+    /// <summary>
+    /// The effective <see cref="MaxCallBytes"/>. The default is only an eighth of the heap, because a message can have three copies in
+    /// memory: the received bytes, the parsed object, and the bytes sent to the log or the client.
+    /// </summary>
+    public long CallBytes => MaxCallBytes > 0 ? MaxCallBytes : Math.Clamp(HeapBytes / 8, 16L << 20, 1L << 30);
+
     /// <summary>
     /// How many keys the range deletes of one request may remove. A node holds their changelog records in memory. A follower site fetches a
     /// snapshot instead of applying a larger delete.

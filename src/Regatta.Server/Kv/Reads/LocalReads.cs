@@ -27,10 +27,13 @@ internal sealed class LocalReads(
         "this node does not have the table as it was at this revision; use a newer revision, or ask another site. "
             + "`regatta kv history KEY -o json` shows the earlier values that this node has");
 
-    private readonly int _pageBytes = (int)options.PageBytes;
+    // The work that a listing may do without a turn, in the scheduler's units.
+    private const int SmallListingUnits = 1_000_000;
 
-    /// <summary>Limits concurrent streamed ranges, because a slow client holds a page of memory and a read snapshot.</summary>
-    public OpenViewLimiter RangeStreamLimiter { get; } = new((int)options.MaxOpenIterations, "IterateRange");
+    private readonly int _pageBytes = (int)options.PageBytes;
+    private readonly RangeStreamQueue _streams = new(options, time);
+
+    public OpenViewLimiter RangeStreamLimiter => _streams.Turns;
 
     /// <summary>A serializable point read, by far the most common call, needs no snapshot, timer or thread switch.</summary>
     public ValueTask<ReadResult> ReadAsync(Call call, ByteString name, Query query, FreshnessRequirement requirement)
@@ -79,11 +82,10 @@ internal sealed class LocalReads(
             long timestamp;
             using (CallDeadline deadline = deadlines.Start(call))
                 timestamp = await freshness.WaitAsync(requirement, table, deadline);
-            using IDisposable slot = RangeStreamLimiter.Acquire();
-            using ITableView view = OpenView(table.Group.Reader, query.Revision);
             if (!ReadFreshnessGate.IsWithinLimit(requirement, startedAt, timestamp, freshness.StalenessSince(timestamp, table)))
                 continue;
-            await SendPagesAsync(call, view, query.Range, _pageBytes, send, page => new(new ReadResult(table.Header(view.Revision), page)));
+
+            await ListAsync(call, table, query, send);
             return new ReadOrigin(freshness.StalenessSince(timestamp, table));
         }
     }
@@ -103,7 +105,7 @@ internal sealed class LocalReads(
         ReplyHeader header = table.Header(selection.Revision > 0 ? reader.Revision : view.Revision);
         RangeQuery range = new(selection.Keys, selection.CountOnly ? 0 : selection.Limit, selection.KeysOnly, selection.CountOnly);
         long sentCount = 0;
-        await SendPagesAsync(call, view, range, Math.Min(EtcdStreamPageBytes, _pageBytes), send, async page =>
+        await SendPagesAsync(call, view, range, Math.Min(EtcdStreamPageBytes, _streams.PageBytes), send, async page =>
         {
             sentCount += page.Count;
             bool isPartial = page.More && sentCount != range.Limit;
@@ -114,14 +116,46 @@ internal sealed class LocalReads(
         });
     }
 
+    private async Task ListAsync(Call call, ServedTable table, Query.Paged query, Func<ReadResult, CancellationToken, Task> send)
+    {
+        if (_streams.Turns.IsFull && TryReadSmallListing(table, query) is { } whole)
+        {
+            await send(whole, call.Cancellation);
+            return;
+        }
+
+        using IDisposable turn = await _streams.WaitForTurnAsync(call);
+        using ITableView view = OpenView(table.Group.Reader, query.Revision);
+        await SendPagesAsync(
+            call, view, query.Range, _streams.PageBytes, send, page => new(new ReadResult(table.Header(view.Revision), page)));
+    }
+
+    /// <summary>A listing that needs no reservation of memory, and no snapshot while it is sent, need not wait for a crowd.</summary>
+    /// <returns>Null if the listing is larger.</returns>
+    private static ReadResult? TryReadSmallListing(ServedTable table, Query.Paged query)
+    {
+        if (query.Revision > 0)
+            return null;
+        using ITableView view = table.Group.Reader.OpenView();
+        using RangeReader reader = new(view, query.Range, IReplyMemoryBudget.MaxUnreservedBytes);
+        if (!reader.Advance(SmallListingUnits) || !reader.IsFinished)
+            return null;
+        RangePage page = reader.TakeResult();
+        // A page takes its first record whatever its size.
+        if (page.Records is [{ Value.Length: > IReplyMemoryBudget.MaxUnreservedBytes }])
+            return null;
+        return new ReadResult(table.Header(view.Revision), page);
+    }
+
     private async ValueTask<IDisposable> AdmitStreamAsync(Call call, ServedTable table, FreshnessRequirement requirement)
     {
-        using CallDeadline deadline = deadlines.Start(call);
-        await gate.EnsureFirstRevisionAsync(table, deadline);
-        await freshness.WaitAsync(requirement, table, deadline);
-        // etcd has no such limit, and its clients do not repeat a refused stream.
-        using CallDeadline queueDeadline = deadlines.Start(call, options.ApiStallTimeout);
-        return await RangeStreamLimiter.AcquireAsync(queueDeadline.Token);
+        using (CallDeadline deadline = deadlines.Start(call))
+        {
+            await gate.EnsureFirstRevisionAsync(table, deadline);
+            await freshness.WaitAsync(requirement, table, deadline);
+        }
+
+        return await _streams.WaitForTurnAsync(call);
     }
 
     private async ValueTask<ReadResult> FindAndReadAsync(Call call, ByteString name, Query query, FreshnessRequirement requirement) =>
@@ -285,13 +319,7 @@ internal sealed class LocalReads(
                 await SendAsync(reader.TakeResult());
             }
 
-            async Task SendAsync(RangePage page)
-            {
-                ReadResult result = await toResult(page);
-                stallTimeout.Restart(options.ApiStallTimeout);
-                await send(result, stallTimeout.Token);
-                stallTimeout.Restart(Timeout.InfiniteTimeSpan);
-            }
+            async Task SendAsync(RangePage page) => await _streams.SendAsync(await toResult(page), send, stallTimeout);
         }
         catch (RevisionCompactedException)
         {
