@@ -23,6 +23,12 @@ internal sealed class ResumingWatch(
     // The request to send on reconnect. Its start revision advances as messages arrive. We always ask for progress messages, because a
     // watch on idle keys could otherwise resume at a compacted revision. The watch ID is arbitrary, as each stream has only one watch.
     private readonly CreateWatch _resumeRequest = new(request) { WatchId = 1, Progress = true };
+    // The latest opaque position, if the caller began with one. It then replaces the parts in _resumeRequest.
+    private string _position = request.Position;
+
+    // The epoch for which the session has been checked.
+    private long _sessionEpoch;
+
     // The node's confirmation that it created the watch, from the most recent connection. Null until the watch has started.
     private WatchResponse? _lastCreatedResponse;
     private string? _sentSessionToken;
@@ -54,12 +60,14 @@ internal sealed class ResumingWatch(
                     _failoverCancellation = monitor.CallCancellation;
                     using AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call =
                         new KV.KVClient(route.Invoker).Watch(new CallOptions(getHeaders(), cancellationToken: _failoverCancellation));
-                    await WatchRequestWriter.WriteAsync(call.RequestStream, new WatchRequest { Create = _resumeRequest }, token)
+                    await WatchRequestWriter.WriteAsync(call.RequestStream, new WatchRequest { Create = GetResumeRequest() }, token)
                         .ConfigureAwait(false);
                     await using WatchRequestWriter? progressWriter =
                         progressRequests is null ? null : new(call.RequestStream, _resumeRequest.WatchId, progressRequests);
                     while (await ReadNextAsync(call, route, token).ConfigureAwait(false) is { } message)
                     {
+                        if (!message.Created && (long)message.Header.Epoch > _sessionEpoch)
+                            await MoveSessionToEpochAsync((long)message.Header.Epoch, route, token).ConfigureAwait(false);
                         RecordProgress(message);
                         if (message.Events.Count > 0 || (request.Progress && !message.Created))
                             yield return message;
@@ -75,6 +83,32 @@ internal sealed class ResumingWatch(
         }
     }
 
+    private CreateWatch GetResumeRequest() =>
+        _position.Length == 0 ? _resumeRequest : new(request) { WatchId = _resumeRequest.WatchId, Progress = true, Position = _position };
+
+    /// <summary>
+    /// Lets the node judge a session from before a forced promotion. Once the watch has advanced the session, a node could only tell that
+    /// the promotion lies between its revisions, and would refuse it even if nothing was lost.
+    /// </summary>
+    private async Task MoveSessionToEpochAsync(long epoch, ChannelRoute route, CancellationToken token)
+    {
+        _sessionEpoch = epoch;
+        if (session?.Find(request.Table) is not { } seen || seen.Epoch >= epoch)
+            return;
+        Metadata headers = [.. getHeaders() ?? [], SessionToken.Empty.With(request.Table.Span, seen).Entry];
+        CallOptions call = new(headers, (options.Clock.GetUtcNow() + options.Timeout).UtcDateTime, token);
+        RangeRequest read = new() { Table = request.Table, Key = request.Key, KeysOnly = true };
+        try
+        {
+            ResponseHeader header = (await new KV.KVClient(route.Invoker).RangeAsync(read, call).ConfigureAwait(false)).Header;
+            session.AdvanceFrom(request.Table, seen, seen with { Revision = (long)header.Revision, Epoch = (long)header.Epoch });
+        }
+        catch (RpcException)
+        {
+            // The session's next call is refused, which tells the application.
+        }
+    }
+
     /// <returns>The next message, or null if the stream has ended and the watch must reconnect.</returns>
     private Task<WatchResponse?> ReadNextAsync(
         AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call, ChannelRoute route, CancellationToken token) => RunWithFailoverAsync(
@@ -83,6 +117,9 @@ internal sealed class ResumingWatch(
                 if (!await call.ResponseStream.MoveNext(token).ConfigureAwait(false))
                     return null;
                 WatchResponse message = call.ResponseStream.Current;
+                // A node of 1.0.0-rc.3 ignores the position, and would skip changes.
+                if (message is { Created: true, Position: "" } && _position.Length > 0)
+                    throw new RpcException(new Status(StatusCode.Unavailable, "the node cannot resume at a position until it is upgraded"));
                 if (message.End is not { } end)
                     return message;
                 Status status = new(GetStatusCode(end), end.Reason);
@@ -155,6 +192,8 @@ internal sealed class ResumingWatch(
             _watchedAfter = (long)revision;
         if (message.Created)
             _lastCreatedResponse = message;
+        if (_position.Length > 0 && message.Position.Length > 0)
+            _position = message.Position;
         // Save the table's identity (history ID and incarnation), so that a reconnect can detect that the table was recreated. Skip this
         // until the node has reached the start revision, because a lagging node might still have an older table of the same name.
         // A progress notification never names a revision that the node lacks.

@@ -10,7 +10,8 @@ namespace Regatta.Client;
 /// </summary>
 /// <remarks>
 /// By default, a client creates one session per table. Create your own to share it between clients, or to continue it in another process by
-/// passing on its <c>Token</c>. One session can track about 40 tables. See guarantees G3 and G4 in docs/reference/guarantees.md.
+/// passing on its <c>Token</c>. A session remembers about 40 tables. Beyond that, a read of another table first waits until its node has
+/// caught up with the leader site. See guarantees G3 and G4 in docs/reference/guarantees.md.
 /// </remarks>
 public sealed class Session
 {
@@ -113,18 +114,38 @@ public sealed class Session
     }
 
     /// <summary>Advances the session to a revision that a watch has delivered.</summary>
-    /// <param name="watchedAfter">The revision after which the watch began. No history break lies between it and the entry.</param>
+    /// <param name="watchedAfter">
+    /// The revision after which the watch began. No history break lies between it and the entry, except a forced promotion.
+    /// </param>
     internal void Advance(ByteString table, in SeenTable entry, long watchedAfter)
     {
         lock (_gate)
         {
             bool isFromOtherDeployment = (FindPinnedDeployment() ?? entry.History) != entry.History;
-            if (isFromOtherDeployment || !_parsedToken.HasRoomFor(entry.History, table.Span))
+            if (isFromOtherDeployment)
                 return;
+            _parsedToken = _parsedToken.WithRoomFor(entry.History, table.Span);
+            // The session may have seen more than the watch has delivered. The next read waits for both.
+            if (_parsedToken.MayHaveDropped(entry.History, table.Span))
+            {
+                SetState(_parsedToken);
+                return;
+            }
+
             // Join keeps the session's revision, so that a node checks at the next call whether a break has discarded it.
             bool maySkipBreak = _parsedToken.Find(entry.History, table.Span) is { } seen
                 && (seen.Epoch, seen.Revision).CompareTo((entry.Epoch, watchedAfter)) < 0;
             SetState(maySkipBreak ? _parsedToken.Join(SessionToken.Empty.With(table.Span, entry)) : _parsedToken.With(table.Span, entry));
+        }
+    }
+
+    /// <summary>Records a read that a node has allowed for the entry <c>sent</c>, unless the session has moved on since.</summary>
+    internal void AdvanceFrom(ByteString table, in SeenTable sent, in SeenTable read)
+    {
+        lock (_gate)
+        {
+            if (_parsedToken.Find(table.Span) == sent)
+                SetState(_parsedToken.With(table.Span, read));
         }
     }
 
@@ -181,21 +202,21 @@ public sealed class Session
             SetState(GetJoined(table, token));
     }
 
-    /// <summary>Returns the session's own state if the token is invalid, is from another deployment, or does not fit.</summary>
+    /// <summary>Returns the session's own state if the token is invalid, or is from another deployment.</summary>
     private SessionToken GetJoined(ByteString table, string token)
     {
         if (!SessionToken.TryParse(token, out SessionToken? other, out _))
             return _parsedToken;
         if (_parsedToken.Find(table.Span) is { } seen && other.OtherHistory(seen.History, table.Span) is not null)
             return _parsedToken;
-        SessionToken joined = _parsedToken.Join(other);
-        return joined.ToString().Length <= SessionToken.MaxLength ? joined : _parsedToken;
+        return _parsedToken.Join(other).WithinMaxLength();
     }
 
     private void SetState(SessionToken state)
     {
         string oldToken = _encodedToken;
-        (_parsedToken, _encodedToken) = (state, state.ToString());
+        _parsedToken = state.WithinMaxLength();
+        _encodedToken = _parsedToken.ToString();
         if (_encodedToken != oldToken)
             _onTokenChanged?.Invoke(_encodedToken);
     }

@@ -89,4 +89,18 @@ public readonly record struct HistoryBreak(long Revision, long RevisionBeforeBre
     /// result is also true for every positive revision below <c>EarlierBreakRevision</c>.
     /// </summary>
     public bool MaySkip(long revision) => Skips(revision) || (revision > 0 && revision < EarlierBreakRevision);
+
+    /// <summary>
+    /// Whether this or an earlier break skipped the revision. Null if the changelog does not reach back far enough to tell. The changelog
+    /// is read only if the revision is older than the last two breaks.
+    /// </summary>
+    public bool? HasSkipped(long revision, IChainHashReader changelog)
+    {
+        if (Skips(revision) || !MaySkip(revision))
+            return Skips(revision);
+        // The chain hash changes with every revision, but those that a break skipped share the break's hash.
+        if (changelog.ReadChainHash(revision) is { Found: true } current && changelog.ReadChainHash(revision + 1) is { Found: true } next)
+            return current.Chain == next.Chain;
+        return null;
+    }
 }

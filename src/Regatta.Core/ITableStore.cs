@@ -43,7 +43,7 @@ public interface ITableStore : ITableReader
 }
 
 /// <summary>Thread-safe.</summary>
-public interface ITableReader
+public interface ITableReader : IChainHashReader
 {
     /// <summary>
     /// The newest revision that readers see. It decreases only if a snapshot replaces the table, after a change of the leader site or at an
@@ -141,14 +141,6 @@ public interface ITableReader
     /// write. The caller adds the initial size by scanning the returned view.
     /// </summary>
     ITableView StartCountingSize(TableSizeCounter counter) => throw new NotSupportedException("This store does not count its size.");
-
-    /// <summary>
-    /// Returns the hash of the table's history at a revision. If a history break skipped that revision, returns the hash at the break
-    /// instead, which never matches the hash of a replica that has the revision.
-    /// </summary>
-    /// <param name="revision">From 0 to <see cref="Revision"/>.</param>
-    /// <exception cref="TableClosedException">The store is closed, and the revision is not its last one.</exception>
-    ChainHashLookup ReadChainHash(long revision);
 
     /// <param name="from">The first revision to read. It must be at least 1, and can be greater than <see cref="Revision"/>.</param>
     IChangeReader OpenChanges(long from, ChangeParts parts);

@@ -1,7 +1,7 @@
 namespace Regatta.Server;
 
 /// <summary>A staged table's draft is named <c>TABLE@draft</c>, and each ring table <c>TABLE@RING</c>.</summary>
-internal static class StagedTableNames
+public static class StagedTableNames
 {
     public const string DraftSuffix = "draft";
 

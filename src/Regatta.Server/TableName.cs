@@ -10,7 +10,7 @@ namespace Regatta.Server;
 /// file names, URLs or key prefixes. They never contain a slash, which is the separator in catalogue keys. A table that comes from
 /// Go Regatta can have other names: see <see cref="ValidateCopy"/>.
 /// </summary>
-internal static class TableName
+public static class TableName
 {
     public const int MaxLength = 128;
 

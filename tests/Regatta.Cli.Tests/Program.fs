@@ -48,6 +48,9 @@ let private slowTests =
       DevTests.all
       NodeTests.all
       ImportTests.tests
+      WatchFeedTests.tests
+      PrefixRevertTests.tests
+      AdminFileTests.tests
       RealFileTests.all
       BackupSetTests.all
       TopTests.all

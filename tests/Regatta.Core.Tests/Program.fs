@@ -23,6 +23,7 @@ let main argv =
               ResultTests.tests
               HashTests.tests
               ViewComparisonTests.tests
+              TableTimelineTests.tests
               EpochTests.tests
               TimeLimitTests.tests
               AsyncDisposalTests.tests

@@ -10,6 +10,7 @@ let private tests =
       ReferenceDocsTests.tests
       testSequencedGroup "shared nodes" CallCatalogueTests.tests
       KvTests.tests
+      StockClientTests.tests
       TablesTests.tests
       FailedBreakTests.tests
       testSequenced MetricsTests.tests

@@ -60,6 +60,8 @@ let private tests =
       StandbyTests.tests
       LogTests.tests
       QuotaTests.tests
+      ManyTablesTests.tests
+      WatchFailoverTests.tests
       FullDiskTests.tests
       testList
           "releases"

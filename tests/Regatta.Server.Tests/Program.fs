@@ -30,6 +30,7 @@ let private tests =
       VerdictTests.tests
       IntervalTreeTests.tests
       WatchTests.tests
+      RangeStreamQueueTests.tests
       TableNameTests.tests
       CatalogueTests.tests
       IdTokenTests.tests

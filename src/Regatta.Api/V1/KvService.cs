@@ -9,12 +9,13 @@ using Regatta.Server.Kv.Leases;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Kv.Watches;
 using Regatta.Server.Kv.Writes;
+using Regatta.Server.Options;
 
 namespace Regatta.Api.V1;
 
 internal sealed class KvService(
     WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WatchHub watches, StalenessTrailers trailers,
-    StreamShutdownCanceller streams)
+    PagedKeyListings listings, WatchPositions positions, StreamShutdownCanceller streams, ServerOptions options)
         : KV.KVBase
 {
     public override async Task<RangeResponse> Range(RangeRequest request, ServerCallContext context)
@@ -25,7 +26,7 @@ internal sealed class KvService(
         // node is.
         if (request.Revision == 0)
             trailers.Add(context, read.Origin);
-        return V1ResponseMapper.ToRangeResponse(read.Page!, read.Header);
+        return ToRangeResponse(request, read);
     }
 
     public override async Task IterateRange(
@@ -44,7 +45,7 @@ internal sealed class KvService(
             if (isFirst && call.Session is { } session)
                 await CallEndDetector.WriteHeadersAsync(context, [session.Entry]);
             isFirst = false;
-            await responseStream.WriteAsync(V1ResponseMapper.ToRangeResponse(page.Page!, page.Header), cancellationToken);
+            await responseStream.WriteAsync(ToRangeResponse(request, page), cancellationToken);
         }
     }
 
@@ -69,7 +70,8 @@ internal sealed class KvService(
     {
         DeleteRangeCommand delete = new(KeyRange.FromWire(request.Key.Memory, request.RangeEnd.Memory), request.PrevKv, request.Count);
         WriteResult result = await writes.ExecuteAsync(IncomingGrpcCall.Of(context), request.Table, delete);
-        return V1ResponseMapper.ToDeleteResponse((DeleteRangeResult)result.Result, result.Header);
+        DeleteRangeResponse reply = V1ResponseMapper.ToDeleteResponse((DeleteRangeResult)result.Result, result.Header);
+        return V1ReplyLimit.Fit(reply, MaxReplyBytes(context));
     }
 
     public override async Task<TxnResponse> Txn(TxnRequest request, ServerCallContext context)
@@ -80,20 +82,36 @@ internal sealed class KvService(
         if (!txn.IsReadOnly)
         {
             WriteResult result = await writes.ExecuteAsync(IncomingGrpcCall.Of(context), request.Table, txn);
-            return V1ResponseMapper.ToTxnResponse((TxnResult)result.Result, result.Header);
+            TxnResponse reply = V1ResponseMapper.ToTxnResponse((TxnResult)result.Result, result.Header);
+            return V1ReplyLimit.Fit(reply, request, MaxReplyBytes(context));
         }
 
         ReadResult read = await reads.ExecuteAsync(IncomingGrpcCall.Of(context), request.Table, new Query.Transaction(txn), requirement);
         trailers.Add(context, read.Origin);
-        return V1ResponseMapper.ToTxnResponse(read.Txn!, read.Header);
+        return V1ReplyLimit.Fit(V1ResponseMapper.ToTxnResponse(read.Txn!, read.Header), request, MaxReplyBytes(context));
     }
 
     /// <summary>
     /// Serves a client's watch. Calls from other sites get UNIMPLEMENTED, because each site serves its clients' watches itself.
     /// </summary>
     public override Task Watch(
-        IAsyncStreamReader<WatchRequest> requestStream, IServerStreamWriter<WatchResponse> responseStream, ServerCallContext context) =>
-        IncomingGrpcCall.Of(context) is { IsFromSite: false } call
-            ? streams.RunAsync(context, token => watches.RunAsync(call, new V1WatchStreamAdapter(requestStream, responseStream), token))
-            : base.Watch(requestStream, responseStream, context);
+        IAsyncStreamReader<WatchRequest> requestStream, IServerStreamWriter<WatchResponse> responseStream, ServerCallContext context)
+    {
+        IncomingGrpcCall call = IncomingGrpcCall.Of(context);
+        if (call.IsFromSite)
+            return base.Watch(requestStream, responseStream, context);
+        V1WatchStreamAdapter client = new(requestStream, responseStream, positions, options.PageBytes);
+        return streams.RunAsync(context, token => watches.RunAsync(call, client, token));
+    }
+
+    /// <summary>A follower site gets the whole reply, and fits it for its own client.</summary>
+    private long MaxReplyBytes(ServerCallContext context) => IncomingGrpcCall.Of(context).IsFromSite ? long.MaxValue : options.PageBytes;
+
+    private RangeResponse ToRangeResponse(RangeRequest request, in ReadResult read)
+    {
+        RangeResponse reply = V1ResponseMapper.ToRangeResponse(read.Page!, read.Header);
+        if (listings.FindWatchOrigin(request.Table, read.Header) is { } origin)
+            reply.Position = WatchPositions.Format(origin);
+        return reply;
+    }
 }

@@ -12,9 +12,16 @@ using WireEvent = Regatta.Protocol.V1.WatchEvent;
 
 namespace Regatta.Api.V1;
 
-internal sealed class V1WatchStreamAdapter(IAsyncStreamReader<WatchRequest> requests, IServerStreamWriter<WatchResponse> replies)
+internal sealed class V1WatchStreamAdapter(
+    IAsyncStreamReader<WatchRequest> requests, IServerStreamWriter<WatchResponse> replies, WatchPositions positions, long pageBytes)
     : IWatchConnection
 {
+    // Leaves room for the author and message of two revisions. A page that has been made small is far from what clients accept.
+    private readonly long _maxEventBytes = Math.Max(pageBytes, PageSize.DefaultBytes) - (8 << 10);
+
+    // Only the sending task uses it.
+    private readonly Dictionary<long, V1WatchCursor> _cursors = [];
+
     public async ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken)
     {
         if (!await requests.MoveNext(cancellationToken))
@@ -31,12 +38,37 @@ internal sealed class V1WatchStreamAdapter(IAsyncStreamReader<WatchRequest> requ
         };
     }
 
-    public Task SendAsync(WatchMessage message, CancellationToken cancellationToken) =>
-        replies.WriteAsync(ToResponse(message), cancellationToken);
+    public Task SendAsync(WatchMessage message, CancellationToken cancellationToken)
+    {
+        WatchResponse reply = ToResponse(message);
+        switch (message)
+        {
+            case WatchMessage.Created created:
+                _cursors[message.WatchId] = new V1WatchCursor(created);
+                break;
+            case WatchMessage.Changes changes:
+                _cursors.GetValueOrDefault(message.WatchId)?.Advance(changes, reply);
+                break;
+            // A request that is refused for its id or its form leaves a running watch of that id open.
+            case WatchMessage.Ended { Error.Kind: not (ErrorKind.AlreadyExists or ErrorKind.InvalidArgument) }:
+                _cursors.Remove(message.WatchId);
+                break;
+        }
 
-    private static string? Validate(CreateWatch request) => request switch
+        return replies.WriteAsync(reply, cancellationToken);
+    }
+
+    private static bool HasOwnStart(CreateWatch request) =>
+        request.HasEpoch || request.Incarnation > 0 || !request.HistoryId.IsEmpty || !request.ChainHash.IsEmpty
+        || request.StartRevision > 0 || request.SkipEvents > 0;
+
+    private string? Validate(CreateWatch request) => request switch
     {
         { WatchId: < 1 } => "watch_id must be 1 or more",
+        { Position.Length: > 0 } when HasOwnStart(request) =>
+            "position replaces start_revision, skip_events, history_id, incarnation, chain_hash and epoch; leave them unset",
+        { Position.Length: > 0 } when positions.Parse(request.Position) is null =>
+            "position is malformed; send the position of a RangeResponse or WatchResponse unchanged",
         { StartRevision: > long.MaxValue } => "start_revision must be at most 2^63-1",
         { SkipEvents: > int.MaxValue } or { StartRevision: 0, SkipEvents: > 0 } =>
             "skip_events must be at most 2^31-1, and needs start_revision",
@@ -47,18 +79,25 @@ internal sealed class V1WatchStreamAdapter(IAsyncStreamReader<WatchRequest> requ
         _ => null,
     };
 
-    private static WatchCommand.Create ToCommand(CreateWatch request) => new(
-        request.WatchId,
-        request.Table,
-        new WatchSubscription(KeyRange.FromWire(request.Key.Memory, request.RangeEnd.Memory), request.PrevKv),
-        new WatchStart((long)request.StartRevision, (long)request.SkipEvents, WireBytes.DecodeChainHash(request.ChainHash)),
-        request.Progress,
-        request.HistoryId.IsEmpty ? null : new Incarnation(CommandProtoMapper.Id(request.HistoryId), (long)request.Incarnation))
+    private WatchCommand.Create ToCommand(CreateWatch request)
     {
-        Epoch = request.HasEpoch ? (long)request.Epoch : null,
-    };
+        WatchCommand.Create create = new(
+            request.WatchId,
+            request.Table,
+            new WatchSubscription(KeyRange.FromWire(request.Key.Memory, request.RangeEnd.Memory), request.PrevKv),
+            new WatchStart((long)request.StartRevision, (long)request.SkipEvents, WireBytes.DecodeChainHash(request.ChainHash)),
+            request.Progress,
+            request.HistoryId.IsEmpty ? null : new Incarnation(CommandProtoMapper.Id(request.HistoryId), (long)request.Incarnation))
+        {
+            Epoch = request.HasEpoch ? (long)request.Epoch : null,
+            WantsRevisionInfo = request.RevisionInfo,
+        };
+        if (positions.Parse(request.Position) is not { } from)
+            return create;
+        return create with { Start = from.Start, ExpectedIncarnation = from.Incarnation, Epoch = from.Epoch };
+    }
 
-    private static WatchResponse ToResponse(WatchMessage message) => message switch
+    private WatchResponse ToResponse(WatchMessage message) => message switch
     {
         WatchMessage.Created created => new()
         {
@@ -68,6 +107,7 @@ internal sealed class V1WatchStreamAdapter(IAsyncStreamReader<WatchRequest> requ
             HistoryId = CommandProtoMapper.Id(created.Incarnation.History),
             Incarnation = (ulong)created.Incarnation.Number,
             ChainHash = WireBytes.EncodeHash(created.Chain),
+            Position = V1WatchCursor.FormatStart(created),
         },
         WatchMessage.Changes { StalenessMs: { } staleness } progress =>
             new(ToResponse(progress with { StalenessMs = null })) { StalenessMs = (ulong)staleness },
@@ -77,7 +117,7 @@ internal sealed class V1WatchStreamAdapter(IAsyncStreamReader<WatchRequest> requ
             Header = V1ResponseMapper.ToResponseHeader(changes.Header),
             More = changes.HasMore,
             ChainHash = WireBytes.EncodeHash(changes.Chain),
-            Events = { changes.EncodingCache is null ? changes.Events.Select(ToWireEvent) : [] },
+            Events = { changes.EncodingCache is null ? changes.Events.Select(ToFittingEvent) : [] },
             EncodedEvents = changes.EncodingCache?.GetOrAdd(changes.Events, Encode) ?? default,
         },
         WatchMessage.Ended { Error: var error } ended => new()
@@ -93,6 +133,8 @@ internal sealed class V1WatchStreamAdapter(IAsyncStreamReader<WatchRequest> requ
         },
         _ => throw new ArgumentException($"No reply for {message.GetType().Name}.", nameof(message)),
     };
+
+    private WireEvent ToFittingEvent(WatchEvent change) => V1ReplyLimit.Fit(ToWireEvent(change), _maxEventBytes);
 
     private static WireEvent ToWireEvent(WatchEvent change) => new()
     {

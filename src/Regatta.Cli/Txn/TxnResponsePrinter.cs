@@ -35,6 +35,8 @@ internal sealed class TxnResponsePrinter(TxnRequest request, TxnResponse reply)
                     break;
                 case ResponseOp.ResponseOneofCase.ResponseRange:
                     KeyValuePrinter.PrintPairs(output, responseOp.ResponseRange.Kvs, asTable, requestOp.RequestRange.KeysOnly);
+                    if (IsCut(requestOp.RequestRange, responseOp.ResponseRange))
+                        output.WriteLine("(more keys exist, but the reply is full)");
                     break;
                 case ResponseOp.ResponseOneofCase.ResponsePut:
                     output.WriteLine("put");
@@ -46,6 +48,9 @@ internal sealed class TxnResponsePrinter(TxnRequest request, TxnResponse reply)
             }
         }
     }
+
+    private static bool IsCut(RequestOp.Types.Range request, ResponseOp.Types.Range response) =>
+        response.More && (request.Limit == 0 || response.Kvs.Count < request.Limit);
 
     private static void WriteDeleted(
         BufferedOutput output, RequestOp.Types.DeleteRange requestOp, ResponseOp.Types.DeleteRange responseOp, bool asTable)

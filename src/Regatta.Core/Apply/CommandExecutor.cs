@@ -340,7 +340,9 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
     private TxnOpResult.Range Range(TxnOp.Range range, PageBudget budget, ref ScanBudget work)
     {
         using RangeScan scan = new(view, TableQueries.ToQuery(range));
-        scan.Advance(budget, ref work);
+        // A single key is always looked up, or the reply could not say whether it exists.
+        ScanBudget unlimited = new(long.MaxValue);
+        scan.Advance(budget, ref range.Keys.IsSingle ? ref unlimited : ref work);
         return TableQueries.ToResult(scan.Take());
     }
 

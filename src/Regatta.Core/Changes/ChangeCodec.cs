@@ -63,6 +63,14 @@ public static class ChangeCodec
     public static long? ReadPreviousRevision(ReadOnlySpan<byte> record) =>
         record.Length > HeaderBytes ? ReadPreviousRevisionOfChanges(record[HeaderBytes..EndOfChanges(record)]) : null;
 
+    /// <summary>Returns null unless the record is a history break. Does not decode any other record.</summary>
+    public static Change.Break? ReadBreak(in StoredChange record)
+    {
+        if (record.Part > 0 || ReadPreviousRevision(record.Record.Span) is null || record.Record.Span[HeaderBytes] != HistoryBreakTag)
+            return null;
+        return (Change.Break)Read(record.Record).Changes[0];
+    }
+
     /// <summary>Part 0, which holds the revision's changes, always matches.</summary>
     public static bool MatchesFilter(int part, ReadOnlySpan<byte> record, ChangeParts parts) =>
         part == 0 || parts is ChangeParts.All or ChangeParts.AllWithoutLargeValues

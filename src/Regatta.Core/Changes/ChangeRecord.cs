@@ -72,7 +72,12 @@ public abstract record Change
     /// revision.
     /// </summary>
     /// <param name="PreviousRevision">The table's last revision before the jump.</param>
-    public sealed record Break(long PreviousRevision, long Revision, SiteEpoch NewEpoch, Incarnation Incarnation) : Change;
+    public sealed record Break(long PreviousRevision, long Revision, SiteEpoch NewEpoch, Incarnation Incarnation) : Change
+    {
+        /// <summary>Whether a forced promotion made this break in the given table, and kept the given revision.</summary>
+        public bool IsPromotionThatKept(long revision, Incarnation table) =>
+            NewEpoch.IsForced && Incarnation == table && revision <= PreviousRevision;
+    }
 
     /// <summary>
     /// Marks a revision as written by a <see cref="ReleaseCommand"/>. The command's puts and deletes follow as separate changes.

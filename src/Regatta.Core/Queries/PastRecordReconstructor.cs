@@ -26,6 +26,9 @@ public sealed class PastRecordReconstructor(ITableReader table, long revision, l
     /// </summary>
     private Queue<IGrouping<long, ReadOnlyMemory<byte>>>? _pendingLookups;
 
+    /// <summary>Other keys are ignored.</summary>
+    public ReadOnlyMemory<byte> Prefix { get; init; }
+
     public int ChangedKeyCount => _firstChanges.Count;
 
     public long KeyBytes { get; private set; }
@@ -103,7 +106,7 @@ public sealed class PastRecordReconstructor(ITableReader table, long revision, l
         foreach (KeyRecord saved in ChangeCodec.ReadPreviousValues(record.Record))
         {
             // The changelog keeps copies of replaced values. Use only those that already existed at the requested revision.
-            if (saved.Header.ModRevision <= revision && _records.TryAdd(saved.Key, saved))
+            if (saved.Header.ModRevision <= revision && saved.Key.Span.StartsWith(Prefix.Span) && _records.TryAdd(saved.Key, saved))
                 ValueBytes += saved.Value.Length;
         }
 
@@ -117,6 +120,8 @@ public sealed class PastRecordReconstructor(ITableReader table, long revision, l
 
     private void RecordFirstChange(ReadOnlyMemory<byte> key, FirstChange change)
     {
+        if (!key.Span.StartsWith(Prefix.Span))
+            return;
         // The key is a slice of the changelog record. Store a copy, so that we do not hold on to the record's buffer.
         if (!_firstChanges.TryGetValue(key, out FirstChange existing))
         {

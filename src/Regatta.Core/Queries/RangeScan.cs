@@ -70,7 +70,9 @@ internal sealed class RangeScan : IDisposable
     /// </summary>
     public RangePage Take()
     {
-        RangePage page = new(_records.DrainToImmutable(), !_isCursorAtEnd, _pageMatchCount);
+        // A single key that did not fit is counted all the same, so that it does not look absent.
+        long count = _query.Keys.IsSingle && _hasPendingMatch ? 1 : _pageMatchCount;
+        RangePage page = new(_records.DrainToImmutable(), !_isCursorAtEnd, count);
         _pageMatchCount = 0;
         _isPageOpen = false;
         return page;

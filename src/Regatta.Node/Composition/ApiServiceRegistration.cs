@@ -28,6 +28,7 @@ internal static class ApiServiceRegistration
         .Add<HealthService>()
         .Add<StalenessTrailers>()
         .Add<KvHttpHandlers>()
+        .Add<WatchPositions>()
         .Add<ResumeTokens>()
         .Add<SlowRequestLog>()
         .Add<V1Services>()

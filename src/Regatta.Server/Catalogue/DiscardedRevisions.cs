@@ -15,19 +15,6 @@ internal static class DiscardedRevisions
     /// </remarks>
     public static bool MayHaveDiscarded(this ITableReader table, long revision) => table.HasDiscarded(revision) != false;
 
-    /// <summary>
-    /// Whether a recovery discarded or skipped the revision. Null if the changelog does not reach back far enough to tell.
-    /// </summary>
-    public static bool? HasDiscarded(this ITableReader table, long revision)
-    {
-        HistoryBreak lastBreak = table.Break;
-        if (lastBreak.Skips(revision) || !lastBreak.MaySkip(revision))
-            return lastBreak.Skips(revision);
-
-        // The chain hash covers the table's history, so it normally changes with every revision. But revisions that a history break skipped
-        // share the break's hash. If the next revision has the same hash, this one was skipped.
-        if (table.ReadChainHash(revision) is { Found: true } current && table.ReadChainHash(revision + 1) is { Found: true } next)
-            return current.Chain == next.Chain;
-        return null;
-    }
+    /// <inheritdoc cref="HistoryBreak.HasSkipped"/>
+    public static bool? HasDiscarded(this ITableReader table, long revision) => table.Break.HasSkipped(revision, table);
 }

@@ -24,17 +24,6 @@ internal sealed record RecoveryRecord(
         return new RecoveryRecord(CatalogueRecordCodec.CurrentFormat, ClockOffset + bump, bump, floors, latest);
     }
 
-    /// <summary>Whether this history can contain a revision that was written in an epoch which has ended.</summary>
-    /// <param name="forcedEpoch">The rank of a forced promotion, or 0 for the time before the first one.</param>
-    public bool MayContain(long forcedEpoch, long revision)
-    {
-        ForcedPromotion[] promotions = Promotions ?? [];
-        if (forcedEpoch > 0 && !promotions.Any(promotion => promotion.GetRank() == forcedEpoch))
-            return false;
-        ForcedPromotion? next = promotions.FirstOrDefault(promotion => promotion.GetRank() > forcedEpoch);
-        return next is not { ClockRevision: > 0 } || revision < Math.Max(next.ClockRevision, HistoryBreak.MinTargetRevision);
-    }
-
     /// <summary>Finds the promotion that has outranked a site's epoch without knowing of it.</summary>
     public ForcedPromotion? FindRival(Guid site, long epoch) =>
         Promotions?.FirstOrDefault(promotion => promotion.Site != site && promotion.LatestKnownEpoch < epoch && epoch <= promotion.Epoch);

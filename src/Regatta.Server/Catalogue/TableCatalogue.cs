@@ -175,13 +175,13 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
         return FindForcedEpoch(Math.Max(entered.Number, CatalogueKeys.EpochOf(table.Incarnation.Number)));
     }
 
+    /// <summary>The latest forced promotions, oldest first. Cheap enough for every read.</summary>
+    public ImmutableArray<PromotionMark> PromotionMarks => GetPromotions().Marks;
+
     /// <summary>Returns the rank of the latest forced promotion up to an epoch number, or 0. Cheap enough for every read.</summary>
     public long FindForcedEpoch(long epochNumber)
     {
-        CachedPromotions parsed = _promotionCache;
-        SiteEpoch epoch = Epoch;
-        if (parsed.CatalogueEpoch != epoch)
-            _promotionCache = parsed = new CachedPromotions(epoch, Recovery.Promotions ?? []);
+        CachedPromotions parsed = GetPromotions();
         for (int i = parsed.Promotions.Length - 1; i >= 0; i--)
         {
             if (parsed.Promotions[i].Epoch <= epochNumber)
@@ -474,7 +474,20 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
         return new TxnOp.Put(CatalogueKeys.TombstoneKey(table.GroupId), CatalogueRecordCodec.Encode(record), WantPrevious: false);
     }
 
-    private sealed record CachedPromotions(SiteEpoch CatalogueEpoch, ForcedPromotion[] Promotions);
+    private CachedPromotions GetPromotions()
+    {
+        CachedPromotions parsed = _promotionCache;
+        SiteEpoch epoch = Epoch;
+        if (parsed.CatalogueEpoch != epoch)
+            _promotionCache = parsed = new CachedPromotions(epoch, Recovery.Promotions ?? []);
+        return parsed;
+    }
+
+    private sealed record CachedPromotions(SiteEpoch CatalogueEpoch, ForcedPromotion[] Promotions)
+    {
+        public ImmutableArray<PromotionMark> Marks { get; } =
+            [.. Promotions.Select(static promotion => new PromotionMark(promotion.GetRank(), promotion.ClockRevision))];
+    }
 
     private sealed record CachedBreakFloors(CatalogueVersion Version, BreakFloors? Floors, long RecoveryRevision);
 

@@ -35,7 +35,7 @@ internal static class DiscardedWriteReader
             (long created, long modified, long version) = keys.Header;
             if (modified >= first && modified <= last)
             {
-                WatchedRevision revision = new(modified, PreviousChain: null, Chain: default);
+                WatchedRevision revision = new(modified, PreviousChain: null, Chain: default, Origin: null);
                 yield return new WatchEvent(
                     revision, IndexInRevision: 0, keys.Key.ToArray(), keys.Value.ToArray(), created, version, PreviousModRevision: 0);
             }

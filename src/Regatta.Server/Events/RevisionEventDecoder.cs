@@ -56,7 +56,8 @@ internal sealed class RevisionEventDecoder(ChainHash? initialChain)
             throw new InvalidDataException($"The changelog's revision {Revision} misses {_remainingKeyCount} of the keys that it removed.");
         ChangeRecord decoded = ChangeCodec.Read(record.Record);
         (_changes, _recordBytes) = (decoded.Changes, record.Record.Length);
-        _current = new WatchedRevision(record.Revision, _current is null ? initialChain : _current.Chain, decoded.Chain);
+        ChainHash? previousChain = _current is null ? initialChain : _current.Chain;
+        _current = new WatchedRevision(record.Revision, previousChain, decoded.Chain, ChangeCodec.ReadOrigin(record.Record));
         _changeIndex = 0;
         EmitEvents(events);
     }

@@ -135,7 +135,6 @@ internal sealed partial class HistoryBreakProposer(
         return UntrustedSiteError.ToException();
     }
 
-    [LoggerMessage(LogLevel.Information,
-        "History break in table {Table}: it continues at revision {Revision}, and its watches end as compacted")]
+    [LoggerMessage(LogLevel.Information, "History break in table {Table}: it continues at revision {Revision}")]
     private partial void LogBreak(string table, long revision);
 }

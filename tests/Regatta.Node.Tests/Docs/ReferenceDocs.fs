@@ -29,7 +29,7 @@ module ReferenceDocs =
           "there is no grpc.health.v1", "it is available for the node, and for each table by name"
           "a revision of 0, or one that is never signalled, makes a call hang forever", "every wait ends at the call's deadline"
           "the range operations of a transaction have a page each, so its reply may be too large to be received",
-          "they share one page; `more` says which one was truncated" ]
+          "they share one page; `more` says which one was truncated, and `count` is 1 for a single key that exists" ]
 
     let private keptQuirks =
         [ "`deleted` is 0 unless `count` or `prev_kv` is requested"

@@ -48,7 +48,7 @@ internal sealed record Page(
     public static Page Of(ReadResult read, WatchResumePoint origin, bool keysOnly) => new(
         read.Header.Revision,
         read.Page!.Records.Select(record => Item.Of(record, withValue: !keysOnly)),
-        ResumeTokens.Format(origin),
+        WatchPositions.Format(origin),
         read.Page.More ? ResumeTokens.Format(new ListCursor(origin, read.Page.Records[^1].Key)) : null);
 
     public static long SizeOf(RangePage page) =>

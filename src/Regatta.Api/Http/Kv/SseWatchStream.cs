@@ -4,6 +4,7 @@ using System.Net.Mime;
 using System.Text;
 using System.Text.Json;
 using Microsoft.AspNetCore.Http;
+using Regatta.Api.Messages;
 using Regatta.Core;
 using Regatta.Server;
 using Regatta.Server.Events;
@@ -117,6 +118,9 @@ internal sealed class SseWatchStream(HttpContext http, WatchCommand.Create watch
         await Output.FlushAsync(cancellationToken);
     }
 
-    private void Write(string type, KeyEvent data) =>
-        Write(Output, $"id: {ResumeTokens.Format(new WatchResumePoint(_tableIncarnation, _epoch, _resumePosition))}\nevent: {type}", data);
+    private void Write(string type, KeyEvent data)
+    {
+        string id = WatchPositions.Format(new WatchResumePoint(_tableIncarnation, _epoch, _resumePosition));
+        Write(Output, $"id: {id}\nevent: {type}", data);
+    }
 }

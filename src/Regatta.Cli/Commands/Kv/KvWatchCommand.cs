@@ -3,7 +3,6 @@ using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 using Regatta.Protocol.V1;
-using KeyValue = Regatta.Protocol.Mvcc.KeyValue;
 
 namespace Regatta.Cli.Commands.Kv;
 
@@ -19,10 +18,16 @@ internal static class KvWatchCommand
         Flag prevKv = new("--prev-kv",
             "Also print the replaced value, as a fifth column. A value that has left the changelog is printed as (not kept), "
                 + "in JSON as a prev_kv with version 0.");
+        ValueOption<string> positionFile = new("--position-file", "FILE",
+            "Keep the position of the last printed revision in this file, and continue there at the next start. "
+                + "After a crash, the last revisions can be printed again. --from-revision counts only while the file does not exist.");
         Command command = new("watch",
             "Print every change of a key or range in order, until Ctrl-C. If a node fails, the watch continues at the next endpoint, "
                 + "at the same site or another. Each line shows the revision, PUT or DELETE, key and value, separated by tabs; "
-                + "use -o jsonl in scripts.") { from, prevKv };
+                + "use -o jsonl in scripts. That adds each revision's time, author and message, and marks its last line.")
+        {
+            from, prevKv, positionFile,
+        };
         KeySelectionOptions keyOptions = new(command, isReadOnly: true);
         return common.SetAction(command, async (run, token) =>
         {
@@ -39,9 +44,14 @@ internal static class KvWatchCommand
                 StartRevision = run.Get(from),
                 PrevKv = run.Get(prevKv),
                 Progress = true,
+                RevisionInfo = format == OutputFormat.JsonLines,
             };
+            WatchPositionFile? file = run.Get(positionFile) is { } path ? new(path) : null;
+            if (file is not null)
+                await file.ResumeAsync(request, run.Client, token);
             StaleWatchWarning staleWarning = new(run);
             BufferedOutput output = new(run.Context.Output);
+            WatchEventPrinter printer = new(output, format);
             using ITimer silence = run.Context.Clock.CreateTimer(_ => WarnOfSilence(run), null, SilenceLimit, Timeout.InfiniteTimeSpan);
             try
             {
@@ -49,9 +59,10 @@ internal static class KvWatchCommand
                 {
                     silence.Change(Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
                     staleWarning.WarnIfStale(message);
-                    foreach (WatchEvent change in message.Events)
-                        Print(output, format, change);
+                    printer.Print(message);
                     await output.FlushAsync(token);
+                    if (!printer.IsInsideRevision)
+                        file?.Save(message.Position);
                     silence.Change(SilenceLimit, Timeout.InfiniteTimeSpan);
                 }
             }
@@ -64,37 +75,4 @@ internal static class KvWatchCommand
 
     private static void WarnOfSilence(CommandInvocation run) => run.Warn(
         $"the watch has waited {SilenceLimit.TotalSeconds}s for a node that answers and has reached its revision", "see `regatta status`");
-
-    private static void Print(BufferedOutput output, OutputFormat format, WatchEvent change)
-    {
-        bool isPut = change.Type == WatchEvent.Types.Type.Put;
-        if (format == OutputFormat.JsonLines)
-        {
-            KeyValueJson.WriteNumber(output, "{\"revision\":"u8, change.Kv.ModRevision);
-            output.WriteRaw(isPut ? ",\"type\":\"put\",\"kv\":"u8 : ",\"type\":\"delete\",\"kv\":"u8, newLine: false);
-            KeyValueJson.Write(output, change.Kv, withValue: isPut, withRevisions: isPut);
-            if (change.PrevKv is { } previous)
-            {
-                output.WriteRaw(",\"prev_kv\":"u8, newLine: false);
-                KeyValueJson.Write(output, previous, withValue: IsValueRetained(previous), withRevisions: true);
-            }
-
-            output.WriteRaw("}"u8, newLine: true);
-        }
-        else
-        {
-            string value = isPut ? "\t" + ByteEscaping.Escape(change.Kv.Value.Span) : "";
-            string previousValue = "";
-            if (change.PrevKv is { } previous)
-            {
-                string separator = isPut ? "\t" : "\t\t";
-                previousValue = separator + (IsValueRetained(previous) ? ByteEscaping.Escape(previous.Value.Span) : "(not kept)");
-            }
-
-            output.WriteLine(
-                $"{change.Kv.ModRevision}\t{(isPut ? "PUT" : "DELETE")}\t{ByteEscaping.Escape(change.Kv.Key.Span)}{value}{previousValue}");
-        }
-    }
-
-    private static bool IsValueRetained(KeyValue previous) => previous.Version > 0;
 }

@@ -10,7 +10,10 @@ namespace Regatta.Server.Kv.Reads;
 
 /// <summary>A point in the history of one incarnation of a table, from which a watch can continue at any node of any site.</summary>
 /// <param name="Epoch">The <see cref="ReplyHeader.ForcedEpoch"/> of the revision before the start.</param>
-internal sealed record WatchResumePoint(Incarnation Incarnation, long Epoch, WatchStart Start);
+internal sealed record WatchResumePoint(Incarnation Incarnation, long Epoch, WatchStart Start)
+{
+    public ClientPosition Position => Start.ToPosition(Epoch, Incarnation);
+}
 
 /// <param name="WatchOrigin">Where a watch must start in order to see every change made since the first page was read.</param>
 internal sealed record ListCursor(WatchResumePoint WatchOrigin, ReadOnlyMemory<byte> LastKey);
@@ -20,7 +23,8 @@ internal sealed record ListCursor(WatchResumePoint WatchOrigin, ReadOnlyMemory<b
 /// than the first page, but never from an older one. A watch that starts just after the first page's revision therefore misses no change.
 /// Thread-safe.
 /// </summary>
-internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency sessions, IReadSources sources, ServerOptions options)
+internal sealed class PagedKeyListings(
+    ServedTables tables, TableCatalogue catalogue, SessionConsistency sessions, IReadSources sources, ServerOptions options)
 {
     private static readonly ServerError HistoryChangedError =
         new(ErrorKind.Compacted,
@@ -50,15 +54,25 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
         });
     }
 
+    /// <summary>Returns the point just after a read's revision. Null if the table has been deleted since.</summary>
+    public WatchResumePoint? FindWatchOrigin(ByteString table, in ReplyHeader read)
+    {
+        if (sessions.IncarnationOf(table, read) is not { } incarnation)
+            return null;
+        return new WatchResumePoint(incarnation, read.ForcedEpoch, new WatchStart(read.Revision + 1, EventsToSkip: 0, Chain: null));
+    }
+
     /// <summary>Returns a listing's origin: the point just after its first page's revision, from which a watch misses no change.</summary>
     /// <exception cref="ServerException">The earlier pages are from another incarnation or history of the table.</exception>
     public WatchResumePoint GetWatchOrigin(ByteString table, in ReplyHeader page, ListCursor? cursor)
     {
-        Incarnation incarnation = sessions.IncarnationOf(table, page)
-            ?? throw ServerError.TableNotFound(table.DecodeName()).ToException();
-        WatchResumePoint origin = cursor?.WatchOrigin
-            ?? new(incarnation, page.ForcedEpoch, new WatchStart(page.Revision + 1, EventsToSkip: 0, Chain: null));
-        if (origin.Incarnation == incarnation && origin.Epoch == page.ForcedEpoch)
+        WatchResumePoint current = FindWatchOrigin(table, page) ?? throw ServerError.TableNotFound(table.DecodeName()).ToException();
+        WatchResumePoint origin = cursor?.WatchOrigin ?? current;
+        if (origin.Incarnation == current.Incarnation && origin.Epoch == current.Epoch)
+            return origin;
+        ServedTable? served = tables.Find(table);
+        bool isLaterEpochOfThisNode = origin.Epoch < current.Epoch && served?.ForcedEpoch == current.Epoch;
+        if (isLaterEpochOfThisNode && origin.Incarnation == current.Incarnation && catalogue.HasSurvivedPromotion(served!, origin.Position))
             return origin;
         throw HistoryChangedError.ToException();
     }
@@ -87,10 +101,14 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
     }
 
     /// <summary>
-    /// Whether a listing that began at this point must start over, because the point comes from another deployment or precedes the table's
-    /// latest forced promotion or history break. Waiting for this node to catch up would not help.
+    /// Whether a listing that began at this point must start over, because the point comes from another deployment, or a history break
+    /// may have discarded it. Waiting for this node to catch up would not help.
     /// </summary>
-    private static bool MustRestart(ServedTable table, WatchResumePoint point) =>
-        table.Incarnation.History != point.Incarnation.History || point.Epoch < table.ForcedEpoch
-        || point.Start.Revision < table.Group.Reader.Break.Revision;
+    private bool MustRestart(ServedTable table, WatchResumePoint point)
+    {
+        if (table.Incarnation.History != point.Incarnation.History)
+            return true;
+        bool isBeforeBreak = point.Epoch < table.ForcedEpoch || point.Start.Revision < table.Group.Reader.Break.Revision;
+        return isBeforeBreak && !catalogue.HasSurvivedPromotion(table, point.Position);
+    }
 }

@@ -51,7 +51,8 @@ internal sealed class ReadSourceSelector(
 
         if (served is not null)
             await redirects.RefreshIfDoubtfulAsync(call, table, served, Math.Max(requirement.MinRevision, query.Revision));
-        long sessionRevision = await sessions.WaitForSessionTableAsync(call, table);
+        bool seesLatestRevision = requirement.Consistency == ReadConsistency.Global && query.ReportsLatestRevision;
+        long sessionRevision = await sessions.WaitForSessionTableAsync(call, table, seesLatestRevision);
         long minRevision = Math.Max(requirement.MinRevision, sessionRevision);
         if (query is Query.Paged paged)
         {

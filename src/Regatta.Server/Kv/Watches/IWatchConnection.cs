@@ -26,6 +26,13 @@ internal abstract record WatchCommand(long Id)
     {
         /// <summary>The <see cref="ReplyHeader.ForcedEpoch"/> of the revision before the start. Null if the client sent none.</summary>
         public long? Epoch { get; init; }
+
+        /// <summary>Whether the client asks for the time, author and message of each revision.</summary>
+        public bool WantsRevisionInfo { get; init; }
+
+        public ClientPosition Position => Start.ToPosition(Epoch, ExpectedIncarnation);
+
+        public bool StartsBefore(long revision) => Start.Revision > 0 && Start.Revision < revision;
     }
 
     /// <summary>A malformed create request. The stream answers it with the error, in request order, and stays open.</summary>
@@ -46,7 +53,8 @@ internal abstract record WatchMessage(long WatchId)
 {
     /// <summary>The first message of a watch, which confirms that it is open. Events start after the header's revision.</summary>
     /// <param name="Chain">The hash up to the header's revision. Null if it is unknown or the client may not see it.</param>
-    public sealed record Created(long WatchId, ReplyHeader Header, Incarnation Incarnation, ChainHash? Chain) : WatchMessage(WatchId);
+    public sealed record Created(WatchCommand.Create Request, ReplyHeader Header, Incarnation Incarnation, ChainHash? Chain)
+        : WatchMessage(Request.Id);
 
     /// <summary>A batch of events, which brings the watch up to the header's revision. Without events it only reports progress.</summary>
     /// <param name="HasMore">Whether more events of the header's revision follow in another message.</param>

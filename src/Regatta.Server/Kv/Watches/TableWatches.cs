@@ -72,8 +72,12 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
         }
     }
 
-    /// <summary>The revision of the table's latest history break, or 0 if there is none. A watch cannot continue across a break.</summary>
+    /// <summary>The revision of the table's latest history break, or 0 if there is none.</summary>
     internal long HistoryBreakRevision => group.Reader.Break.Revision;
+
+    internal Incarnation Incarnation => group.Reader.LastApplied.Incarnation;
+
+    internal bool IsStaged => group.Reader.RevisionScheme.IsStaged;
 
     /// <inheritdoc cref="ITableReader.MinWatchRevision"/>
     internal long MinWatchRevision => group.Reader.MinWatchRevision;
@@ -262,7 +266,7 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
                 // End watches only if a history break caused the jump in revisions. A staged release also skips revisions, but discards no
                 // writes.
                 if (record.Revision > _nextRevision && record.Revision <= HistoryBreakRevision)
-                    EndWatchesBefore(record.Revision);
+                    EndWatchesAt(record);
                 if (_awaitingHistoryCheck.Count > 0 && _decoder.IsRevisionComplete)
                     VerifyWatches(record);
                 _decoder.Decode(record, events);
@@ -288,12 +292,12 @@ internal sealed class TableWatches(ITableGroup group, CatchUpOptions catchUp, Ti
     /// <param name="first">The first record of a revision.</param>
     private void VerifyWatches(StoredChange first) => _awaitingHistoryCheck.RemoveWhere(watch => watch.IsContinuedBy(first));
 
-    /// <summary>At a history break, ends every watch that still needs an earlier revision with a compaction error.</summary>
-    private void EndWatchesBefore(long revision)
+    /// <summary>At a history break, ends every watch that cannot cross it with a compaction error.</summary>
+    private void EndWatchesAt(StoredChange historyBreak)
     {
-        foreach (Watch watch in AllWatches().Where(watch => watch.NextRevision < revision).ToArray())
+        foreach (Watch watch in AllWatches().Where(watch => watch.IsEndedBy(historyBreak)).ToArray())
         {
-            watch.Fail(new WatchEndReason.Compacted(revision));
+            watch.Fail(new WatchEndReason.Compacted(historyBreak.Revision));
             Remove(watch);
         }
     }

@@ -41,7 +41,7 @@ internal sealed partial class Watch
 
     /// <summary>Skips revisions that change none of the watch's keys. Only the owner of the position may call this.</summary>
     /// <param name="previousChain">The hash of the history before the revision. Null only if the changelog has no record to skip.</param>
-    /// <returns>False if the table has a history break after the watch's position, which must end the watch.</returns>
+    /// <returns>False if the table has a history break after the watch's position. It must then read alone.</returns>
     internal bool TrySkipTo(long revision, ChainHash? previousChain)
     {
         if (IsBeforeBreak)
@@ -53,8 +53,6 @@ internal sealed partial class Watch
         _changelogReader = null;
         return true;
     }
-
-    private bool IsBeforeBreak => _nextRevision < _tableWatches.HistoryBreakRevision;
 
     private bool IsBetweenRevisions => _decoder.IsRevisionComplete && !_isMidRevision;
 

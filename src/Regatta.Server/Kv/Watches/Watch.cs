@@ -39,7 +39,7 @@ internal sealed partial class Watch
     private readonly Lock _gate = new();
     private readonly Queue<EventBatch> _undeliveredBatches = new();
     private readonly PreviousValueReader? _previousValueReader;
-    private readonly long _startRevision;
+    private readonly WatchStart _start;
     private long _eventsToSkip;
     private bool _isScheduled;
     private bool _isSynced;
@@ -89,7 +89,7 @@ internal sealed partial class Watch
         _tableWatches = table;
         Subscription = keys;
         _previousValueReader = keys.WithPrevious ? table.OpenPreviousValues() : null;
-        _startRevision = start.Revision;
+        _start = start;
         _nextRevision = start.Revision;
         // Ignore the client's history hash if the watch starts at revision 1, because there is no earlier history to verify.
         _previousChain = start.Revision > 1 ? start.Chain : null;
@@ -193,7 +193,8 @@ internal sealed partial class Watch
         Close();
         WatchedRevision first = unsent.Items[0].RevisionInfo;
         long sentCount = _lastBatchStart.Revision == first.Number ? _lastBatchStart.EventCount : 0;
-        Watch restarted = new(_tableWatches, Subscription, new WatchStart(first.Number, sentCount, first.PreviousChain), _onReady);
+        WatchStart start = _start with { Revision = first.Number, EventsToSkip = sentCount, Chain = first.PreviousChain };
+        Watch restarted = new(_tableWatches, Subscription, start, _onReady);
         restarted._readsNextPageAlone = true;
         lock (_gate)
             (restarted._isProgressDue, restarted._minProgressRevision) = (_isProgressDue, _minProgressRevision);
@@ -353,7 +354,7 @@ internal sealed partial class Watch
     {
         if (events.Revision < _nextRevision)
             return null;
-        if (events.Items[0].Revision < _nextRevision || (_eventsToSkip > 0 && _nextRevision == _startRevision))
+        if (events.Items[0].Revision < _nextRevision || (_eventsToSkip > 0 && _nextRevision == _start.Revision))
             events = events.With([.. events.Items.Where(change => change.Revision >= _nextRevision && ShouldDeliver(change))]);
         (_nextRevision, _previousChain) = (events.Revision + 1, events.Chain);
         if (_undeliveredBatches.Count > 0 || !_isSynced || _isProgressDue)
@@ -382,9 +383,8 @@ internal sealed partial class Watch
                     return null;
                 ChangelogRead page = OpenChangelog().Read(maxBytes);
                 // Check for a history break after the read, because the read itself might have crossed one.
-                if (_tableWatches.HistoryBreakRevision is var breakRevision && _nextRevision < breakRevision
-                    && page is not ChangelogRead.Compacted)
-                    return EndWith(new WatchEndReason.Compacted(breakRevision));
+                if (IsBeforeBreak && IsEndedBy(page))
+                    return EndWith(new WatchEndReason.Compacted(_tableWatches.HistoryBreakRevision));
                 switch (page)
                 {
                     case ChangelogRead.Records { Items: [var first, ..] } when !_decoder.ContinuesHistory(first):
@@ -495,7 +495,7 @@ internal sealed partial class Watch
     {
         if (!Subscription.Matches(change))
             return false;
-        if (change.Revision != _startRevision || _eventsToSkip == 0)
+        if (change.Revision != _start.Revision || _eventsToSkip == 0)
             return true;
         _eventsToSkip--;
         return false;

@@ -65,9 +65,10 @@ internal sealed class WatchHub(
         ServedTable table = tables.FindReplaced(name) ?? tables.Get(name);
         ITableReader source = sources.GetReadSource(table).Group.Reader;
         long compacted = source.CompactRevision;
-        // Aborting a release marks all earlier revisions as compacted, so that no watch replays the release. Do not report that compaction,
-        // or the caller would also refuse watches that have missed nothing. Each watch checks its own position instead.
-        return (sources.LatestHeader(table), source.MinWatchRevision > 0 ? 0 : compacted);
+        // A history break and an aborted release mark all earlier revisions as compacted. Do not report that, or the caller would also
+        // refuse watches that have missed nothing. Each watch checks its own position instead.
+        bool isByClient = source.MinWatchRevision == 0 && compacted != source.Break.Revision;
+        return (sources.LatestHeader(table), isByClient ? compacted : 0);
     }
 
     /// <summary>Checks a request before <see cref="Open"/>. Waits if the client is ahead of this node.</summary>
@@ -95,15 +96,15 @@ internal sealed class WatchHub(
         if (source.Group.UnavailableReason is { } reason)
             throw ServerError.Unavailable(
                 $"table '{source.Name}' is temporarily unavailable on this node: {reason}; try again, or use another node").ToException();
-        // Skip the incarnation check for a watch that starts before a history break: it ends with a compaction error anyway.
-        bool isBeforeBreak = request.Start.Revision > 0 && request.Start.Revision < source.Group.Reader.Break.Revision;
-        if (request.ExpectedIncarnation is { } expected && expected != table.Incarnation && !isBeforeBreak)
+        // Skip the incarnation check for a watch that a history break ends anyway, with a compaction error.
+        bool mayCross = startCheck.MayCrossPromotions(source, request);
+        if (request.ExpectedIncarnation is { } expected && expected != table.Incarnation && mayCross)
             throw IncarnationMismatchError(expected, table.Incarnation).ToException();
 
         long newest = source.Group.Reader.Revision;
         long startRevision = request.Start.Revision > 0 ? request.Start.Revision : (redirect?.ToClientRevision(newest) ?? newest) + 1;
-        WatchStart start =
-            request.Start with { Revision = startRevision, Chain = request.Start.Chain ?? ChainHashAt(source, startRevision - 1) };
+        ChainHash? chain = request.Start.Chain ?? (mayCross ? ChainHashAt(source, startRevision - 1) : null);
+        WatchStart start = request.Start with { Revision = startRevision, Chain = chain, CrossesPromotions = mayCross };
         OpenWatch watch = new(request, table, source, start, sources, GetWatches, onReady)
         {
             IncludesChainHash = CanSeeChainHash(call, table),
@@ -177,7 +178,7 @@ internal sealed class WatchHub(
             return new(watch.Id, exclusion);
 
         long breakRevision = LatestBreakRevision(watch.Table);
-        if (watch.Start.Revision < breakRevision)
+        if (watch.Start.Revision < breakRevision && MayBeEndedByBreak(watch, end, breakRevision))
         {
             long oldest = Math.Max(breakRevision, (end as WatchEndReason.Compacted)?.OldestRevision ?? 0);
             return EndAsCompacted(
@@ -213,6 +214,20 @@ internal sealed class WatchHub(
 
     private static WatchMessage.Ended EndAsCompacted(OpenWatch watch, string reason, long oldestRevision) =>
         new(watch.Id, new ServerError(ErrorKind.Compacted, $"the watch cannot continue: {reason}; {ReadAgainHint}"), oldestRevision);
+
+    /// <summary>False if the watch has crossed the break, or if it can resume and then be judged again.</summary>
+    private bool MayBeEndedByBreak(OpenWatch watch, WatchEndReason end, long breakRevision)
+    {
+        ServedTable? current = tables.Snapshot.Find(watch.Table.Name);
+        if (!watch.Start.CrossesPromotions || current?.Incarnation != watch.Table.Incarnation)
+            return true;
+        return current.Group.Reader.RevisionScheme.IsStaged || end switch
+        {
+            WatchEndReason.Compacted compacted => compacted.OldestRevision == breakRevision,
+            WatchEndReason.Replaced => !catalogue.HasSurvivedPromotion(current, watch.Watch.Position),
+            _ => end is not WatchEndReason.Failed,
+        };
+    }
 
     private ServerError ClosedTableError(OpenWatch watch)
     {
@@ -269,7 +284,7 @@ internal sealed class WatchHub(
         {
             ITableReader reader = table.Group.Reader;
             long newest = reader.Revision;
-            if (revision == 0 || revision < reader.Break.Revision || revision > newest)
+            if (revision == 0 || revision > newest)
                 return null;
             if (revision == newest)
                 return reader.ReadChainHash(revision) is { Found: true } read ? read.Chain : null;

@@ -24,7 +24,7 @@ internal sealed class WatchStartCheck(
             await histories.WaitForRecoveryAsync(request.Table, () => HasEpoch(request), deadline);
         }
 
-        if (!IsFromEarlierEpoch(request) && MustCatchUp(request))
+        if (!IsFromReplacedHistory(request) && MustCatchUp(request))
         {
             bool hasCaughtUp = await TryCatchUpAsync(call, request);
             if (!hasCaughtUp)
@@ -33,8 +33,12 @@ internal sealed class WatchStartCheck(
         }
 
         // The wait might have brought a later epoch.
-        return IsFromEarlierEpoch(request) ? Refuse(request, "a forced promotion has replaced the history that it comes from") : null;
+        return IsFromReplacedHistory(request) ? Refuse(request, "a forced promotion has replaced the history that it comes from") : null;
     }
+
+    /// <summary>Decides <see cref="WatchStart.CrossesPromotions"/> for a watch that <see cref="RunAsync"/> has admitted.</summary>
+    public bool MayCrossPromotions(ServedTable source, WatchCommand.Create request) =>
+        !request.StartsBefore(source.Group.Reader.Break.Revision) || catalogue.HasSurvivedPromotion(source, request.Position);
 
     private async Task<bool> TryCatchUpAsync(Call call, WatchCommand.Create request)
     {
@@ -47,10 +51,14 @@ internal sealed class WatchStartCheck(
     private bool HasEpoch(WatchCommand.Create request) => request.Epoch is not { } epoch || epoch <= histories.GetEpoch(request.Table);
 
     /// <remarks>A watch with a chain hash needs no such check, because the hash identifies its history.</remarks>
-    private bool IsFromEarlierEpoch(WatchCommand.Create request) =>
-        request.Start.Chain is null
-        && (tables.FindReplaced(request.Table) ?? tables.Find(request.Table)) is { IsInitialSyncDone: true } table
-        && request.Epoch < sources.GetReadSource(table).ForcedEpoch;
+    private bool IsFromReplacedHistory(WatchCommand.Create request)
+    {
+        ServedTable? table = tables.FindReplaced(request.Table) ?? tables.Find(request.Table);
+        if (request.Position.Chain is not null || table is not { IsInitialSyncDone: true })
+            return false;
+        ServedTable source = sources.GetReadSource(table);
+        return request.Epoch < source.ForcedEpoch && !catalogue.HasSurvivedPromotion(source, request.Position);
+    }
 
     /// <summary>A watch that resumes has seen its position. Any other may ask for a revision in the near future.</summary>
     private bool MustCatchUp(WatchCommand.Create request) =>

@@ -131,7 +131,7 @@ internal sealed partial class WatchStream(WatchHub hub, Call call, IWatchConnect
             _watches.Add(watch.Id, watch);
         ReplyHeader header = watch.Table.Header(watch.Start.Revision - 1);
         await QueueResponseAsync(
-            new WatchMessage.Created(watch.Id, header, watch.Table.Incarnation, watch.IncludesChainHash ? watch.Start.Chain : null),
+            new WatchMessage.Created(request, header, watch.Table.Incarnation, watch.IncludesChainHash ? watch.Start.Chain : null),
             cancellationToken);
         // ReauthorizeAll skips this watch until HasStarted is set. Check access again after setting it, in case the rules have changed
         // since the watch was opened.

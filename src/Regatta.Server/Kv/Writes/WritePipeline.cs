@@ -21,7 +21,7 @@ internal sealed class WritePipeline(
         if (isSampled)
             hotKeys.RecordClient(call.ClientName, isWrite: true);
         long startedAt = traffic.GetWriteStartTimestamp();
-        long sessionRevision = await sessions.WaitForSessionTableAsync(call, table);
+        long sessionRevision = await sessions.WaitForSessionTableAsync(call, table, seesLatestRevision: true);
         RequestValidation.ThrowIfMalformed(table, command);
         WriteResult result = await router.RunAsync(
             call,

@@ -76,6 +76,15 @@ internal sealed class ClientHistoryCheck(
             + $"nothing was read or written. Use the recovered site. If that is lost for good, {EpochConflictTracker.Advice}");
     }
 
+    /// <summary>Waits until this node has all that its leader site had committed before the call.</summary>
+    /// <param name="reason">Why the call must wait, for the error.</param>
+    /// <exception cref="ServerException">The node could not catch up before the deadline.</exception>
+    public async Task CatchUpAsync(ByteString name, string reason, CallDeadline deadline)
+    {
+        if (!await TryCatchUpAsync(name, deadline))
+            throw deadline.NotArrivedError($"{reason}, and this node could not confirm that it has the leader site's latest changes");
+    }
+
     /// <returns>Whether this node now has all that its leader site had committed before the call.</returns>
     private async Task<bool> TryCatchUpAsync(ByteString name, CallDeadline deadline)
     {

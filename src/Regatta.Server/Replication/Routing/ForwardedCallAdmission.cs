@@ -14,6 +14,6 @@ internal sealed class ForwardedCallAdmission(Authorizer access, SessionConsisten
     {
         // Authorize first, because checking the session token could reveal the table's history to an unauthorized caller.
         access.Authorize(call, RequiredAccess.Replicate(table.DecodeName()));
-        await sessions.WaitForSessionTableAsync(call, table);
+        await sessions.WaitForSessionTableAsync(call, table, seesLatestRevision: true);
     }
 }

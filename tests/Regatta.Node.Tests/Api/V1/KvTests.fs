@@ -310,10 +310,9 @@ let tests =
 
                       let call = node.Clients.Kv.IterateRange(all ())
                       let! _ = call.ResponseStream.MoveNext()
-                      let! second = Status.ofCall (task { let! _ = pages node (all ()) in () })
-                      Expect.equal second.StatusCode StatusCode.ResourceExhausted "the first one holds the only place"
+                      let waiting = pages node (all ())
+                      Expect.equal node.Iterations.OpenCount 1 "the first one holds the only place"
                       call.Dispose()
-                      do! node.Iterations.WaitForIdleAsync Threading.CancellationToken.None
-                      let! rest = pages node (all ())
+                      let! rest = waiting
                       Expect.equal (rest |> List.sumBy (fun page -> page.Kvs.Count)) 30 "there is room again"
                   })) ]

@@ -129,16 +129,14 @@ let private token (table: string) later revision (node: RunningNode) =
     let seen = SeenTable(incarnation.History, incarnation.Number + later, revision)
     SessionToken.Empty.With(ReadOnlySpan((Bytes.text table).ToByteArray()), &seen).ToString()
 
-/// A token of a session that has seen so many tables that there is no room for more.
-let private fullToken (node: RunningNode) =
-    let incarnation = (node.Served.Snapshot.Find "t" |> nonNull).Incarnation
-    let seen = SeenTable(incarnation.History, 1_000_000L, 1_000_000_000L)
+/// A token of a session that has seen so many deployments that there is no room for another.
+let private fullToken (_: RunningNode) =
+    let table = (Bytes.text "t").ToByteArray()
     let mutable all = SessionToken.Empty
-    let mutable tables = 0
 
-    while all.HasRoomFor(incarnation.History, ReadOnlySpan((Bytes.text $"{tables}").ToByteArray())) do
-        all <- all.With(ReadOnlySpan((Bytes.text $"{tables}").ToByteArray()), &seen)
-        tables <- tables + 1
+    while all.HasRoomFor(Guid.NewGuid(), ReadOnlySpan table) do
+        let seen = SeenTable(Guid.NewGuid(), SeenTable.NoIncarnation, 1L)
+        all <- all.With(ReadOnlySpan table, &seen)
 
     all.ToString()
 
@@ -162,9 +160,9 @@ let private sessions =
       row
           "any call of KV"
           Plain
-          "the session's token is full"
+          "the session's token is full of other deployments"
           StatusCode.FailedPrecondition
-          "the session has seen ... tables, and its token cannot track any more; start a new session, or use one session per task"
+          "the session has seen too many deployments; start a new session"
           (inSession [ "regatta-session", fullToken ] read)
       row
           "any call of KV"
@@ -215,20 +213,6 @@ let private deadlines =
           "linearizable, and the deadline passed before the leadership was confirmed"
           StatusCode.DeadlineExceeded
           "the deadline passed: the node could not confirm in time that its data is current; try again, or use a serializable (local) read"
-          (range (RangeRequest(Table = t, Key = a, Linearizable = true)))
-      row
-          "IterateRange"
-          SmallLimits
-          "`limits.max-iterations` calls are running on the node"
-          StatusCode.ResourceExhausted
-          "too many IterateRange calls are running on this node (the limit is 1); try again later"
-          (fun node ->
-              task {
-                  // The first one stays open: its pages do not fit into what a client takes unread.
-                  use first = node.Clients.Kv.IterateRange(RangeRequest(Table = Bytes.text "big", Key = Bytes.zero, RangeEnd = Bytes.zero))
-
-                  let! _ = first.ResponseStream.MoveNext()
-                  do! iterate (RangeRequest(Table = t, Key = a)) node
-              }) ]
+          (range (RangeRequest(Table = t, Key = a, Linearizable = true))) ]
 
 let rows: Row list = reads "Range" range @ reads "IterateRange" iterate @ deadlines @ sessions

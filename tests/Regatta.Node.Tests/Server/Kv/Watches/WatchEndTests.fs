@@ -32,8 +32,10 @@ let private serve (node: RunningNode) (time: TimeProvider) requests (write: Watc
 
         use watches = node.CreateService<WatchHub>(time)
 
-        return!
-            Status.ofCall (watches.RunAsync(IncomingGrpcCall.Of(direct ()), V1WatchStreamAdapter(requests, writer), CancellationToken.None))
+        let adapter =
+            V1WatchStreamAdapter(requests, writer, node.CreateService<Regatta.Api.Messages.WatchPositions>(), pageBytes = 0L)
+
+        return! Status.ofCall (watches.RunAsync(IncomingGrpcCall.Of(direct ()), adapter, CancellationToken.None))
     }
 
 let private createdFirst =
