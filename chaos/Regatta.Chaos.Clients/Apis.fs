@@ -74,7 +74,9 @@ module Calls =
             | :? OperationCanceledException -> return None
         }
 
-type V1Table(endpoint: Endpoint, table: string, token: string, ?prefix: string) =
+/// With `position`, a watch resumes where the last list or watch has left it. Without, it has only a revision.
+type V1Table(endpoint: Endpoint, table: string, token: string, ?prefix: string, ?position: string ref) =
+    let savePosition (text: string) = position |> Option.iter (fun saved -> if text <> "" then saved.Value <- text)
     let startKey, endKey = Calls.range (defaultArg prefix Layout.prefix)
     let name = Calls.bytes table
     let kv = V1.KV.KVClient endpoint.V1
@@ -88,6 +90,7 @@ type V1Table(endpoint: Endpoint, table: string, token: string, ?prefix: string) 
         task {
             let request = V1.RangeRequest(Table = name, Key = startKey, RangeEnd = endKey, Consistency = consistency)
             let! reply = kv.RangeAsync(request, Calls.optionsFor endpoint token).ResponseAsync
+            savePosition reply.Position
             return Calls.toListing reply
         }
 
@@ -101,13 +104,15 @@ type V1Table(endpoint: Endpoint, table: string, token: string, ?prefix: string) 
 
         member client.List() = client.List V1.Consistency.Local
 
-        // Without incarnation and chain hash: the revision alone must be enough.
         member _.Watch(after, apply, stop) =
             task {
                 use call = kv.Watch(Calls.headers token, cancellationToken = stop)
 
-                let create =
-                    V1.CreateWatch(WatchId = 1L, Table = name, Key = startKey, RangeEnd = endKey, StartRevision = uint64 after + 1UL)
+                let create = V1.CreateWatch(WatchId = 1L, Table = name, Key = startKey, RangeEnd = endKey)
+
+                match position with
+                | Some saved -> create.Position <- saved.Value
+                | None -> create.StartRevision <- uint64 after + 1UL
 
                 do! call.RequestStream.WriteAsync(V1.WatchRequest(Create = create))
                 let mutable pending = []
@@ -123,9 +128,11 @@ type V1Table(endpoint: Endpoint, table: string, token: string, ?prefix: string) 
                         pending <- pending @ List.ofSeq (Seq.map change message.Events)
 
                         if not (isNull message.End) then
-                            isCompacted <- Some(message.End.Code = int StatusCode.OutOfRange)
+                            isCompacted <-
+                                Some(List.contains (enum message.End.Code) [ StatusCode.OutOfRange; StatusCode.FailedPrecondition ])
                         elif not message.More then
                             apply pending
+                            savePosition message.Position
                             pending <- []
 
                 return isCompacted.Value

@@ -134,7 +134,12 @@ type Applications(sites: Endpoint list, tokens: Tokens, history: History, seed: 
 
     let caches =
         [ for api, table, client in clients do
-              for number in 1..2 -> Cache($"{api} cache {number}", table, history), client ]
+              for number in 1..2 -> Cache($"{api} cache {number}", table, history), client
+
+          for table in Layout.tables do
+              let position = ref ""
+              let client site : ITableClient = V1Table(site, table, tokens.Admin, position = position)
+              yield Cache("v1 cache with a position", table, history), client ]
 
     let watchers =
         [ for cache, client in caches ->

@@ -39,6 +39,7 @@ module Planted =
           "missing-table-shown-empty", 6, "empty answers"
           "revert-changes-nothing", 33, "commands"
           "revocation-given-up", 33, "tokens"
+          "watch-crosses-discarded-write", 33, "caches"
           "site-lease-never-ends", 1, "one leader site" ]
 
     /// The bugs in staged releases, each with the check that must fail.

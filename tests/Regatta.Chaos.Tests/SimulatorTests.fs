@@ -72,6 +72,12 @@ let private cachesCrossBreaks () =
           "a ring move" ] do
         Expect.stringContains output $"cache crossed {obstacle}" "the states reached"
 
+let private watchersCrossPromotions () =
+    let output = seeds 1 1 (plan "histories/lossless-and-lossy-failovers")
+
+    for state in [ "watcher crossed a forced promotion"; "watcher started over" ] do
+        Expect.stringContains output state "the states reached"
+
 let private citesKnownLimits () =
     let page = Regex.Replace(File.ReadAllText(Path.Combine(Build.repository, "docs/reference/known-limits.md")), @"\s+", " ")
     let quotes = (simulate [ "--limits" ]).Split('\n', StringSplitOptions.TrimEntries ||| StringSplitOptions.RemoveEmptyEntries)
@@ -140,6 +146,7 @@ let tests =
           Tier.medium (passAll "plans that once broke a recovery have no findings" "recoveries")
           Tier.medium (passAll "plans that lose a promotion or replace a table have no findings" "histories")
           Tier.medium (testCase "caches converge after each kind of break, and know how stale they are in another ring" cachesCrossBreaks)
+          Tier.medium (testCase "watchers continue across a forced promotion unless it discards their writes" watchersCrossPromotions)
           testCase "each kind of exemption cites an entry of the known limits" citesKnownLimits
           Tier.medium (testCase "the answers of a replaced leader site are exempt only without witnesses" exemptsOnlyWithoutWitnesses)
           Tier.medium (testCase "a batch that was killed continues with the next seed" resumes)

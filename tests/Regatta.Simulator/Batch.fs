@@ -32,6 +32,7 @@ let private safetyStates =
       "session ahead of its node"
       "session restarted"
       "watcher started over"
+      "watcher crossed a forced promotion"
       "InterruptedRestoreResolver.LogFellBack"
       "InterruptedRestoreResolver.LogCancelled"
       string SiteRecovered
@@ -51,6 +52,7 @@ let private safetyStates =
             "a ring move"
             "a release abort" ] do
           $"cache crossed {obstacle}"
+      "cache continued across a forced promotion"
       "cache showed an own write"
       "repaired from a peer"
       "repaired from the upstream"

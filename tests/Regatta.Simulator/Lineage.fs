@@ -29,6 +29,12 @@ type Commit =
     member commit.Contains(other: Commit) =
         commit.Ancestry |> Seq.takeWhile (fun one -> one.Revision >= other.Revision) |> Seq.contains other
 
+    /// Whether a watch gets from the earlier commit to this one: no break lies between them, except forced promotions of an ordinary table.
+    member commit.Continues(earlier: Commit) =
+        let isPromotion (one: Commit) = one.Epoch.IsForced && one.Epoch <> one.ParentEpoch && not one.State.Staging.IsStaged
+        let later = commit.Ancestry |> Seq.takeWhile (fun one -> one.Revision > earlier.Revision)
+        commit.Contains earlier && later |> Seq.filter _.IsBreak |> Seq.forall isPromotion
+
     /// A restored table has the epoch of its backup at first. Its incarnation says in which one it was created.
     member commit.EpochNumber = max commit.Epoch.Number (commit.State.Incarnation.Number >>> 32)
 

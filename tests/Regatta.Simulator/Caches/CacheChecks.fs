@@ -70,6 +70,8 @@ type CacheChecks(fleet: Fleet, oracle: Oracle, states: TableStates, ledger: Rele
         | _, Some { Commit = { Parent = Some parent } } when contentAt parent.Revision <> contentAt before ->
             fail "cache updates" $"skips a change between revisions {before} and {after}"
         | _ when contentAt before = contentAt after -> fail "cache updates" $"has an update at revision {after}, which changes no key"
+        | Some first, Some second when first.LeadsTo second && first.Commit.State.Break <> second.Commit.State.Break ->
+            journal.Reach "cache continued across a forced promotion"
         | _ -> ()
 
     /// A reader sees these revisions one after the other. Only a break or another ring lets them go back.

@@ -20,7 +20,7 @@ type TableState =
     member state.PrecedesRings = state.Commit.Table = Releases.Flags.table
 
     /// Whether a watch gets from this state to the other one, in one table or ring.
-    member state.LeadsTo(later: TableState) = later.Commit.Contains state.Commit && later.Commit.State.Break = state.Commit.State.Break
+    member state.LeadsTo(later: TableState) = later.Commit.Continues state.Commit
 
 module Values =
     let describe (value: ReadOnlySpan<byte>) (revision: int64) =

@@ -113,8 +113,7 @@ type MovingWatcher(fleet: Fleet, oracle: Oracle, table: string, resumption: Resu
                     do! call.RequestStream.WriteAsync(Etcd.WatchRequest(ProgressRequest = Etcd.WatchProgressRequest()))
         }
 
-    /// Whether a watch gets from one state to the other without a history break.
-    let leadsTo (earlier: Commit) (later: Commit) = later.Contains earlier && later.State.Break = earlier.State.Break
+    let isUnbroken (earlier: Commit) (later: Commit) = later.Contains earlier && later.State.Break = earlier.State.Break
 
     /// `served`: a state of the node's history. The node cannot tell a bare revision in that range from one of its own.
     let judge (check: string) (began: float) (seen: Commit) (served: Commit) (problem: string option) =
@@ -130,7 +129,8 @@ type MovingWatcher(fleet: Fleet, oracle: Oracle, table: string, resumption: Resu
         match position (), lineage.Find(table, revision) with
         | Some seen, Some next ->
             let text = $"{name} has seen revision {seen.Revision}, and {node.Name} continues with {revision} of another history"
-            judge "moving watcher" journal.Seconds seen next (if leadsTo seen next then None else Some text)
+            judge "moving watcher" journal.Seconds seen next (if next.Continues seen then None else Some text)
+            if next.Continues seen && not (isUnbroken seen next) then journal.Reach "watcher crossed a forced promotion"
         | _ -> ()
 
         resume.Value.StartRevision <- uint64 revision + 1UL
@@ -147,7 +147,7 @@ type MovingWatcher(fleet: Fleet, oracle: Oracle, table: string, resumption: Resu
     /// A watch that stays open must be in the node's history, or in a future that no break separates from it.
     let checkStillOpen (node: Node) (began: float) (seen: Commit) (own: Commit) =
         let text = $"{name} waits after revision {seen.Revision} at {node.Name}, which has {own.Revision} of another history"
-        judge "silent wait" began seen own (if leadsTo seen own || leadsTo own seen then None else Some text)
+        judge "silent wait" began seen own (if own.Continues seen || isUnbroken own seen then None else Some text)
 
     let watch (node: Node) (request: V1.CreateWatch) =
         task {
