@@ -2,6 +2,7 @@ using Regatta.Benchmarks;
 using Regatta.Benchmarks.Compare;
 using Regatta.Benchmarks.Edge;
 using Regatta.Benchmarks.Fleet;
+using Regatta.Benchmarks.Gateways;
 using Regatta.Benchmarks.Large;
 using Regatta.Benchmarks.Load;
 using Regatta.Benchmarks.Soak;
@@ -19,6 +20,7 @@ return args switch
     ["large", .. var rest] => await LargeBenchmark.RunAsync(rest),
     ["release", .. var rest] => await ReleaseBenchmark.RunAsync(rest),
     ["cache", .. var rest] => await CacheBenchmark.RunAsync(rest),
+    ["gateways", .. var rest] => await GatewayBenchmark.RunAsync(rest),
     ["fleet", .. var rest] => await FleetBenchmark.RunAsync(rest),
     [FleetWriter.Command, var address] => await FleetWriter.RunAsync(address),
     _ => Usage(),
@@ -51,6 +53,8 @@ static int Usage()
         {ReleaseBenchmark.Usage}
 
         {CacheBenchmark.Usage}
+
+        {GatewayBenchmark.Usage}
 
         {FleetBenchmark.Usage}
         """);
