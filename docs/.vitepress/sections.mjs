@@ -44,6 +44,8 @@ export const sections = {
     'docs/how-to/identity-providers.md': 'Identity providers',
     'docs/how-to/tables-per-site.md': 'Tables per site',
     'docs/how-to/quotas.md': 'Quotas',
+    'docs/how-to/tenants.md': 'Tenants',
+    'docs/how-to/administration.md': 'Administration in Git',
     'docs/how-to/large-tables.md': 'Large tables',
     'docs/how-to/add-site.md': 'Add a site',
     'docs/how-to/status.md': 'Check health',

@@ -205,6 +205,29 @@ groups:
             remove it if it is a CA that you no longer use. The node reloads the file automatically.
           runbook: docs/how-to/security.md#renew-certificates
 
+      - alert: RegattaTokenExpires
+        expr: min by (site) (regatta_token_expiry_seconds{job="regatta", used="true"}) - time() < 7 * 24 * 3600
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A token that is used at site {{ $labels.site }} expires in {{ $value | humanizeDuration }}"
+          description: >-
+            Its identity has no token that lasts longer. Once it expires, its calls are refused and its watches end.
+            `regatta access list --credentials` shows whose it is.
+          runbook: docs/how-to/security.md#rotate-a-token
+
+      - alert: RegattaQuotaNearlyFull
+        expr: max by (site, table) (regatta_table_quota_used_bytes{job="regatta"} / regatta_table_quota_bytes{job="regatta"}) >= 0.9
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Table {{ $labels.table }} uses {{ $value | humanizePercentage }} of its quota"
+          description: >-
+            Writes that would make it exceed the quota are refused. Delete keys, or raise the quota.
+          runbook: docs/how-to/quotas.md#limit-the-size-of-a-table
+
       - alert: RegattaReleaseStuck
         # min: a single node that lags sees an outdated release.
         expr: min by (site, table, reason) (regatta_release_blocked{job="regatta"}) > 0

@@ -50,7 +50,7 @@ let private slowTests =
       RoamingClientTests.tests
       Tier.long StagedReleaseTests.tests
       Tier.long RecipeTests.tests
-      Tier.long (testList "recipes" [ GeneratedClientTests.tests; WorkflowTests.tests ])
+      Tier.long (testList "recipes" [ GeneratedClientTests.tests; GatewayTests.tests; WorkflowTests.tests ])
       MirrorTests.tests
       ApplicationTestingTests.tests
       WebsiteTests.tests

@@ -168,6 +168,11 @@ let private purge =
 
 let private undo = atEmptySite "the commands of docs/how-to/undo.md find a mistake and take it back" "docs/how-to/undo.md"
 
+let private tenants = atEmptySite "the commands of docs/how-to/tenants.md revert, move and limit a tenant" "docs/how-to/tenants.md"
+
+let private administration =
+    atEmptySite "the commands of docs/how-to/administration.md apply and prune a file" "docs/how-to/administration.md"
+
 let private files =
     atEmptySite "the commands of docs/how-to/files.md apply, compare, export and sync a directory" "docs/how-to/files.md"
 
@@ -343,7 +348,7 @@ let tests =
           Tier.long releases
           Tier.medium leaderSiteLost
           Tier.medium checklist
-          yield! List.map Tier.medium [ readme; purge; operations; undo; etcd; import; backups; restore; leakedKey ]
+          yield! List.map Tier.medium [ readme; purge; operations; undo; tenants; administration; etcd; import; backups; restore; leakedKey ]
           yield! List.map Tier.medium nodeEmergencies
           Tier.long quickstart
           Tier.long (Builds.exclusive developer)

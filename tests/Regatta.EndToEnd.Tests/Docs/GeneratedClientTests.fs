@@ -23,7 +23,8 @@ let private case (language: string) (programs: string list) (file: string) (prep
         Page.run scratch [] ([ $"cp -r src/Regatta.Protocol/protos '{scratch.Path}'"; $"cd '{scratch.Path}'" ] @ prepare @ commands)
         Expect.equal (await (output (node.Run "kv get greeting"))) "hello" "the value")
 
-let private go =
+/// Creates a module that has Debian's libraries.
+let debianGoModules =
     [ "export GOPROXY=off GOFLAGS='-mod=mod -trimpath'"
       "go mod init shop"
       // Debian's libraries lack the versions that they ask of each other, so each host's directory becomes one module.
@@ -32,7 +33,8 @@ let private go =
       "  (cd $host && go mod init $host)"
       "  go mod edit -require $host@v0.0.0 -replace $host=./$host"
       "done" ]
-    |> case "Go" [ "go"; "protoc-gen-go"; "protoc-gen-go-grpc" ] "main.go"
+
+let private go = case "Go" [ "go"; "protoc-gen-go"; "protoc-gen-go-grpc" ] "main.go" debianGoModules
 
 let private java =
     [ "ln -s \"$(command -v grpc_java_plugin)\" protoc-gen-grpc-java"

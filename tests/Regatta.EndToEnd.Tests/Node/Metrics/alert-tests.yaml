@@ -88,6 +88,28 @@ tests:
         eval_time: 2h10m
         exp_samples: [{ labels: '{file="node.crt"}', value: 1 }]
 
+  - interval: 2m
+    input_series:
+      - { series: 'regatta_token_expiry_seconds{job="regatta", site="uses it", used="true"}', values: "612000x100" }
+      - { series: 'regatta_token_expiry_seconds{job="regatta", site="does not", used="false"}', values: "612000x100" }
+    promql_expr_test:
+      - expr: count by (site) (ALERTS{alertname="RegattaTokenExpires", alertstate="firing"})
+        eval_time: 1h55m
+      - expr: count by (site) (ALERTS{alertname="RegattaTokenExpires", alertstate="firing"})
+        eval_time: 2h10m
+        exp_samples: [{ labels: '{site="uses it"}', value: 1 }]
+
+  - interval: 1m
+    input_series:
+      - { series: 'regatta_table_quota_bytes{job="regatta", site="eu", table="full"}', values: "100x10" }
+      - { series: 'regatta_table_quota_used_bytes{job="regatta", site="eu", table="full"}', values: "90x10" }
+      - { series: 'regatta_table_quota_bytes{job="regatta", site="eu", table="has room"}', values: "100x10" }
+      - { series: 'regatta_table_quota_used_bytes{job="regatta", site="eu", table="has room"}', values: "89x10" }
+    promql_expr_test:
+      - expr: count by (table) (ALERTS{alertname="RegattaQuotaNearlyFull", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{ labels: '{table="full"}', value: 1 }]
+
   - interval: 1m
     input_series:
       - { series: 'regatta_site_leads{job="regatta", site="is cut off", instance="1"}', values: "0x20" }
