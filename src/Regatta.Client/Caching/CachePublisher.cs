@@ -15,12 +15,19 @@ internal sealed record PublishedState<T>(CacheSnapshot<T>? Snapshot, CachePositi
     public void MarkReplaced() => _replaced.SetResult();
 }
 
-/// <summary>How far a cache has followed its table. No history break lies between these revisions.</summary>
-/// <param name="ListedRevision">The revision of the latest list.</param>
-/// <param name="AcceptedRevision">The revision of the snapshot. Null if every revision since that list was rejected.</param>
+/// <summary>How far a cache has followed its table. No history break lies between the first revision and the latest.</summary>
+/// <param name="FirstRevision">The revision of the latest list, or the first one after a gap that might hold a break.</param>
+/// <param name="AcceptedRevision">The revision of the snapshot. Null if every revision since the latest list was rejected.</param>
 /// <param name="Revision">The latest revision received.</param>
 /// <param name="Rejection">Why that revision was rejected, or null if it was accepted.</param>
-internal sealed record CachePosition(long ListedRevision, long? AcceptedRevision, long Revision, string? Rejection);
+internal sealed record CachePosition(long FirstRevision, long? AcceptedRevision, long Revision, string? Rejection)
+{
+    // A break skips at least this many revisions. A watch can continue across one, and has only the gap to show for it.
+    private const long SmallestBreak = 10_000;
+
+    public CachePosition MoveTo(long revision) =>
+        this with { Revision = revision, FirstRevision = revision - Revision >= SmallestBreak ? revision : FirstRevision };
+}
 
 /// <summary>Turns revisions into snapshots, and hands the valid ones to readers and subscribers.</summary>
 /// <remarks>One task at a time may call the methods that change the content. The other members are thread-safe.</remarks>
@@ -129,7 +136,7 @@ internal sealed class CachePublisher<T>(string prefix, Func<TableEntry, T> parse
     private async Task PublishIfValidAsync(CacheSnapshot<T> candidate, CachePosition previous, CancellationToken token)
     {
         string? rejection = await ValidateAsync(candidate, token).ConfigureAwait(false);
-        CachePosition position = previous with { Revision = candidate.Revision, Rejection = rejection };
+        CachePosition position = previous.MoveTo(candidate.Revision) with { Rejection = rejection };
         if (rejection is null)
         {
             Publish(candidate, position with { AcceptedRevision = candidate.Revision });

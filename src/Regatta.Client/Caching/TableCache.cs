@@ -110,7 +110,7 @@ public sealed partial class TableCache<T> : IDisposable, IAsyncDisposable
                 "do not repeat the write, but correct that value; the cache serves its last good snapshot until then");
         }
 
-        bool mightBeDiscarded = revision < position.ListedRevision && position.ListedRevision >= SeenTable.LowestBreak;
+        bool mightBeDiscarded = revision < position.FirstRevision && position.FirstRevision >= SeenTable.LowestBreak;
         if (mightBeDiscarded)
             await _connection.ConfirmRevisionAsync(revision, token).ConfigureAwait(false);
         return snapshot!;

@@ -81,13 +81,14 @@ internal static class GatewayBenchmark
 
     private static async Task FailOverAsync(Gateway[] gateways, RegattaSite leader, RegattaSite follower)
     {
-        Task watching = Task.WhenAll(gateways.Select((gateway, index) => WatchAsync(gateway, index % 2 == 0 ? leader : follower, follower)));
+        RegattaSite[] sites = [leader, follower];
+        Task watching = Task.WhenAll(gateways.Select((gateway, index) => WatchAsync(gateway, sites[index % sites.Length], follower)));
         await NodeProcesses.RunAsync([.. leader.Command("kv put"), LastKey, "1"]);
         await follower.CatchUpAsync(leader);
         using (Process node = Process.GetProcessById(leader.Pids[0]))
             node.Kill();
 
-        await NodeProcesses.RunAsync(follower.Command("site promote --force --yes"));
+        await NodeProcesses.RunAsync(follower.Command("site promote --force --old-leader-stopped --yes"));
         await NodeProcesses.RunAsync([.. follower.Command("kv put"), FirstKey, "1"]);
         await watching;
     }

@@ -84,16 +84,16 @@ type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
             match results with
             | Some results when entry.Index > before ->
                 let actual = List.map Translation.reply results.All
-                Expect.equal actual (List.map (PagingModel.reply pageBytes) entry.Replies) $"answers of entry {entry.Index}"
+                Expect.equal actual entry.Replies $"answers of entry {entry.Index}"
             | _ -> ()
 
     let append commands =
-        let replies, state =
-            List.mapFold
-                (fun state command -> let state, reply = Table.apply state command in reply, state)
-                states[states.Count - 1]
-                commands
+        let apply state command =
+            match command, Table.apply state command with
+            | Command.Txn txn, (state, reply) -> PagingModel.reply pageBytes txn reply, state
+            | _, (state, reply) -> reply, state
 
+        let replies, state = List.mapFold apply states[states.Count - 1] commands
         let index = int64 log.Count + 1L
         let bytes = if List.isEmpty commands && index % 2L = 0L then [||] else payload commands
         let entry = { Index = index; Term = index / 7L + 1L; Payload = bytes; Replies = replies }
@@ -152,7 +152,7 @@ type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
             Expect.equal (Translation.rangeReply first) pages.Head "first page"
         | Query.Txn txn, _ ->
             let actual = Core.Queries.TableQueries.Evaluate(view, Translation.txn txn, bytes)
-            Expect.equal (Translation.reply actual) (PagingModel.reply bytes expected) "read-only transaction"
+            Expect.equal (Translation.reply actual) (PagingModel.reply bytes txn expected) "read-only transaction"
         | other -> failtestf "the model answers %A" other
 
     /// The store is at an earlier entry of the log, or the same. The log is applied from there, with entries before it that must be skipped.

@@ -41,17 +41,19 @@ let pages pageBytes (whole: RangeReply) =
 
     next whole
 
-/// The reply to a command or a transaction: all its range operations share one page.
-let reply pageBytes (reply: Reply) =
-    let operation budget response =
-        match response with
-        | Response.Range result ->
+/// The reply to a transaction: all its range operations share one page.
+let reply pageBytes (txn: Txn) (reply: Reply) =
+    let operation budget (op, response) =
+        match op, response with
+        | Op.Range range, Response.Range result ->
             let page, _, budget = splitPage budget result
-            Response.Range page, budget
-        | other -> other, budget
+            // A single key that exists is counted even if it does not fit.
+            Response.Range(if KeyRange.isSingle range.Range then { page with Count = result.Count } else page), budget
+        | _ -> response, budget
 
     match reply.Response with
     | Response.Txn(succeeded, responses) ->
-        let responses, _ = List.mapFold operation (newBudget pageBytes) responses
+        let ops = if succeeded then txn.Success else txn.Failure
+        let responses, _ = List.mapFold operation (newBudget pageBytes) (List.zip ops responses)
         { reply with Response = Response.Txn(succeeded, responses) }
     | _ -> reply

@@ -114,7 +114,8 @@ internal sealed class TableDiffer(ReadScheduler scheduler, ServerOptions options
                 using ITableView past = other.OpenView();
                 DifferenceCollector differences = new(this, mode);
                 using ViewComparison comparison = new(
-                    view, past, KeyRange.WithPrefix(prefix), (current, earlier) => differences.Add((current ?? earlier)!.Key, current, earlier));
+                    view, past, KeyRange.WithPrefix(prefix),
+                    (current, earlier) => differences.Add((current ?? earlier)!.Key, current, earlier));
                 await scheduler.RunAsync(_ => comparison.Advance(PageBytes), isLarge: true, token);
                 return new TableDifference(view.Revision, 0, differences.Differences, differences.SkippedLeasedKeyCount);
             },

@@ -25,8 +25,18 @@ let private expectFreshListing (shell: Shell) (killEventId: unit -> unit) =
 let all =
     testList
         "a cached listing"
-        [ twoSites "is sent again after a forced promotion" (fun _ follower cut ->
-              expectFreshListing follower (cut >> fun () -> follower.Do "site promote --force --old-leader-stopped --accept-loss --yes"))
+        [ twoSites "stays valid after a forced promotion that has kept it" (fun _ follower cut ->
+              let list = $"{follower.Rest}/v1/kv/default?prefix=app/"
+              follower.Do "kv put app/k v"
+              let cached = Web.get list []
+              cut ()
+              List.iter follower.Do [ "site promote --force --old-leader-stopped --accept-loss --yes"; "kv put other v" ]
+              let watch = Web.status $"{follower.Rest}/v1/watch/default?prefix=app/&after={cached.EventId}" []
+              Expect.equal (Web.status list [ "If-None-Match", cached.ETag ], watch) (304, 200) "the listing, and a watch after it")
+
+          oneSite "is sent again after a restore" (fun shell ->
+              let restore () = List.iter shell.Do [ "backup create ~/backups"; "backup restore ~/backups --replace --yes" ]
+              expectFreshListing shell restore)
 
           oneSite "is sent again after its table was recreated with the same content" (fun shell ->
               let recreate () = List.iter shell.Do [ "table delete default -y"; "table create default"; "kv put app/k v" ]

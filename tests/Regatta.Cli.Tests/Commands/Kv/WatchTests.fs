@@ -211,7 +211,7 @@ let private notKept =
             let! line = runWatch site 1 [ "kv"; "watch"; "a"; "--from-revision"; "1"; "--prev-kv" ]
             Expect.equal line (CommandOutput.lines [ "1\tPUT\ta\tnew\t(not kept)" ]) "a line"
             let! json = runWatch site 1 [ "kv"; "watch"; "a"; "--from-revision"; "1"; "--prev-kv"; "-o"; "jsonl" ]
-            Expect.stringContains json "\"prev_kv\":{\"key\":\"a\",\"create_revision\":0,\"mod_revision\":7,\"version\":0}}" "no value"
+            Expect.stringContains json "\"prev_kv\":{\"key\":\"a\",\"create_revision\":0,\"mod_revision\":7,\"version\":0}," "no value"
         })
 
 let private command =
@@ -230,12 +230,12 @@ let private command =
                       Expect.equal simple (CommandOutput.lines [ "1\tPUT\ta/1\tone"; "3\tPUT\ta/1\tt\\two"; "4\tDELETE\ta/1" ]) "lines"
                       let! jsonl = runWatch node.Site 4 [ "kv"; "watch"; "--all"; "--from-revision"; "1"; "-o"; "jsonl" ]
 
-                      Expect.equal
-                          (jsonl.Split('\n') |> Array.truncate 1 |> List.ofArray)
-                          [ "{\"revision\":1,\"type\":\"put\",\"kv\":{\"key\":\"a/1\",\"value\":\"one\",\"create_revision\":1,\"mod_revision\":1,\"version\":1}}" ]
+                      Expect.stringStarts
+                          jsonl
+                          "{\"revision\":1,\"type\":\"put\",\"kv\":{\"key\":\"a/1\",\"value\":\"one\",\"create_revision\":1,\"mod_revision\":1,\"version\":1},\"time\":"
                           "an object each"
 
-                      Expect.stringContains jsonl "{\"revision\":4,\"type\":\"delete\",\"kv\":{\"key\":\"a/1\"}}" "a delete"
+                      Expect.stringContains jsonl "\n{\"revision\":4,\"type\":\"delete\",\"kv\":{\"key\":\"a/1\"},\"time\":" "a delete"
                       let! previous = runWatch node.Site 3 [ "kv"; "watch"; "a/1"; "--from-revision"; "1"; "--prev-kv" ]
 
                       Expect.equal
@@ -247,7 +247,7 @@ let private command =
 
                       Expect.stringContains
                           previous
-                          "\"prev_kv\":{\"key\":\"a/1\",\"value\":\"one\",\"create_revision\":1,\"mod_revision\":1,\"version\":1}}"
+                          "\"prev_kv\":{\"key\":\"a/1\",\"value\":\"one\",\"create_revision\":1,\"mod_revision\":1,\"version\":1},"
                           "as an object"
 
                       let! json = Run.at node.Site [ "kv"; "watch"; "a"; "-o"; "json" ]

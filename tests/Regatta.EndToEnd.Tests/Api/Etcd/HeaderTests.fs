@@ -106,9 +106,12 @@ let private twoSites =
                 use watch = new BackgroundProcess("curl", [ "-sSN"; "--noproxy"; "*"; "-w"; "ended" ] @ request)
                 do! watch.WaitUntil("the watch", (fun () -> not watch.Lines.IsEmpty))
                 regatta survivor [ "site"; "promote"; "--force"; "--old-leader-stopped"; "--accept-loss"; "--yes" ]
-                do! until "the end of the gateway's response" (fun () -> List.last watch.Lines = "ended")
-                Expect.stringContains watch.Lines[1] "\"compact_revision\"" "the last message of the watch"
                 Expect.notEqual (fst (observer.Check sites.Leader)) restored[0] "cluster_id after a forced promotion"
+                regatta survivor [ "kv"; "put"; "a"; "1" ]
+                do! watch.WaitUntil("the watch continues", (fun () -> watch.Lines |> List.exists _.Contains("\"events\"")))
+                regatta survivor [ "backup"; "restore"; scratch.PathOf "backup"; "--replace"; "--yes" ]
+                do! until "the end of the gateway's response" (fun () -> List.last watch.Lines = "ended")
+                Expect.stringContains watch.Lines[2] "\"compact_revision\"" "the last message of the watch"
             }))
 
 let private copied =

@@ -24,13 +24,22 @@ type private Cause =
         /// Whether the keys, leases and history from before `Begin` survive. A replaced table has none of them.
         KeepsEarlierWrites: bool
         RestartsEu: bool
+        /// Whether the only break is a forced promotion, which watches can cross.
+        IsFailover: bool
         /// The writes at eu after this are discarded. The result makes the break, and returns the leader site.
         Begin: Sites -> Task<unit -> Task<Node>>
     }
 
 let private force = "site promote --force --yes"
 
-let private keeping name beginning = { Name = name; KeepsEarlierWrites = true; RestartsEu = false; Begin = beginning }
+let private keeping name beginning =
+    { Name = name
+      KeepsEarlierWrites = true
+      RestartsEu = false
+      IsFailover = false
+      Begin = beginning }
+
+let private failover name beginning = { keeping name beginning with IsFailover = true }
 
 let private cutOffEu (sites: Sites) = [ sites.Eu; sites.Us; sites.Asia ] |> List.iter _.Link.Close()
 
@@ -70,10 +79,10 @@ let private fromOlderDisk (isImage: bool) (beforeStart: Node -> Task) (sites: Si
     }
 
 let private causes =
-    [ keeping "a forced promotion" (fun sites ->
+    [ failover "a forced promotion" (fun sites ->
           sites.Eu.Link.Close()
           Task.FromResult(promoteUs sites))
-      keeping "a forced promotion that falls back" (fun sites ->
+      failover "a forced promotion that falls back" (fun sites ->
           task {
               do! replaceWithout [ [ sites.Us ]; [ sites.Asia ] ] (fun () -> sites.Eu.Run(replaceWith sites.Fleet "lost"))
               return promoteUs sites
@@ -94,7 +103,7 @@ let private causes =
                           return sites.Us
                       }
           })
-      { keeping "site recover" (fromOlderDisk true _.Recover()) with RestartsEu = true }
+      { failover "site recover" (fromOlderDisk true _.Recover()) with RestartsEu = true }
       { keeping "a copied data directory" (fromOlderDisk false (fun _ -> Task.CompletedTask)) with
           RestartsEu = true }
       keeping "a restore" (fun sites ->
@@ -106,6 +115,7 @@ let private causes =
       { Name = "import --replace"
         KeepsEarlierWrites = false
         RestartsEu = false
+        IsFailover = false
         Begin = fun sites -> Task.FromResult(runAtEu sites (replaceWith sites.Fleet "kept")) } ]
 
 /// What a row can do. It writes, calls `Begin`, writes what is discarded, and calls `Break`.
@@ -114,6 +124,7 @@ type private Run(sites: Sites, cause: Cause) =
     member _.Sites = sites
     member _.KeepsEarlierWrites = cause.KeepsEarlierWrites
     member _.RestartsEu = cause.RestartsEu
+    member _.IsFailover = cause.IsFailover
 
     member _.Begin() =
         task {
@@ -155,7 +166,7 @@ let private lock (node: Node) (name: string) (lease: int64) =
         return read.Kvs[0].CreateRevision
     }
 
-/// Watches a key that never changes. Like etcd's clients, it starts again after UNAVAILABLE. Returns the compacted revision.
+/// Like etcd's clients, it starts again after UNAVAILABLE. Returns the compacted revision, or 0 at the first event.
 let rec private watchEtcd (node: Node) (start: int64) : Task<int64> =
     task {
         use call = Etcd.Watch.WatchClient(node.Etcd).Watch(withTestTimeout ())
@@ -163,11 +174,11 @@ let rec private watchEtcd (node: Node) (start: int64) : Task<int64> =
         do! call.RequestStream.WriteAsync(Etcd.WatchRequest(CreateRequest = create))
 
         try
-            let mutable isCancelled = false
+            let mutable isOver = false
 
-            while not isCancelled do
+            while not isOver do
                 let! _ = call.ResponseStream.MoveNext CancellationToken.None
-                isCancelled <- call.ResponseStream.Current.Canceled
+                isOver <- call.ResponseStream.Current.Canceled || call.ResponseStream.Current.Events.Count > 0
 
             return call.ResponseStream.Current.CompactRevision
         with :? RpcException as error when error.StatusCode = StatusCode.Unavailable ->
@@ -180,13 +191,16 @@ let rec private watchV1 (node: Node) (start: int64) : Task<int64> =
         use call = V1.KV.KVClient(node.V1).Watch(withTestTimeout ())
         let create = V1.CreateWatch(WatchId = 1L, Table = bytes "default", Key = bytes "quiet", StartRevision = uint64 start)
         do! call.RequestStream.WriteAsync(V1.WatchRequest(Create = create))
-        let mutable ended = None
+        let mutable ended, hasEvent = None, false
 
-        while ended.IsNone do
+        while ended.IsNone && not hasEvent do
             let! _ = call.ResponseStream.MoveNext CancellationToken.None
             ended <- Option.ofObj call.ResponseStream.Current.End
+            hasEvent <- call.ResponseStream.Current.Events.Count > 0
 
-        if ended.Value.Code = int StatusCode.Unavailable then
+        if hasEvent then
+            return 0L
+        elif ended.Value.Code = int StatusCode.Unavailable then
             do! sleep 100.
             return! watchV1 node start
         else
@@ -221,13 +235,14 @@ let private watches (run: Run) (kept: int64) =
         do! sleep 100.
         let! leader, _ = run.Break()
 
-        let late =
-            [ for node in [ leader; run.Sites.Asia ] do
-                  for seen in [ kept; lost ] do
-                      yield! watchBoth node (seen + 1L) ]
-
-        let! compacted = Task.WhenAll(opened @ openedAtEu @ late)
-        Expect.all compacted (fun revision -> revision > kept + 1L) "each watch has ended as compacted"
+        let late seen = List.collect (fun node -> watchBoth node (seen + 1L)) [ leader; run.Sites.Asia ]
+        let afterKept, afterLost = opened @ late kept, openedAtEu @ late lost
+        let! _ = leader.Put("quiet", "1")
+        let isCompacted revision = revision > kept + 1L
+        let! ends = Task.WhenAll afterLost
+        Expect.all ends isCompacted "each watch that saw the lost write has ended as compacted"
+        let! ends = Task.WhenAll afterKept
+        Expect.all ends (if run.IsFailover then (=) 0L else isCompacted) "the other watches continue only across a failover"
     }
 
 let private reads (run: Run) (kept: int64) =
@@ -355,13 +370,13 @@ let private caches (run: Run) (_: int64) =
 
 let private rows =
     [ "revisions jump", revisions
-      "watches end", watches
+      "watches end or continue", watches
       "earlier revisions are compacted", reads
       "staleness is honest", staleness
       "sessions are refused once", sessions
       "leases cannot be renewed", leases
       "locks are fenced", locks
-      ".NET caches list again", caches ]
+      ".NET caches converge", caches ]
 
 let private check (cause: Cause) (row: string, body: Run -> int64 -> Task<unit>) =
     onlySimulated $"after {cause.Name}, {row}" (fun fleet ->

@@ -141,7 +141,7 @@ let private forcedPromotion =
             let breakRevision = next - 1L
             Expect.isGreaterThan breakRevision (lostRevision + margin) "the next revision"
             Expect.isLessThan next (1L <<< 53) "exact in JSON"
-            do! behind |> expectCompacted breakRevision "a watch that was up to date at this site"
+            do! behind |> expectCompacted 0L "a watch that was up to date at this site gets its event"
             do! ahead |> expectCompacted breakRevision "a watch that had seen the lost revisions"
             let! atBreak = watch follower breakRevision
             do! atBreak |> expectCompacted 0L "a watch from the revision of a list gets its event"

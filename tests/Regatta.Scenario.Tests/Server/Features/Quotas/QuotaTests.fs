@@ -91,7 +91,7 @@ let private sites =
                 let node, other = nodes[turn % 3], nodes[(turn + 1) % 3]
                 do! run other [ $"kv del k{turn - 1}" ]
                 do! run node [ $"kv put k{turn} {value}" ]
-                do! expectOutput node "limit list table-size" "table-size default 100 100"
+                do! expectOutput node "limit list table-size" "table-size default 100 100 -"
                 do! expectOtherApisRefuse node noSpaceMessage 507
 
             do! expectOtherApisRefuse follower noSpaceMessage 507
@@ -125,7 +125,7 @@ let private rates =
 
             do! expectRefused leader (asApp "limit set write-rate app 10/s") "may not"
             do! expectRefused leader (asApp "limit set table-size default unlimited") "may not"
-            do! expectOutput leader (asApp "limit list write-rate") "write-rate * 1B/s -"
+            do! expectOutput leader (asApp "limit list write-rate") "write-rate * 1B/s - -"
             do! run leader [ asRoot "limit set write-rate app 10/s"; asApp "kv put k v" ]
         })
 
@@ -139,7 +139,7 @@ let private staged =
             do! run node [ $"kv put k1 {value} --table t@draft" ]
             do! expectRefused node "kv put k2 v --table t@draft" "regatta limit set table-size t"
             do! run node [ "release start t --yes"; "release abort t"; $"release hotfix t h1 {value}" ]
-            do! expectOutput node "limit list table-size" "table-size t 100 200"
+            do! expectOutput node "limit list table-size" "table-size t 100 200 -"
         })
 
 let private restored =
@@ -150,10 +150,10 @@ let private restored =
             let restore = $"backup restore {backups} --replace --yes"
             do! run node [ $"kv put k1 {value}"; "limit set table-size default 120"; "limit set write-rate app 5/s" ]
             do! run node [ $"backup create {backups}"; "kv del k1"; "limit set table-size default 50"; restore ]
-            do! expectOutput node "limit list table-size" "table-size default 50 100"
+            do! expectOutput node "limit list table-size" "table-size default 50 100 -"
             let! rebuilt = fleet.Leader()
             do! run rebuilt [ restore ]
-            do! expectOutput rebuilt "limit list write-rate" "write-rate app 5/s -"
+            do! expectOutput rebuilt "limit list write-rate" "write-rate app 5/s - -"
             do! expectRefused rebuilt "kv put k2 v" "(120 bytes)"
         })
 
