@@ -181,13 +181,13 @@ internal sealed class CommonCliOptions(CommandContext context)
             Key = parsed.GetValue(TlsKeyFile) ?? "",
             Authorities = parsed.GetValue(CaCertificateFile) ?? "",
         };
-        bool isIdTokenFromFile = string.IsNullOrEmpty(parsed.GetValue(BearerToken)) && RotatingIdTokenFile.IsIdToken(bearer);
+        bool isTokenFromFile = string.IsNullOrEmpty(parsed.GetValue(BearerToken)) && bearer.Length > 0;
         options = options with
         {
             Timeout = timeout,
             Certificates = files == new CertificateFiles() ? null : files,
             Token = bearer,
-            TokenSource = isIdTokenFromFile ? new RotatingIdTokenFile(parsed.GetValue(TokenFile)!, bearer, context.Clock).Read : null,
+            TokenSource = isTokenFromFile ? new RotatingTokenFile(parsed.GetValue(TokenFile)!, bearer).Read : null,
             WriteMessage = parsed.GetValue(WriteMessageOption) ?? "",
             Session = parsed.GetValue(SessionFileOption) is { } file ? SessionTokenFile.Open(file, context.StandardError) : null,
             ForwardReads = parsed.GetValue(ForwardReadsFlag),

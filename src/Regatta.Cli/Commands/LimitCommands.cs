@@ -58,11 +58,23 @@ internal static class LimitCommands
             await SetAsync(run.Client);
             foreach (string warning in warnings)
                 run.Warn(warning);
+            if (text == UnlimitedKeyword)
+                await WarnOfPatternAsync(run, limit, name, token);
             await run.PrintFieldsAsync(("limit", limit), ("subject", name), ("value", text));
 
             Task SetAsync(RegattaClient client) =>
                 size is null ? client.Quotas.SetRateAsync(rate!, token) : client.Quotas.SetSizeAsync(size, token);
         });
+    }
+
+    private static async Task WarnOfPatternAsync(CommandInvocation run, string limit, string subject, CancellationToken token)
+    {
+        QuotaList quotas = await run.Client.Quotas.ListAsync(token);
+        IEnumerable<string> limited = limit == TableSizeKind
+            ? quotas.Sizes.Select(static quota => quota.Table)
+            : quotas.Rates.Select(static rate => rate.Who);
+        if (QuotaText.DescribeFallback(subject, limited) is { } fallback)
+            run.Warn(fallback, QuotaText.FallbackHint);
     }
 
     private static Task<SiteChange> SetPlacementAsync(

@@ -11,6 +11,7 @@ internal static class QuotaText
     public const string TableSizeKind = "table-size";
     public const string WriteRateKind = "write-rate";
     public const string UnlimitedKeyword = "unlimited";
+    public const string FallbackHint = "to exempt it, give it a high limit of its own";
 
     public static SizeQuota ParseSizeQuota(string table, string text) =>
         new() { Table = table, MaxBytes = text == UnlimitedKeyword ? 0 : ParseSize(text) };
@@ -51,6 +52,15 @@ internal static class QuotaText
         return [.. exceeded.Select(static quota =>
             $"table {quota.Table} already uses {quota.UsedBytes} bytes, more than its new quota of {ByteSize.Format(quota.MaxBytes)}, "
                 + "so it will refuse writes that add to it")];
+    }
+
+    /// <summary>Says which pattern still limits a subject whose own limit is removed, or returns null.</summary>
+    public static string? DescribeFallback(string subject, IEnumerable<string> limitedSubjects)
+    {
+        string? pattern = limitedSubjects
+            .Where(other => other != subject && other.EndsWith('*') && subject.StartsWith(other[..^1], StringComparison.Ordinal))
+            .MaxBy(static other => other.Length);
+        return pattern is null ? null : $"{subject} is not {UnlimitedKeyword}, because the limit of {pattern} applies to it";
     }
 
     // Rejects 0: the API treats it as "no limit", whereas an operator who types 0 wants to stop all writes.

@@ -5,6 +5,7 @@ using Regatta.Cli.Files;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
+using Regatta.Client;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
@@ -97,10 +98,24 @@ internal static class TableRevertCommand
             : run.Client.History.RevertAsync(Request(), token));
         await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed), ("skipped", reply.Skipped),
             ("as_of_revision", reply.Revision > 0 || state.StateCase != PastState.StateOneofCase.OtherTable ? reply.Revision : null));
-        if (reply.Header.Revision > state.PlannedAt + (reply.Changed > 0 ? 1UL : 0))
+        bool haveOthersWritten = reply.Header.Revision > state.PlannedAt + (reply.Changed > 0 ? 1UL : 0);
+        if (haveOthersWritten && (prefix.IsEmpty || await StillDiffersAsync()))
         {
             run.Context.StandardError.WriteLine("warning: others wrote to the table after the plan was made, and their changes "
                 + "were kept; run the command with --dry-run to see what still differs");
+        }
+
+        // Other tenants write all the time. If the comparison fails, the revert has still been made.
+        async Task<bool> StillDiffersAsync()
+        {
+            try
+            {
+                return await run.Client.History.CompareAsync(Request(), token).AnyAsync(static page => page.Differences.Count > 0, token);
+            }
+            catch (RegattaException)
+            {
+                return true;
+            }
         }
 
         PastState Request() => prefix.IsEmpty ? state : LimitTo(prefix, state);

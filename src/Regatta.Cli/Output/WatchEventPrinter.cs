@@ -23,7 +23,7 @@ internal sealed class WatchEventPrinter(BufferedOutput output, OutputFormat form
 
         long completeRevision = (long)message.Header.Revision - (message.More ? 1 : 0);
         if (_held?.Change.Kv.ModRevision <= completeRevision)
-            PrintHeld(isLast: true);
+            PrintHeld(isLast: true, message.Position);
     }
 
     private static bool HasValue(KeyValue previous) => previous.Version > 0;
@@ -35,18 +35,18 @@ internal sealed class WatchEventPrinter(BufferedOutput output, OutputFormat form
         return previous.ValueOmitted ? $"(too large; see revision {previous.ModRevision})" : "(not kept)";
     }
 
-    private void PrintHeld(bool isLast)
+    private void PrintHeld(bool isLast, string? position = null)
     {
         if (_held is not var (change, revision))
             return;
         _held = null;
         if (format == OutputFormat.JsonLines)
-            PrintJson(change, revision, isLast);
+            PrintJson(change, revision, isLast, position);
         else
             PrintColumns(change);
     }
 
-    private void PrintJson(WatchEvent change, RevisionInfo? revision, bool isLast)
+    private void PrintJson(WatchEvent change, RevisionInfo? revision, bool isLast, string? position)
     {
         bool isPut = change.Type == WatchEvent.Types.Type.Put;
         KeyValueJson.WriteNumber(output, "{\"revision\":"u8, change.Kv.ModRevision);
@@ -63,6 +63,7 @@ internal sealed class WatchEventPrinter(BufferedOutput output, OutputFormat form
         PrintText(",\"time\":"u8, ResultPrinter.FormatUnixTime(revision?.TimeMs ?? 0));
         PrintText(",\"author\":"u8, revision?.Author);
         PrintText(",\"message\":"u8, revision?.Message);
+        PrintText(",\"position\":"u8, position);
         output.WriteRaw(isLast ? ",\"last\":true}"u8 : ",\"last\":false}"u8, newLine: true);
     }
 

@@ -44,6 +44,10 @@ let tests =
               Expect.equal shell.Keys "a/2=bad a/3=bad b/1=newer" "the table")
 
           case "keeps a key that is written after the plan, and is refused beside a key" (fun shell ->
-              let code, _ = shell.Confirm("table revert default --prefix a/ --to 3", (fun () -> shell.Do "kv put a/2 later"), "default")
+              let revertAround write = shell.Confirm("table revert default --prefix a/ --to 3", (fun () -> shell.Do write), "default")
+              Expect.isFalse ((snd (revertAround "kv put b/1 newer")).Contains "warning") "a warning about another prefix"
+              shell.Do "kv put a/2 bad"
+              let code, errors = revertAround "kv put a/2 later"
+              Expect.stringContains errors "others wrote to the table" "the warning"
               Expect.equal (code, shell.Keys) (ExitCode.Ok, "a/1=good a/2=later b/1=newer") "the table"
               shell.ExpectFailure(ExitCode.Usage, "table revert default a/1 --prefix a/ --to 3", "either KEY or --prefix")) ]

@@ -25,11 +25,25 @@ internal static class AdminFileReader
         known.UnionWith([.. tables ?? [], .. site.Sizes!.Select(static quota => quota.Table)]);
         YamlField? sizes = file[QuotaText.TableSizeKind];
         YamlField? rates = file[QuotaText.WriteRateKind];
+        ThrowIfPatternLimitsUnlimited(sizes);
+        ThrowIfPatternLimitsUnlimited(rates);
         return new AdminState(
             tables,
             ReadUnique(file["rules"], () => file.GetItems("rules", "a rule"), ReadRule, AdminPlan.ScopeOf),
             ReadUnique(sizes, () => sizes!.Entries, entry => ReadSize(entry, known), static quota => quota.Table),
             ReadUnique(rates, () => rates!.Entries, ReadRate, static rate => rate.Who));
+    }
+
+    private static void ThrowIfPatternLimitsUnlimited(YamlField? section)
+    {
+        ILookup<bool, YamlField> byIsUnlimited =
+            (section?.Entries ?? []).ToLookup(static entry => entry.Node is ConfigScalar { Text: QuotaText.UnlimitedKeyword });
+        string[] patterns = [.. byIsUnlimited[false].Select(static entry => entry.Name).Where(static name => name.EndsWith('*'))];
+        foreach (YamlField entry in byIsUnlimited[true])
+        {
+            if (QuotaText.DescribeFallback(entry.Name, patterns) is { } fallback)
+                throw entry.CreateError(fallback, QuotaText.FallbackHint);
+        }
     }
 
     /// <returns>Null if the file lacks the section.</returns>
@@ -63,6 +77,8 @@ internal static class AdminFileReader
     private static AccessRule ReadRule(YamlField field)
     {
         field.ThrowOnUnknownFields("who", "tables", "prefix", "prefix-base64", "rights");
+        if ((field["who"]?.Node as ConfigList ?? field["tables"]?.Node as ConfigList) is not null)
+            throw field.CreateError("a rule has one name or pattern in who, and one in tables", "write a rule for each");
         AccessRule rule = new() { Who = field.GetRequired("who").AsText(), Tables = field.GetRequired("tables").AsText() };
         rule.Prefix = ReadPrefix(field);
         YamlField rights = field.GetRequired("rights");
@@ -106,6 +122,9 @@ internal static class AdminFileReader
 
     private static WriteRate ReadRate(YamlField field)
     {
+        // Between braces a comma ends the value, so that the second part of a rate becomes a name without one.
+        if (field.Name.EndsWith("/s", StringComparison.Ordinal) && field.Node is not ConfigScalar { Text: not null })
+            throw field.CreateError($"{field.Name} belongs to no identity", "put a rate with a comma in quotes, as in \"100/s,1MiB/s\"");
         WriteRate rate = field.Parse(text => QuotaText.ParseRate(field.Name, text));
         return QuotaValidation.FindProblem(rate) is { } problem ? throw field.CreateError(problem, "") : rate;
     }

@@ -1,7 +1,9 @@
 using System.CommandLine;
+using Grpc.Core;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
+using Regatta.Client;
 using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
@@ -20,7 +22,9 @@ internal static class KvWatchCommand
                 + "in JSON as a prev_kv with version 0.");
         ValueOption<string> positionFile = new("--position-file", "FILE",
             "Keep the position of the last printed revision in this file, and continue there at the next start. "
-                + "After a crash, the last revisions can be printed again. --from-revision counts only while the file does not exist.");
+                + "After a crash, the last revisions can be printed again. --from-revision counts only while the file does not exist. "
+                + "Lines in a pipe count as printed. So if their reader can fail, put the last position that it has handled into the "
+                + "file before each start; -o jsonl prints positions.");
         Command command = new("watch",
             "Print every change of a key or range in order, until Ctrl-C. If a node fails, the watch continues at the next endpoint, "
                 + "at the same site or another. Each line shows the revision, PUT or DELETE, key and value, separated by tabs; "
@@ -70,8 +74,17 @@ internal static class KvWatchCommand
             {
                 // Ctrl-C is the normal way to end a watch.
             }
+            catch (RegattaException e) when (request.Position.Length > 0 && IsPositionLost(e))
+            {
+                throw new CommandException(
+                    ExitCode.Failed, e.Message,
+                    $"this table lacks the position in {run.Get(positionFile)}, or that is another table's; "
+                        + "to start again, read the keys, delete the file, and pass --from-revision");
+            }
         });
     }
+
+    private static bool IsPositionLost(RegattaException error) => error.Status is StatusCode.OutOfRange or StatusCode.FailedPrecondition;
 
     private static void WarnOfSilence(CommandInvocation run) => run.Warn(
         $"the watch has waited {SilenceLimit.TotalSeconds}s for a node that answers and has reached its revision", "see `regatta status`");

@@ -8,6 +8,7 @@ public static class QuotaValidation
 {
     private const int MaxIdentityLength = 512;
     private const string NegativeLimit = "a limit cannot be negative; use 0 to remove the limit";
+    private const string InnerStar = "a pattern can have * only at its end, as in tenant-*";
 
     public static string? FindProblem(SizeQuota quota)
     {
@@ -19,6 +20,8 @@ public static class QuotaValidation
                 + $"set the quota on '{StagedTableNames.TableOf(quota.Table)}' instead, and it will apply to the draft too";
         }
 
+        if (HasInnerStar(quota.Table) && quota.MaxBytes > 0)
+            return InnerStar;
         if (quota.Table is [_, .., '*'] && TableName.Validate(quota.Table[..^1]) is { } problem)
             return $"table must be a table's name, a prefix followed by *, or *: {problem}";
         return null;
@@ -32,6 +35,9 @@ public static class QuotaValidation
             return $"the identity must have 1 to {MaxIdentityLength} characters, and no control characters";
         if (rate.Who.StartsWith(AccessRule.GroupPrefix, StringComparison.Ordinal))
             return "a write rate limit cannot apply to a group; name one identity, or * for all identities";
-        return null;
+        bool isRemoval = rate is { WritesPerSecond: 0, BytesPerSecond: 0 };
+        return HasInnerStar(rate.Who) && !isRemoval ? InnerStar : null;
     }
+
+    private static bool HasInnerStar(string subject) => subject is [.. var start, _] && start.Contains('*', StringComparison.Ordinal);
 }

@@ -62,7 +62,7 @@ let private applying =
           List.iter (root >> shell.Do) [ apply; "kv put k v -t tenant-1" ]
           shell.Write [ "site.yaml", "tables: [default, routing, new]" ]
           shell.ExpectFailure(ExitCode.Usage, root $"{apply} --prune", "delete table tenant-1, which has 1 key")
-          shell.ExpectFailure(ExitCode.NotFound, root "kv get k -t new", "new")
+          shell.ExpectFailure(ExitCode.Failed, root "kv get k -t new", "table not found")
           let recreate () = List.iter (root >> shell.Do) [ "table delete tenant-1 --yes"; "table create tenant-1" ]
           let _, errors = shell.Confirm(root $"{apply} --prune", recreate, "tenant-1")
           Expect.stringContains errors "was replaced by someone else" "a table that the plan did not show"
@@ -70,7 +70,7 @@ let private applying =
 
       case "never locks out its caller" (fun shell root ->
           shell.ExpectFailure(ExitCode.Failed, apply, "would lock you out; nothing was changed")
-          shell.ExpectFailure(ExitCode.NotFound, "kv get k -t routing", "routing")
+          shell.ExpectFailure(ExitCode.Failed, "kv get k -t routing", "table not found")
           shell.Do(root apply)
 
           for rules in [ "[]"; "[{ who: root, tables: '*', rights: read }]"; "[{ who: rot, tables: '*', rights: admin }]" ] do
@@ -89,6 +89,10 @@ let private applying =
                 "rules: [{ who: a, tables: t, prefix: '', rights: read }]", "the prefix is empty"
                 "rules: [{ who: a, tables: t, rights: read }, { who: a, tables: t, rights: write }]", "this repeats a rule of line 2"
                 "rules:", "rules must be a list"
+                "rules: [{ who: a, tables: [s, t], rights: read }]", "a rule has one name or pattern"
+                "table-size: { 'n*': 1MiB, new: unlimited }", "new is not unlimited, because the limit of n* applies to it"
+                "write-rate: { '*-prod': 1/s }", "a pattern can have * only at its end"
+                "write-rate: { '*': 100/s,1MiB/s }", "1MiB/s belongs to no identity"
                 "tokens: []", "unknown field tokens"
                 "table-size: { missing: 1MiB }", "there is no table missing"
                 "table-size: { new: 1MB }", "\"1MB\" is not a valid size"
@@ -97,7 +101,7 @@ let private applying =
               shell.ExpectFailure(ExitCode.Usage, root apply, $"site.yaml, line 2: {problem}")
 
           shell.ExpectFailure(ExitCode.Usage, $"{apply} --prefix a/", "--prefix cannot be used with --admin")
-          shell.ExpectFailure(ExitCode.NotFound, "kv get k -t new", "new"))
+          shell.ExpectFailure(ExitCode.Failed, "kv get k -t new", "table not found"))
 
       twoSites "needs the leader site" (fun _ follower _ -> follower.ExpectFailure(ExitCode.Failed, "export --admin", "is a follower site")) ]
 

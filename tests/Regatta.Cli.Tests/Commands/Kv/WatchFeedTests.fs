@@ -46,7 +46,33 @@ let tests =
               Expect.equal (List.map describe lines) [ "a/1 alice ticket-42 False"; "a/2 alice ticket-42 True"; "a/1   True" ] "the lines"
               Expect.isMatch (string (lines.Head.GetProperty "time")) @"^\d{4}-.*Z$" "the time"
               shell.Do "kv put a/3 v"
-              Expect.equal (List.map describe (runFeed shell " --from-revision 1")) [ "a/3   True" ] "the next run")
+              Expect.equal (List.map describe (runFeed shell " --from-revision 1")) [ "a/3   True" ] "the next run"
+              shell.Write [ "position", string ((List.last lines).GetProperty "position") ]
+              Expect.equal (List.map describe (runFeed shell "")) [ "a/3   True" ] "a run from the position that the reader has kept")
+
+          oneSite "goes on with the successor of its token" (fun shell ->
+              let root = "--token=" + shell.Output(ExitCode.Ok, "access token create root").Trim()
+              List.iter shell.Do [ $"access grant root * admin {root}"; $"access grant feed default read {root}" ]
+              let rotate () = shell.Write [ "token", shell.Output(ExitCode.Ok, $"access token create feed {root}") ]
+              rotate ()
+              let hash = System.Security.Cryptography.SHA256.HashData(Encoding.UTF8.GetBytes(File.ReadAllText(shell.Path "token").Trim()))
+              use output = new MemoryStream()
+              use interrupt = new CancellationTokenSource()
+              let context = Run.contextWith Stream.Null shell.Setup output TextWriter.Null
+              let running = CommandLine.RunAsync(Array.ofList (shell.Words $"{feed} --token-file ~/token"), context, interrupt.Token)
+
+              let expectEvent () =
+                  let before = output.Length
+                  shell.Do $"kv put a/1 v {root}"
+                  wait (until "the event" (fun () -> Task.FromResult(running.IsCompleted || output.Length > before)))
+
+              wait (until "the first position" (fun () -> Task.FromResult(running.IsCompleted || positionOf shell <> "")))
+              expectEvent ()
+              rotate ()
+              shell.Do $"access token delete feed --id {System.Convert.ToHexStringLower(hash, 0, 8)} {root}"
+              expectEvent ()
+              interrupt.Cancel()
+              Expect.equal (wait running) ExitCode.Ok "the exit code")
 
           oneSite "refuses a file without a position, and one of a replaced table" (fun shell ->
               shell.Write [ "position", "notes" ]
@@ -55,4 +81,4 @@ let tests =
               shell.Do "kv put a/1 v"
               Expect.hasLength (runFeed shell " --from-revision 1") 1 "the first run"
               List.iter shell.Do [ "backup create ~/backups"; "backup restore ~/backups --replace --yes" ]
-              Expect.stringContains (shell.Run feed).Errors "the watch cannot continue" "after a restore") ]
+              shell.ExpectFailure(ExitCode.Failed, feed, "delete the file, and pass --from-revision")) ]

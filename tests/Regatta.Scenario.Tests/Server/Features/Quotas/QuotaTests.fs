@@ -171,6 +171,8 @@ let private patterns =
             do! run node [ "limit set table-size t-b 1KiB"; "kv put k3 v -t t-b" ]
             let! rows = node.Run "limit list table-size -o jsonl" |> output
             Expect.stringContains rows "\"subject\":\"t-a\",\"value\":\"100\",\"used\":100,\"from\":\"t-*\"" "the list"
+            let! removal = node.Run "limit set table-size t-b unlimited"
+            Expect.stringContains removal.Errors "the limit of t-* applies to it" "the warning"
             do! expectRefused node "limit set table-size t/* 100" "a prefix followed by *"
 
             let! token = node.Run "access token create app-1" |> output
