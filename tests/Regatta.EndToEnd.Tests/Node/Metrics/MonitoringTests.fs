@@ -34,13 +34,14 @@ let private startWithAllFeatures (fleet: Fleet) =
     let tls = [ "--tls.cert"; files.Certificate; "--tls.key"; files.Key; "--tls.ca"; files.Authorities ]
     fleet.Leader(tls @ withoutEtcd @ [ "--backup.storage"; fleet.Path "backups" ])
 
-/// Staged tables have metrics of their own.
+/// Staged tables, quotas and tokens that expire have metrics of their own.
 let private stageTable (scratch: TempDirectory) (port: int) =
     File.WriteAllText(scratch.PathOf "plan.yaml", "rings: [{ name: canary, sites: [eu] }, { name: world }]")
 
     for command in
         [ [ "table"; "create"; "flags" ]
           [ "limit"; "set"; "table-size"; "flags"; "1GiB" ]
+          [ "access"; "token"; "create"; "gateway"; "--ttl"; "30d" ]
           [ "release"; "init"; "flags"; "--plan"; scratch.PathOf "plan.yaml" ] ] do
         Machine.runOrFail Build.regatta (command @ [ "--endpoints"; $"127.0.0.1:{port}" ]) |> ignore
 
