@@ -16,12 +16,14 @@ internal static class GatewayBenchmark
     public const string Usage =
         """
         usage: tests/bench/gateways GATEWAYS KEYS [--regatta PATH]
-        All gateways, with a connection each, list KEYS values of 128 bytes at once at a leader site of one node. Half of them then watch
-        there, and half at a follower site. The leader site is killed when the follower site has everything, and that one is promoted by
-        force. The exit code is 1 if the gateways then receive a hundredth of their listings or more.
+        All gateways, with a connection each, list KEYS values of 128 bytes at once at a leader site of one node, which has the heap limit
+        of a container of 1 GiB. Half of them then watch there, and half at a follower site. The leader site is killed when the follower
+        site has everything, and that one is promoted by force. The exit code is 1 if the gateways then receive a hundredth of their
+        listings or more.
         """;
 
     private const int KeysPerTransaction = 10_000;
+    private const int ContainerMiB = 1024;
     private const int ValueBytes = 128;
     private const string LastKey = "last before the failover";
     private const string FirstKey = "first after the failover";
@@ -37,7 +39,7 @@ internal static class GatewayBenchmark
             return 2;
         }
 
-        await using RegattaSite leader = new(Path.GetFullPath(program), new SiteSpec(Nodes: 1));
+        await using RegattaSite leader = new(Path.GetFullPath(program), new SiteSpec(Nodes: 1).InContainer(ContainerMiB));
         await FillAsync(leader, keys);
         await using RegattaSite follower = new(leader.Program, new SiteSpec(Nodes: 1, Upstream: leader));
         await follower.CatchUpAsync(leader);
