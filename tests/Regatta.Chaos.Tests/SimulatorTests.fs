@@ -73,7 +73,7 @@ let private cachesCrossBreaks () =
         Expect.stringContains output $"cache crossed {obstacle}" "the states reached"
 
 let private watchersCrossPromotions () =
-    let output = seeds 1 1 (plan "histories/lossless-and-lossy-failovers")
+    let output = seeds 1 2 (plan "histories/lossless-and-lossy-failovers")
 
     for state in [ "watcher crossed a forced promotion"; "watcher started over" ] do
         Expect.stringContains output state "the states reached"

@@ -168,7 +168,8 @@ let private purge =
 
 let private undo = atEmptySite "the commands of docs/how-to/undo.md find a mistake and take it back" "docs/how-to/undo.md"
 
-let private tenants = atEmptySite "the commands of docs/how-to/tenants.md revert, move and limit a tenant" "docs/how-to/tenants.md"
+let private tenants =
+    atEmptySite "the commands of docs/how-to/tenants.md revert, move and limit a tenant" "docs/how-to/tenants.md"
 
 let private administration =
     atEmptySite "the commands of docs/how-to/administration.md apply and prune a file" "docs/how-to/administration.md"
@@ -348,7 +349,8 @@ let tests =
           Tier.long releases
           Tier.medium leaderSiteLost
           Tier.medium checklist
-          yield! List.map Tier.medium [ readme; purge; operations; undo; tenants; administration; etcd; import; backups; restore; leakedKey ]
+          yield!
+              List.map Tier.medium [ readme; purge; operations; undo; tenants; administration; etcd; import; backups; restore; leakedKey ]
           yield! List.map Tier.medium nodeEmergencies
           Tier.long quickstart
           Tier.long (Builds.exclusive developer)

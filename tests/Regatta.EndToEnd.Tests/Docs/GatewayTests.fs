@@ -35,7 +35,9 @@ let private build (scratch: TempDirectory) (language: string, prepare: string li
 let private certify (fleet: Fleet) (site: string) =
     let file (name: string) = fleet.Path $"pki/{name}"
     Directory.CreateDirectory(file "") |> ignore
-    await (regatta $"""certs create --dir {file ""} --site {site} --nodes 127.0.0.1 --clients {site}-admin""" |> output) |> ignore
+
+    await (regatta $"""certs create --dir {file ""} --site {site} --nodes 127.0.0.1 --clients {site}-admin""" |> output)
+    |> ignore
 
     for extension in [ "crt"; "key" ] do
         File.Move(file $"127.0.0.1.{extension}", file $"{site}.{extension}")

@@ -100,6 +100,10 @@ let requestsOf (values: Map<string, string>) (method: MethodDescriptor) =
 
     List.distinct
         [ for choice in None :: List.map Some choices do
+              // A revert names a key or a prefix.
+              let isOfPrefix = choice |> Option.exists (fun field -> field.Name = "of_prefix")
+              let values = if isOfPrefix then values.Remove("key").Add("prefix", "k").Add("revision", "1") else values
+
               for variant in [ values; values.Add("for_promotion", "true") ] do
                   buildMessage (fun field -> variant.TryFind field.Name) 3 choice method.InputType ]
 
