@@ -36,6 +36,9 @@ public interface ITableView : IDisposable
     /// </summary>
     ITableCursor Scan(KeyRange range);
 
+    /// <summary>Like <see cref="Scan"/>, but from the last key to the first. Null if this view can only be read forward.</summary>
+    ITableCursor? ScanBackward(KeyRange range) => null;
+
     /// <summary>The table's cached key counts. Null if there is no cache, or if the view's content can still change.</summary>
     TableKeyCountCache? KeyCountCache => null;
 

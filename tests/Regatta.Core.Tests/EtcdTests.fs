@@ -51,7 +51,10 @@ let private reads =
           use view = filled().Store.OpenView()
 
           let refusal compacted revision =
-              match TableQueries.EvaluateEtcd(view, etcd [] [ TxnOp.Select(EtcdRangeQuery(allKeys, 0L, revision)) ], compacted) with
+              use reader = new EtcdTxnReader(view, etcd [] [ TxnOp.Select(EtcdRangeQuery(allKeys, 0L, revision)) ], compacted, 1000L)
+              reader.Advance Int64.MaxValue |> ignore
+
+              match reader.TakeResult() with
               | :? TxnRefusedResult as refused -> string refused.Reason
               | _ -> ""
 
@@ -62,7 +65,34 @@ let private reads =
 
           Expect.equal (List.map (refusal 0L) [ -2L; -1L ]) [ "Compacted"; "" ] "before the first compaction"
           let writes = etcd [] [ TxnOp.Select(EtcdRangeQuery allKeys); putOp "a" "" ]
-          throws<ArgumentException> "that writes" (fun () -> TableQueries.EvaluateEtcd(view, writes, 0L) |> ignore)) ]
+          throws<ArgumentException> "that writes" (fun () -> new EtcdTxnReader(view, writes, 0L, 1000L) |> ignore))
+
+      testCase "a read-only transaction works in steps, and its answers share one limit" (fun () ->
+          use view = filled().Store.OpenView()
+
+          let run maxBytes =
+              use reader = new EtcdTxnReader(view, etcd [] (List.replicate 3 (TxnOp.Select(EtcdRangeQuery allKeys))), 0L, maxBytes)
+              let steps = Seq.initInfinite ignore |> Seq.takeWhile (fun () -> not (reader.Advance 1L)) |> Seq.length
+              Expect.isGreaterThanOrEqual steps 12 "a step for each record"
+              [ for response in (reader.TakeResult() :?> TxnResult).Responses -> (response :?> TxnOpResult.Range).Records.Length ]
+
+          Expect.equal (run 600L) [ 4; 4; 4 ] "the records"
+          throws<ResponseTooLargeException> "more than 199 bytes" (fun () -> run 599L |> ignore))
+
+      testCase "a sorted read keeps no more than twice its limit" (fun () ->
+          use view = filled().Store.OpenView()
+
+          for order, expected in [ EtcdSortOrder.Ascending, "b"; EtcdSortOrder.Descending, "d" ] do
+              use reader =
+                  new EtcdRangeReader(view, EtcdRangeQuery(allKeys, 1L, SortTarget = EtcdSortTarget.ModRevision, Order = order), 100L)
+
+              reader.Advance Int64.MaxValue |> ignore
+              let page = reader.TakeResult()
+
+              Expect.equal
+                  (Text.Encoding.UTF8.GetString (Seq.exactlyOne page.Records).Key.Span, page.More, page.Count)
+                  (expected, true, 4L)
+                  $"{order}") ]
 
 let private leased key lease : TableCommand = etcd [] [ TxnOp.Put(bytes key, bytes "v", false, LeaseId = lease) ]
 

@@ -18,9 +18,11 @@ internal sealed class ChosenTxnBranch
     /// <summary>The chosen branch of each nested transaction, in the order of the operations.</summary>
     public ChosenTxnBranch[] NestedBranches { get; }
 
-    public static ChosenTxnBranch Choose(ITableView view, TxnCommand txn)
+    public static ChosenTxnBranch Choose(ITableView view, TxnCommand txn) => Of(view, txn, TxnCompareEvaluator.Evaluate(view, txn));
+
+    /// <param name="succeeded">The outcome of the transaction's own compares.</param>
+    public static ChosenTxnBranch Of(ITableView view, TxnCommand txn, bool succeeded)
     {
-        bool succeeded = TxnCompareEvaluator.Evaluate(view, txn);
         ImmutableArray<TxnOp> operations = succeeded ? txn.Success : txn.Failure;
         return new ChosenTxnBranch(
             succeeded, operations, txn.IsEtcd ? [.. operations.OfType<TxnOp.Txn>().Select(inner => Choose(view, inner.Command))] : []);
@@ -51,7 +53,8 @@ internal sealed class ChosenTxnBranch
         return null;
     }
 
-    private TxnRefusal? ValidateReads(long revision, long compactRevision)
+    /// <inheritdoc cref="Validate"/>
+    public TxnRefusal? ValidateReads(long revision, long compactRevision)
     {
         int nestedIndex = 0;
         foreach (TxnOp operation in Operations)

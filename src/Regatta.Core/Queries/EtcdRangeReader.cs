@@ -8,15 +8,17 @@ namespace Regatta.Core.Queries;
 /// <param name="maxBytes">Maximum bytes of keys and values in the answer.</param>
 public sealed class EtcdRangeReader(ITableView view, EtcdRangeQuery selection, long maxBytes) : IIncrementalQuery<RangePage>
 {
-    private readonly ITableCursor _cursor =
-        selection.Keys.IsSingle ? new PointCursor(view, selection.Keys.Start, NeedsValues(selection)) : view.Scan(selection.Keys);
     private readonly List<KeyRecord> _records = [];
+    private ITableCursor? _cursor;
+    /// <summary>Whether the cursor yields the records in the order of the answer.</summary>
+    private bool _isPresorted = selection.IsInKeyOrder;
     private long _scannedKeyCount;
     private long _matchCount;
-    private long _resultBytes;
 
-    /// <summary>The number of keys in the range, if the caller has counted them. The scan can then end at the limit.</summary>
+    /// <summary>The number of keys in the range, if the caller has counted them. A scan by key can then end at the limit.</summary>
     public long? TotalCount { get; init; }
+
+    internal long ResultBytes { get; private set; }
 
     /// <exception cref="ResponseTooLargeException">The response would exceed the maximum size.</exception>
     public bool Advance(long units)
@@ -27,19 +29,20 @@ public sealed class EtcdRangeReader(ITableView view, EtcdRangeQuery selection, l
 
     internal bool Advance(ref ScanBudget work)
     {
+        ITableCursor cursor = _cursor ??= OpenCursor();
         while (!work.IsExhausted)
         {
             if (TotalCount is not null && !IsWithinLimit(_matchCount))
                 return true;
-            CursorStep step = work.Advance(_cursor);
+            CursorStep step = work.Advance(cursor);
             if (step == CursorStep.End)
                 return true;
             if (step == CursorStep.Skipped)
                 continue;
 
             _scannedKeyCount++;
-            if (!selection.CountOnly && selection.Matches(_cursor.Header) && IsWithinLimit(++_matchCount))
-                AddCurrentRecord();
+            if (!selection.CountOnly && selection.Matches(cursor.Header) && IsWithinLimit(++_matchCount))
+                AddRecord(cursor);
         }
 
         return false;
@@ -47,37 +50,58 @@ public sealed class EtcdRangeReader(ITableView view, EtcdRangeQuery selection, l
 
     public RangePage TakeResult()
     {
+        SortAndLimit();
         IEnumerable<KeyRecord> records = _records;
-        if (!selection.IsInKeyOrder)
-            records = selection.Order == EtcdSortOrder.Descending
-                ? records.OrderDescending(new SortTargetComparer(selection.SortTarget))
-                : records.Order(new SortTargetComparer(selection.SortTarget));
-        if (selection.Limit > 0)
-            records = records.Take((int)Math.Min(selection.Limit, int.MaxValue));
         // Drop the values, which were read only for sorting.
         if (selection.KeysOnly && NeedsValues(selection))
             records = records.Select(static record => record with { Value = default });
         return new RangePage([.. records], selection.Limit > 0 && _matchCount > selection.Limit, TotalCount ?? _scannedKeyCount);
     }
 
-    public void Dispose() => _cursor.Dispose();
+    public void Dispose() => _cursor?.Dispose();
 
     private static bool NeedsValues(in EtcdRangeQuery selection) =>
         !selection.CountOnly && (!selection.KeysOnly || selection.SortTarget == EtcdSortTarget.Value);
 
-    /// <summary>
-    /// Whether the latest matching record must be kept. If the response is in key order, matches beyond the limit can be dropped
-    /// immediately. For any other order, all matches must be kept until they are sorted.
-    /// </summary>
-    private bool IsWithinLimit(long matches) => selection.Limit <= 0 || matches <= selection.Limit || !selection.IsInKeyOrder;
+    private static long SizeOf(KeyRecord record) => record.Key.Length + record.Value.Length + PageSize.RecordOverheadBytes;
 
-    private void AddCurrentRecord()
+    private ITableCursor OpenCursor()
     {
-        KeyRecord record = RecordCopy.Of(_cursor.Key, _cursor.Header, NeedsValues(selection) ? _cursor.Value : default);
-        _resultBytes += record.Key.Length + record.Value.Length + PageSize.RecordOverheadBytes;
-        if (_resultBytes > maxBytes)
+        if (selection.Keys.IsSingle)
+            return new PointCursor(view, selection.Keys.Start, NeedsValues(selection));
+        bool wantsLastKeys = TotalCount is not null && selection is { SortTarget: EtcdSortTarget.Key, Order: EtcdSortOrder.Descending };
+        if (!wantsLastKeys || view.ScanBackward(selection.Keys) is not { } backward)
+            return view.Scan(selection.Keys);
+        _isPresorted = true;
+        return backward;
+    }
+
+    /// <summary>Whether the latest match can be part of the answer. In any order but the cursor's, only sorting can tell.</summary>
+    private bool IsWithinLimit(long matches) => selection.Limit <= 0 || matches <= selection.Limit || !_isPresorted;
+
+    private void AddRecord(ITableCursor cursor)
+    {
+        KeyRecord record = RecordCopy.Of(cursor.Key, cursor.Header, NeedsValues(selection) ? cursor.Value : default);
+        ResultBytes += SizeOf(record);
+        if (ResultBytes > maxBytes)
             throw new ResponseTooLargeException($"the answer would have more than {maxBytes} bytes");
         _records.Add(record);
+        // The memory then grows with the limit, and not with the range.
+        if (selection.Limit > 0 && _records.Count / 2 >= selection.Limit)
+            SortAndLimit();
+    }
+
+    private void SortAndLimit()
+    {
+        if (_isPresorted || _records.Count < 2)
+            return;
+        _records.Sort(new SortTargetComparer(selection.SortTarget));
+        if (selection.Order == EtcdSortOrder.Descending)
+            _records.Reverse();
+        if (selection.Limit <= 0 || _records.Count <= selection.Limit)
+            return;
+        _records.RemoveRange((int)selection.Limit, _records.Count - (int)selection.Limit);
+        ResultBytes = _records.Sum(SizeOf);
     }
 
     private sealed class SortTargetComparer(EtcdSortTarget target) : IComparer<KeyRecord>

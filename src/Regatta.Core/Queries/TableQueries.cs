@@ -6,6 +6,8 @@ namespace Regatta.Core.Queries;
 /// </summary>
 public static class TableQueries
 {
+    internal static TxnOpResult.Range PastReadPlaceholder { get; } = new([], false, 0);
+
     /// <summary>
     /// Returns the first page of a range query. Use <see cref="RangeReader"/> to read all pages or to read incrementally.
     /// </summary>
@@ -26,25 +28,6 @@ public static class TableQueries
     }
 
     /// <summary>
-    /// Executes a read-only etcd transaction. Returns a <see cref="TxnResult"/>, or a <see cref="TxnRefusedResult"/> if it reads a
-    /// compacted or future revision.
-    /// </summary>
-    /// <param name="compactRevision">The table's compaction revision. Reads at earlier revisions are refused.</param>
-    /// <exception cref="ArgumentException">The transaction contains writes, so it must go through Raft.</exception>
-    public static CommandResult EvaluateEtcd(ITableView view, TxnCommand txn, long compactRevision)
-    {
-        ArgumentNullException.ThrowIfNull(view);
-        ArgumentNullException.ThrowIfNull(txn);
-        if (!txn.IsReadOnly)
-            throw new ArgumentException("A transaction that writes must go through the Raft log.", nameof(txn));
-        ChosenTxnBranch branch = ChosenTxnBranch.Choose(view, txn);
-        if (branch.Validate(view, new LeaseIndex(), view.Revision, compactRevision) is { } refusal)
-            return new TxnRefusedResult(view.Revision, refusal);
-        return new TxnResult(
-            view.Revision, branch.Succeeded, [.. branch.Operations.Cast<TxnOp.Select>().Select(read => EtcdRange(view, read))]);
-    }
-
-    /// <summary>
     /// Executes an etcd range read within a transaction. No size limit is needed, because <see cref="Admission.TxnCostEstimator"/> has
     /// already checked the cost.
     /// </summary>
@@ -55,7 +38,7 @@ public static class TableQueries
     internal static TxnOpResult EtcdRange(ITableView view, TxnOp.Select read)
     {
         if (read.Selection.Revision > 0)
-            return new TxnOpResult.Range([], false, 0);
+            return PastReadPlaceholder;
         using EtcdRangeReader reader = new(view, read.Selection, long.MaxValue);
         reader.Advance(long.MaxValue);
         return ToResult(reader.TakeResult());

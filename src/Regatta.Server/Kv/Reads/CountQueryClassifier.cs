@@ -18,7 +18,7 @@ internal static class CountQueryClassifier
     };
 
     public static bool NeedsRangeCount(this EtcdRangeQuery selection) =>
-        !selection.Keys.IsSingle && (selection.CountOnly || (selection.Limit > 0 && selection.IsInKeyOrder));
+        !selection.Keys.IsSingle && selection is { CountOnly: true } or { Limit: > 0, SortTarget: EtcdSortTarget.Key };
 
     public static bool IsCount(this TxnCommand txn) =>
         txn.Operations.Any() && txn.Operations.All(static operation => operation is TxnOp.Range { CountOnly: true, Keys.IsSingle: false });

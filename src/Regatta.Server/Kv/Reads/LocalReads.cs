@@ -13,7 +13,7 @@ namespace Regatta.Server.Kv.Reads;
 
 /// <summary>Answers reads from this node's replica, once it is as fresh as the read requires. Thread-safe.</summary>
 internal sealed class LocalReads(
-    ServedTables tables, WriteGate gate, ReadFreshnessGate freshness, ReadScheduler scheduler, SortedReads sorted, TxnWorkLimiter cost,
+    ServedTables tables, WriteGate gate, ReadFreshnessGate freshness, ReadScheduler scheduler, SortedReads sorted,
     CallDeadlinePool deadlines, ServerOptions options, TimeProvider time)
 {
     // The page size of etcd's streams. It is small because Kubernetes opens one stream for each kind of resource at once.
@@ -275,21 +275,24 @@ internal sealed class LocalReads(
     private async ValueTask<ReadResult> ReadTxnAsync(ServedTable table, TxnCommand txn, CallDeadline deadline)
     {
         ITableReader reader = table.Group.Reader;
-        // A transaction with etcd semantics is evaluated in one go rather than in time slices, so limit its cost first.
-        if (txn.IsEtcd)
-            await cost.ThrowIfTooLargeAsync(reader, txn, deadline);
         using ITableView view = reader.OpenView();
         try
         {
             CommandResult evaluated;
             if (txn.IsEtcd)
-                evaluated = TableQueries.EvaluateEtcd(view, txn, reader.CompactRevision);
+                evaluated = await scheduler.ReadAsync(
+                    () => new EtcdTxnReader(view, txn, reader.CompactRevision, sorted.MaxResponseBytes),
+                    TxnWorkLimiter.HasManyOperations(txn), deadline.Token);
             else
                 evaluated = await scheduler.ReadAsync(
                     () => new TxnReader(view, txn, _pageBytes), TxnWorkLimiter.HasManyOperations(txn), txn.IsCount(), deadline.Token);
             if (evaluated is not TxnResult result)
                 throw RaftErrors.FromRefusal(((TxnRefusedResult)evaluated).Reason).ToException();
             return new ReadResult(table.Header(result.Revision), Page: null, await sorted.AddPastReadsAsync(table, txn, result, deadline));
+        }
+        catch (ResponseTooLargeException)
+        {
+            throw sorted.ResponseTooLargeError.ToException();
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
