@@ -7,23 +7,27 @@ namespace Regatta.Storage.Rocks;
 /// Iterates over a key range of a RocksDB column family. The database must stay open until the iterator is disposed. Not thread-safe.
 /// </summary>
 /// <remarks>
-/// RocksDB keeps a pointer to the range's upper bound. This class therefore owns that memory and the read options, and frees them only
-/// after the native iterator.
+/// RocksDB keeps pointers to the range's bounds. This class therefore owns that memory and the read options, and frees them only after
+/// the native iterator.
 /// </remarks>
 internal sealed unsafe class FamilyIterator : IDisposable
 {
     private readonly TableDatabase _database;
     private readonly nint _readOptions;
+    private readonly byte* _lowerBound;
     private readonly byte* _upperBound;
+    private readonly bool _isBackward;
     private nint _iterator;
     private bool _isStarted;
 
     /// <param name="snapshot">The RocksDB snapshot to read, or 0 to read the newest state.</param>
     /// <param name="end">First key after the range, if <paramref name="bounded"/>.</param>
+    /// <param name="isBackward">Whether <see cref="MoveNext"/> goes from the last record to the first.</param>
     internal FamilyIterator(
-        TableDatabase database, Family family, nint snapshot, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end, bool bounded)
+        TableDatabase database, Family family, nint snapshot, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end, bool bounded,
+        bool isBackward = false)
     {
-        _database = database;
+        (_database, _isBackward) = (database, isBackward);
         _readOptions = rocksdb_readoptions_create();
         if (snapshot != 0) rocksdb_readoptions_set_snapshot(_readOptions, snapshot);
         // The changelog is read in order and mostly once. Its blocks would only grow the cache of a node that writes.
@@ -32,13 +36,19 @@ internal sealed unsafe class FamilyIterator : IDisposable
         if (family == Family.Values) rocksdb_readoptions_set_allow_unprepared_value(_readOptions, 1);
         if (bounded)
         {
-            _upperBound = (byte*)NativeMemory.Alloc((nuint)Math.Max(end.Length, 1));
-            end.CopyTo(new Span<byte>(_upperBound, end.Length));
+            _upperBound = CopyToNativeMemory(end);
             rocksdb_readoptions_set_iterate_upper_bound(_readOptions, _upperBound, (nuint)end.Length);
         }
 
+        if (isBackward)
+        {
+            _lowerBound = CopyToNativeMemory(start);
+            rocksdb_readoptions_set_iterate_lower_bound(_readOptions, _lowerBound, (nuint)start.Length);
+        }
+
         _iterator = database.NewIterator(family, _readOptions);
-        fixed (byte* first = start) rocksdb_iter_seek(_iterator, first, (nuint)start.Length);
+        if (isBackward) rocksdb_iter_seek_to_last(_iterator);
+        else Seek(start);
     }
 
     /// <summary>For lookups that see the iterator's snapshot, if it has one, and fill the block cache only if the iterator does.</summary>
@@ -59,7 +69,7 @@ internal sealed unsafe class FamilyIterator : IDisposable
     internal bool MoveNext()
     {
         ObjectDisposedException.ThrowIf(_iterator == 0, this);
-        if (_isStarted && rocksdb_iter_valid(_iterator) != 0) rocksdb_iter_next(_iterator);
+        if (_isStarted && rocksdb_iter_valid(_iterator) != 0) Step();
         _isStarted = true;
         if (rocksdb_iter_valid(_iterator) != 0) return true;
         rocksdb_iter_get_error(_iterator, out nint error);
@@ -77,8 +87,7 @@ internal sealed unsafe class FamilyIterator : IDisposable
     /// <summary>The greatest key in a column family, or null if the family is empty. The caller must keep the database open.</summary>
     internal static byte[]? LastKey(TableDatabase database, Family family)
     {
-        using var records = new FamilyIterator(database, family, 0, default, default, bounded: false);
-        rocksdb_iter_seek_to_last(records._iterator);
+        using var records = new FamilyIterator(database, family, 0, default, default, bounded: false, isBackward: true);
         return records.MoveNext() ? records.Key.ToArray() : null;
     }
 
@@ -100,6 +109,20 @@ internal sealed unsafe class FamilyIterator : IDisposable
         rocksdb_iter_destroy(_iterator);
         _iterator = 0;
         rocksdb_readoptions_destroy(_readOptions);
+        NativeMemory.Free(_lowerBound);
         NativeMemory.Free(_upperBound);
+    }
+
+    private static byte* CopyToNativeMemory(ReadOnlySpan<byte> key)
+    {
+        byte* copy = (byte*)NativeMemory.Alloc((nuint)Math.Max(key.Length, 1));
+        key.CopyTo(new Span<byte>(copy, key.Length));
+        return copy;
+    }
+
+    private void Step()
+    {
+        if (_isBackward) rocksdb_iter_prev(_iterator);
+        else rocksdb_iter_next(_iterator);
     }
 }

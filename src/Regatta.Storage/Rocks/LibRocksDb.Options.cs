@@ -41,6 +41,9 @@ internal static unsafe partial class LibRocksDb
     internal static partial nint rocksdb_readoptions_create();
 
     [LibraryImport(Library)]
+    internal static partial void rocksdb_readoptions_set_iterate_lower_bound(nint options, byte* key, nuint keyLength);
+
+    [LibraryImport(Library)]
     internal static partial void rocksdb_readoptions_set_iterate_upper_bound(nint options, byte* key, nuint keyLength);
 
     [LibraryImport(Library)]

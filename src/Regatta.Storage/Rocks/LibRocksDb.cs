@@ -80,6 +80,19 @@ internal static unsafe partial class LibRocksDb
     internal static partial void rocksdb_iter_next(nint iterator);
 
     [LibraryImport(Library)]
+    internal static partial void rocksdb_iter_prev(nint iterator);
+
+    [LibraryImport(Library)]
+    internal static partial nint rocksdb_perfcontext_create();
+
+    [LibraryImport(Library)]
+    [SuppressGCTransition]
+    internal static partial ulong rocksdb_perfcontext_metric(nint context, int metric);
+
+    [LibraryImport(Library)]
+    internal static partial void rocksdb_perfcontext_destroy(nint context);
+
+    [LibraryImport(Library)]
     [SuppressGCTransition]
     internal static partial byte rocksdb_iter_valid(nint iterator);
 

@@ -88,6 +88,8 @@ internal sealed unsafe partial class TableDatabase : SafeHandle
     /// <summary>The range of user keys deleted since the last manual compaction.</summary>
     internal DeletedKeyBounds DeletedSinceCompaction { get; } = new();
 
+    internal SkippedDeletions SkippedDeletions { get; } = new();
+
     /// <summary>
     /// Whether Dispose has been called. In contrast, <see cref="SafeHandle.IsClosed"/> stays false until the last reference is released.
     /// </summary>
@@ -242,6 +244,10 @@ internal sealed unsafe partial class TableDatabase : SafeHandle
         using var linked = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Closing);
         foreach (nint family in _families) SstFileRewriter.Run(handle, Directory, family, default, default, linked.Token, blobShare: 1);
     }
+
+    /// <summary>Like <see cref="RewriteFiles"/>, for the data files with keys in [first, last]. An empty key leaves that end open.</summary>
+    internal void RewriteRange(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last) =>
+        SstFileRewriter.Run(handle, Directory, FamilyHandle(Family.Data), first, last, Closing);
 
     /// <summary>
     /// Lists the files in the database's directory that are obsolete or still being written. The caller must keep the database open.

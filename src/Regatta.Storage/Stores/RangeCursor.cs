@@ -13,6 +13,11 @@ internal sealed unsafe class RangeCursor : ITableCursor
     private readonly TableView _view;
     private readonly TableDatabase _database;
     private readonly FamilyIterator _iterator;
+    private readonly KeyRange _range;
+    private readonly bool _isBackward;
+    private readonly int _firstThread = Environment.CurrentManagedThreadId;
+    private readonly long _skippedBefore = SkippedDeletions.OfThisThread();
+    private long _recordCount;
     private byte* _value;
     private int _valueLength;
 
@@ -23,12 +28,11 @@ internal sealed unsafe class RangeCursor : ITableCursor
     private bool _isOnRecord;
     private bool _isDisposed;
 
-    internal RangeCursor(TableView view, TableDatabase database, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end, bool bounded)
+    internal RangeCursor(TableView view, TableDatabase database, KeyRange range, bool isBackward)
     {
-        _view = view;
+        (_view, _database, _range, _isBackward) = (view, database, range, isBackward);
         _cacheFillBytesLeft = view.Snapshot == 0 ? long.MaxValue : MaxBlockCacheFillBytes;
-        _database = database;
-        _iterator = new FamilyIterator(database, Family.Data, view.Snapshot, start, end, bounded);
+        _iterator = new FamilyIterator(database, Family.Data, view.Snapshot, range.Start.Span, End, IsBounded, isBackward);
     }
 
     public ReadOnlySpan<byte> Key
@@ -55,6 +59,10 @@ internal sealed unsafe class RangeCursor : ITableCursor
         }
     }
 
+    private bool IsBounded => _range.Kind == KeyRangeKind.Interval;
+
+    private ReadOnlySpan<byte> End => IsBounded ? _range.End.Span : default;
+
     public bool MoveNext()
     {
         if (!Step(out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> record)) return false;
@@ -76,10 +84,20 @@ internal sealed unsafe class RangeCursor : ITableCursor
     {
         if (_isDisposed) return;
         _isDisposed = true;
+        ReportSkippedDeletions();
         _isOnRecord = false;
         ReleaseSeparateValue();
         _iterator.Dispose();
         _view.OnCursorClosed();
+    }
+
+    // RocksDB counts for each thread. A long scan that has changed threads goes unreported, and one that came back may report too much.
+    private void ReportSkippedDeletions()
+    {
+        if (Environment.CurrentManagedThreadId != _firstThread) return;
+        ReadOnlySpan<byte> first = _isOnRecord && _isBackward ? _iterator.Key : _range.Start.Span;
+        ReadOnlySpan<byte> last = _isOnRecord && !_isBackward ? _iterator.Key : End;
+        _database.SkippedDeletions.Record(SkippedDeletions.OfThisThread() - _skippedBefore, _recordCount, first, last);
     }
 
     private bool MoveNextKey()
@@ -124,6 +142,7 @@ internal sealed unsafe class RangeCursor : ITableCursor
             _iterator.StopCaching(Family.Data);
         }
         if (!_iterator.MoveNext()) return false;
+        _recordCount++;
         key = _iterator.Key;
         record = _iterator.Value;
         _cacheFillBytesLeft -= key.Length + record.Length;

@@ -93,11 +93,11 @@ internal abstract class TableView(TableDatabase database) : ITableView
     {
         if (range.IsSingle) return PointCursor.Of(this, range.Start);
         if (range.IsEmpty) return PointCursor.Empty;
-        bool bounded = range.Kind == KeyRangeKind.Interval;
-        PinDatabase();
-        _openCursorCount++;
-        return new RangeCursor(this, database, range.Start.Span, bounded ? range.End.Span : default, bounded);
+        return OpenRangeCursor(range, isBackward: false);
     }
+
+    public ITableCursor? ScanBackward(KeyRange range) =>
+        range.IsSingle || range.IsEmpty ? Scan(range) : OpenRangeCursor(range, isBackward: true);
 
     /// <inheritdoc cref="OldVersionCursor"/>
     internal ITableCursor ScanReplaced(KeyRange range, long revision, PreviousValueLookup values)
@@ -139,4 +139,11 @@ internal abstract class TableView(TableDatabase database) : ITableView
     protected abstract void UnpinDatabase();
 
     protected abstract void Release();
+
+    private RangeCursor OpenRangeCursor(KeyRange range, bool isBackward)
+    {
+        PinDatabase();
+        _openCursorCount++;
+        return new RangeCursor(this, database, range, isBackward);
+    }
 }

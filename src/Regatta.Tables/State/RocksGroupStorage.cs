@@ -161,6 +161,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
         bool hasMore = _store.WithStore(store =>
         {
             store.CompactIfDue();
+            store.CompactSkippedDeletions(FreeBytes);
             bool hasMoreGarbage = store.ReclaimValueSpace(() => HasSpaceToFlush, FreeBytes, _isDiskLow());
             return store.MergeSmallFiles(FreeBytes) || hasMoreGarbage || store.IsSweepingHistory;
         });

@@ -195,6 +195,22 @@ let private replaced =
             use view = store.OpenView()
             Expect.equal (view.Revision, count view (from 0)) (1L, int64 size) "revision and count")
 
+let private lastKeys =
+    withKeys 6000 "the last keys of a range are read from its end, and are those of a whole scan" (fun store ->
+        write store [ delete (between 5990 5995); delete (KeyRange.Single(key 2999)) ]
+        use view = store.OpenView()
+
+        for range in [ from 0; between 0 3000; between 5993 5997; between 5991 5993; between 7 7; from 7000 ] do
+            for limit in [ 1L; 8L ] do
+                let read (total: Nullable<int64>) (units: int64) =
+                    let query = EtcdRangeQuery(range, limit, Order = EtcdSortOrder.Descending)
+                    use reader = new EtcdRangeReader(view, query, Int64.MaxValue, TotalCount = total)
+                    Expect.isTrue (reader.Advance units) $"the read ends within {units} units"
+                    let page = reader.TakeResult()
+                    [ for record in page.Records -> record.Key.ToArray() ], page.More, page.Count
+
+                Expect.equal (read (Nullable(count view range)) 30_000L) (read (Nullable()) Int64.MaxValue) $"the last {limit} keys")
+
 let tests =
     testList
         "counting keys"
@@ -202,5 +218,6 @@ let tests =
           paging "at one revision" (fun store revision -> nonNull (store.OpenViewAt revision))
           paging "at the newest revision" (fun store _ -> store.OpenView())
           resumed
+          lastKeys
           inTransaction
           replaced ]

@@ -48,6 +48,25 @@ let tests =
                   apply store [ delete all ]
                   Expect.isLessThan (skippedTombstones store) 3_000L "of 20,000"))
 
+          testCase "deleted keys that reads keep stepping over are compacted, also if they are too few for RocksDB to care" (fun () ->
+              filled (fun store ->
+                  apply store [ for number in 0..3_999 -> delete (KeyRange.Single(key number)) ]
+                  let compactWith (freeBytes: int64) = store.CompactSkippedDeletions(fun () -> freeBytes)
+
+                  let poll times =
+                      for _ in 1..times do
+                          Expect.isGreaterThanOrEqual (skippedTombstones store) 4_000L "before the compaction"
+
+                  poll 10
+                  compactWith Int64.MaxValue
+                  poll 50
+                  compactWith 1000L
+                  poll 1
+                  compactWith Int64.MaxValue
+                  Expect.isLessThan (skippedTombstones store) 10L "after it"
+                  use view = store.OpenView()
+                  Expect.hasLength (Store.content view) (records + 1 - 4_000) "the records"))
+
           testCase "a range delete removes earlier records and no later ones" (fun () ->
               filled (fun store ->
                   let found = [ 5; 1_500; 19_999; records ]
