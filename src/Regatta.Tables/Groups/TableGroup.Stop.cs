@@ -10,13 +10,16 @@ internal sealed partial class TableGroup
     /// <summary>Long enough to finish a checkpoint or a key count on a slow disk.</summary>
     private static readonly TimeSpan ReaderDrainTimeout = TimeSpan.FromSeconds(30);
 
+    public ValueTask DisposeAsync() => CloseAsync(flushes: true);
+
     /// <summary>
-    /// Stops the group, flushes the table so that the next start is fast, and closes the table's storage. Waits at most 30 seconds for
-    /// running reads, so that a hanging read cannot block the shutdown.
+    /// Stops the group, and closes the table's storage. Waits at most 30 seconds for running reads, so that a hanging read cannot block the
+    /// shutdown.
     /// </summary>
-    public async ValueTask DisposeAsync()
+    /// <param name="flushes">Whether to flush the table. Otherwise the next start applies its latest writes from the Raft log.</param>
+    public async ValueTask CloseAsync(bool flushes)
     {
-        if (await StopIfRunningAsync().ConfigureAwait(false) && _context.FailStop.Cause is null)
+        if (await StopIfRunningAsync().ConfigureAwait(false) && _context.FailStop.Cause is null && flushes)
             FlushAtStop();
         _groupStorage.Dispose();
         await WaitForReadersAsync().ConfigureAwait(false);

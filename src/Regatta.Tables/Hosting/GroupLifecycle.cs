@@ -25,6 +25,9 @@ internal sealed partial class GroupLifecycle(
     /// <summary>Limited, because stopping a group can involve a flush.</summary>
     private const int StopParallelism = 8;
 
+    /// <summary>A flush only shortens the next start. On a slow disk, hundreds of them would take longer than a node may to stop.</summary>
+    private static readonly TimeSpan FlushTimeAtStop = TimeSpan.FromSeconds(5);
+
     private static readonly TimeSpan LeaderTransferTimeout = TimeSpan.FromSeconds(3);
 
     private readonly ILogger _logger = context.Loggers.CreateLogger<GroupLifecycle>();
@@ -231,8 +234,13 @@ internal sealed partial class GroupLifecycle(
         }
     }
 
-    public Task StopAllAsync() => Parallel.ForEachAsync(
-        groups.Slots, new ParallelOptions { MaxDegreeOfParallelism = StopParallelism }, (slot, _) => new ValueTask(StopAsync(slot)));
+    public Task StopAllAsync()
+    {
+        long startedAt = context.Time.GetTimestamp();
+        return Parallel.ForEachAsync(
+            groups.Slots, new ParallelOptions { MaxDegreeOfParallelism = StopParallelism },
+            (slot, _) => new ValueTask(StopAsync(slot, flushes: context.Time.GetElapsedTime(startedAt) < FlushTimeAtStop)));
+    }
 
     public void AbortAll()
     {
@@ -336,11 +344,11 @@ internal sealed partial class GroupLifecycle(
         }
     }
 
-    private async Task StopAsync(GroupSlot slot)
+    private async Task StopAsync(GroupSlot slot, bool flushes)
     {
         using SemaphoreScope held = await slot.LifecycleLock.EnterAsync(CancellationToken.None).ConfigureAwait(false);
         if (slot.Group is { } group)
-            await group.DisposeAsync().ConfigureAwait(false);
+            await group.Current.CloseAsync(flushes).ConfigureAwait(false);
         // Damage that has failed a write or a compaction would stop the node after every start.
         if (context.FailStop.Cause is not null && slot.Storage?.Current is { Damage: not null } store)
             store.MarkUnusable();

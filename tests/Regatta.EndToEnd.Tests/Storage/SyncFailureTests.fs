@@ -160,10 +160,38 @@ let private diskFaultTest (name: string) (fault: SyncFault) (writes: int) =
             do! untilStalled ports 0
         })
 
+let private stopsInTime =
+    Case.ofTask "a node with many tables on a slow disk stops in time, and has their writes at the next start" (fun () ->
+        task {
+            FaultySyncs.Require "delaying fsync and fdatasync"
+            use scratch = new TempDirectory()
+            use ports = Ports.Take()
+            let start = Launch.leader (scratch.PathOf "data") ports []
+            let tables = [ for number in 1..60 -> $"t{number}" ]
+            let run (line: string) = Sites.Commands.regatta $"{line} --endpoints 127.0.0.1:{ports.Clients}" |> Sites.Commands.output
+            use! node = Rounds.startReady start
+
+            for table in tables do
+                let! _ = run $"table create {table}"
+                let! _ = run $"kv put key {table} -t {table}"
+                ()
+
+            use syncs = FaultySyncs.Attach(DelayedBy 100, node.Id, scratch.PathOf "strace")
+            do! syncs.Attached
+            let! code = node.Terminate timeout
+            Expect.equal code 0 "the exit code"
+            use! _restarted = Rounds.startReady start
+
+            for table in tables do
+                let! value = run $"kv get key -t {table}"
+                Expect.equal value table "the value"
+        })
+
 let tests =
     testList
         "a disk that fails"
         [ underLoad
           whileStarting
+          stopsInTime
           diskFaultTest "a disk that hangs is reported, although nobody writes" Hangs 0
           diskFaultTest "a disk whose syncs take seconds is reported, until it recovers" (DelayedBy 1600) 2 ]
