@@ -32,6 +32,9 @@ internal static class CommandLine
             if (await new TableAndKeyCompleter(root, parser, common, context).TryPrintAsync(arguments, interrupted))
                 return ExitCode.Ok;
             ParseResult parsed = root.Parse(arguments is [] ? ["--help"] : MoveContextOptionAfterCommand(arguments), parser);
+            // Help and hints can name other commands.
+            if (FrontEnd.IsThisProgram && (parsed.Action is HelpPage or ParseErrorAction || FindUnknownOption(parsed) is not null))
+                return FrontEnd.HandOver(arguments);
             if (parsed.Action is not HelpPage)
                 EmptyValueCheck.CheckArguments(arguments, parsed);
             ThrowIfValueIsOption(parsed);
@@ -68,8 +71,27 @@ internal static class CommandLine
 
     private static RootCommand CreateRootCommand(CommandContext context, CommonCliOptions common, bool withNodeOptions)
     {
-        RootCommand root = new("Regatta is a geo-distributed key-value store.")
-        {
+        RootCommand root = new("Regatta is a geo-distributed key-value store.");
+        Command[] commands = FrontEnd.IsThisProgram ? CreateFrontEndCommands(common) : CreateCommands(context, common, withNodeOptions);
+        foreach (Command command in commands)
+            root.Add(command);
+        AddAliases(root);
+        HelpPage.AddTo(root, common.ConnectionOptions);
+        return root;
+    }
+
+    private static Command[] CreateFrontEndCommands(CommonCliOptions common) =>
+        [
+            KvCommands.Create(common),
+            LeaseCommands.Create(common),
+            TableCommands.Create(common),
+            StatusCommand.Create(common),
+            AccessCommands.Create(common),
+            LimitCommands.Create(common),
+        ];
+
+    private static Command[] CreateCommands(CommandContext context, CommonCliOptions common, bool withNodeOptions) =>
+        [
             DevCommand.Create(context),
             withNodeOptions
                 ? RunNodeCommand.Create(RunNodeCommand.LeaderCommandName, context)
@@ -99,11 +121,7 @@ internal static class CommandLine
             AccessCommands.Create(common),
             CertsCommand.Create(context),
             ShellCompletionCommand.Create(context),
-        };
-        AddAliases(root);
-        HelpPage.AddTo(root, common.ConnectionOptions);
-        return root;
-    }
+        ];
 
     private static void AddAliases(Command parent)
     {

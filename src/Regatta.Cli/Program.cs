@@ -3,7 +3,9 @@ using Regatta.Cli.Nodes;
 using Regatta.Cli.Running;
 using Regatta.Server.Features.Releases.Guards;
 
-if (args is [SchemaWorker.CommandLineArgument])
+if (FrontEnd.IsThisProgram && !FrontEnd.HasCommand(args))
+    return FrontEnd.HandOver(args);
+if (!FrontEnd.IsThisProgram && args is [SchemaWorker.CommandLineArgument])
     return SchemaWorker.Run();
 
 // Listen before anything slow, such as parsing. Other commands, and `regatta dev` too, should end with their terminal.

@@ -55,6 +55,10 @@ internal static partial class LibC
         return Convert.ToHexString(reply[4..]);
     }
 
+    /// <param name="arguments">Begins with the program's name, and ends with null.</param>
+    [LibraryImport("libc", EntryPoint = "execv", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
+    internal static partial int Execute(string program, string?[] arguments);
+
     [LibraryImport("libc", EntryPoint = "fsync", SetLastError = true)]
     internal static partial int Sync(SafeFileHandle file);
 

@@ -26,6 +26,14 @@ public static class ThisProcess
         return (long)Math.Min(limit.Soft, long.MaxValue);
     }
 
+    /// <summary>Runs another program in this process, which keeps its id, environment and standard streams. Not on Windows.</summary>
+    /// <exception cref="IOException">The program cannot be started. Otherwise the call does not return.</exception>
+    public static void Replace(string program, string[] arguments)
+    {
+        _ = LibC.Execute(program, [program, .. arguments, null]);
+        throw SystemError.CreateException("execv", program);
+    }
+
     /// <summary>Handles SIGHUP instead of ending the process. Call it only once.</summary>
     /// <returns>Null on Windows, where the signal means that the console has closed.</returns>
     public static PosixSignalRegistration? OnHangup(Action handler)

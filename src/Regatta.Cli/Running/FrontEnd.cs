@@ -1,0 +1,36 @@
+using System.Diagnostics.CodeAnalysis;
+using Regatta.Platform;
+
+namespace Regatta.Cli.Running;
+
+/// <summary>
+/// The native packages have two builds of this program, because a process takes longer to start the more code it has. The front end has
+/// only the commands that scripts repeat. For anything else, its process becomes the whole program.
+/// </summary>
+internal static class FrontEnd
+{
+    private const string SwitchName = "Regatta.FrontEnd";
+
+    /// <summary>Is constant for the native compiler, which then leaves out what the front end cannot reach.</summary>
+    [FeatureSwitchDefinition(SwitchName)]
+    public static bool IsThisProgram => AppContext.TryGetSwitch(SwitchName, out bool isSet) && isSet;
+
+    /// <summary><see cref="CommandLine"/> creates these commands for the front end.</summary>
+    public static bool HasCommand(string[] arguments) =>
+        arguments is ["kv" or "lease" or "table" or "status" or "access" or "limit", ..];
+
+    /// <summary>Returns an exit code only if the whole program cannot be started. Call it before any input is read.</summary>
+    public static int HandOver(string[] arguments)
+    {
+        try
+        {
+            ThisProcess.Replace(Path.Combine(AppContext.BaseDirectory, "node", "regatta"), arguments);
+        }
+        catch (IOException e)
+        {
+            CliErrorPrinter.Write(Console.Error, e.Message, "keep the package's directory `node` next to this program");
+        }
+
+        return ExitCode.Failed;
+    }
+}
