@@ -41,6 +41,7 @@ internal sealed class RegattaSite : Site
     private readonly SiteSpec _spec;
     private readonly List<IPEndPoint> _peers;
     private readonly List<IPEndPoint> _replication = [];
+    private readonly List<IPEndPoint> _rest = [];
 
     /// <summary>The etcd ports, or Go Regatta's ports for gossip.</summary>
     private readonly List<IPEndPoint> _extraEndpoints = [];
@@ -63,6 +64,9 @@ internal sealed class RegattaSite : Site
 
     /// <summary>The name of a table of <see cref="PrepareSpreadLoadAsync"/>.</summary>
     public static string TableName(int number) => $"t{number:D3}";
+
+    /// <summary>Where the node with this endpoint serves HTTP.</summary>
+    public IPEndPoint RestEndpointOf(IPEndPoint node) => _rest[Endpoints.IndexOf(node)];
 
     public override async Task<LoadOptions> PrepareLeaderLoadAsync()
     {
@@ -161,11 +165,12 @@ internal sealed class RegattaSite : Site
     private void StartNode(int node, params string[] options)
     {
         _replication.AddRange(FreeEndpoints(1));
+        _rest.AddRange(FreeEndpoints(1));
         _extraEndpoints.AddRange(FreeEndpoints(1));
         string members = string.Join(',', _peers.Select(static (peer, index) => $"{index + 1}={peer}"));
         Start([
             _spec.Upstream is null ? "leader" : "follower", $"--raft.node-id={node + 1}", $"--raft.initial-members={members}",
-            $"--raft.address={_peers[node]}", $"--api.address=http://{Endpoints[node]}", $"--rest.address=http://{FreeEndpoints(1)[0]}",
+            $"--raft.address={_peers[node]}", $"--api.address=http://{Endpoints[node]}", $"--rest.address=http://{_rest[node]}",
             .. OptionsOf(node), .. Tls?.Options(Node, "--tls.cert", "--tls.key", "--tls.ca") ?? [], .. _spec.Options, .. options,
         ], _spec.Niceness, _spec.Environment);
     }

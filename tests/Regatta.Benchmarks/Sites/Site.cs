@@ -36,11 +36,13 @@ internal abstract class Site(string program, int nodes, SiteCertificates? tls) :
     /// <summary>Writes to the default table in one transaction, and returns whether it succeeded.</summary>
     public abstract Task<bool> PutAllAsync(GrpcChannel channel, IEnumerable<(ByteString Key, ByteString Value)> records);
 
-    public GrpcChannel Connect(IPEndPoint node, string user = SiteCertificates.User) => GrpcChannel.ForAddress($"{Scheme}://{node}", new()
-    {
-        HttpHandler = new SocketsHttpHandler { SslOptions = tls?.StoreOf(user).Current.ForClient(SiteCertificates.Node) },
-        DisposeHttpClient = true,
-    });
+    public GrpcChannel Connect(IPEndPoint node, string user = SiteCertificates.User) =>
+        GrpcChannel.ForAddress(AddressOf(node), new() { HttpHandler = CreateHandler(user), DisposeHttpClient = true });
+
+    public Uri AddressOf(IPEndPoint node) => new($"{Scheme}://{node}");
+
+    public SocketsHttpHandler CreateHandler(string user = SiteCertificates.User) =>
+        new() { UseProxy = false, SslOptions = tls?.StoreOf(user).Current.ForClient(SiteCertificates.Node) };
 
     protected LoadOptions LoadAt(IPEndPoint node) =>
         new() { Endpoints = [node], ServerPids = Pids, Certificates = tls?.StoreOf(SiteCertificates.User) };

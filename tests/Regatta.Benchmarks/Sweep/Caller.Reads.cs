@@ -1,4 +1,3 @@
-using System.Net.Http.Headers;
 using System.Text.Json;
 using Regatta.Protocol.Etcd;
 
@@ -85,7 +84,7 @@ internal sealed partial class Caller
 
     private async Task PostRangeAsync(object request, int expectedKeys)
     {
-        using StringContent body = new(JsonSerializer.Serialize(request), new MediaTypeHeaderValue("application/json"));
+        using StringContent body = ToJson(request);
         using HttpResponseMessage response = await client.Http.PostAsync("/v3/kv/range", body);
         JsonElement answer = await response.EnsureSuccessStatusCode().Content.ReadFromJsonAsync<JsonElement>();
         Expect("the number of keys", expectedKeys, answer.TryGetProperty("kvs", out JsonElement found) ? found.GetArrayLength() : 0);

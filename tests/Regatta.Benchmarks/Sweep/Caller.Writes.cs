@@ -25,10 +25,6 @@ internal sealed partial class Caller
 
     public Task PutAsync(KeySet keys) => PutAsync(keys, _random.Next(keys.Count));
 
-    /// <summary>At Regatta, this is <c>regatta.v1</c>.</summary>
-    public Task PutThroughOwnApiAsync(KeySet keys) =>
-        client.Site.PutAsync(client.NextChannel(), keys.Name(_random.Next(keys.Count)), NextValue(keys));
-
     public Task PutInTransactionAsync(KeySet keys, int count)
     {
         int first = _random.Next(keys.Count);

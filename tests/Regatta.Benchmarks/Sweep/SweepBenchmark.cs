@@ -47,12 +47,13 @@ internal sealed class SweepBenchmark(SweepOptions options, IReadOnlyList<SweepSt
 
     private async Task MeasureAtNewSitesAsync(SweepSetup setup, IEnumerable<SweepRow> rows)
     {
+        using SiteCertificates? tls = setup.HasTls ? await SiteCertificates.CreateAsync(options.Regatta) : null;
         List<Site> sites = [];
         try
         {
             foreach (SweepStore store in stores)
             {
-                sites.Add(store.Start(setup.Spec));
+                sites.Add(store.Start(setup.Spec with { Tls = tls }));
                 await setup.FillAsync(sites[^1]);
             }
 
@@ -74,7 +75,7 @@ internal sealed class SweepBenchmark(SweepOptions options, IReadOnlyList<SweepSt
         {
             for (store = 0; store < sites.Count; store++)
             {
-                runs.Add(new(row, await SweepClient.ConnectToLeaderAsync(sites[store])));
+                runs.Add(new(row, await SweepClient.ConnectToLeaderAsync(sites[store], row.Connections)));
                 await runs[store].PrepareAsync(options.Warmup);
             }
 

@@ -11,24 +11,17 @@ internal sealed class SweepClient : IDisposable
     /// <summary>For a whole step, such as a turn. Single requests have no deadline, because a server spends time on each.</summary>
     public static readonly TimeSpan Timeout = TimeSpan.FromMinutes(5);
 
-    private const int Connections = 4;
+    public const int DefaultConnections = 4;
 
     private readonly GrpcChannel[] _channels;
     private uint _requests;
     private int _lastNumber;
 
-    private SweepClient(Site site, IPEndPoint node, bool isEtcd)
+    private SweepClient(Site site, IPEndPoint node, bool isEtcd, int connections)
     {
-        Uri address = new($"http://{node}");
-        (Site, IsEtcd, Http) = (site, isEtcd, new(new SocketsHttpHandler { UseProxy = false }) { BaseAddress = address });
-        // No large reply waits for the flow control of HTTP/2, and none is compressed.
-        _channels = [.. Enumerable.Range(0, Connections).Select(_ => GrpcChannel.ForAddress(address, new()
-        {
-            HttpHandler = new SocketsHttpHandler { UseProxy = false, InitialHttp2StreamWindowSize = 1 << 24 },
-            DisposeHttpClient = true,
-            MaxReceiveMessageSize = null,
-            CompressionProviders = [],
-        }))];
+        Uri httpAddress = site.AddressOf(site is RegattaSite regatta && !isEtcd ? regatta.RestEndpointOf(node) : node);
+        (Site, IsEtcd, Http) = (site, isEtcd, new(site.CreateHandler()) { BaseAddress = httpAddress });
+        _channels = [.. Enumerable.Range(0, connections).Select(_ => Connect(site, node))];
     }
 
     public Site Site { get; }
@@ -36,16 +29,16 @@ internal sealed class SweepClient : IDisposable
     /// <summary>Whether the connections serve etcd's API. If not, they serve <c>regatta.v1</c>.</summary>
     public bool IsEtcd { get; }
 
-    /// <summary>For the JSON gateway, over HTTP/1.1.</summary>
+    /// <summary>For etcd's JSON gateway, or else for Regatta's HTTP API, over HTTP/1.1.</summary>
     public HttpClient Http { get; }
 
-    public static async Task<SweepClient> ConnectToLeaderAsync(Site site)
+    public static async Task<SweepClient> ConnectToLeaderAsync(Site site, int connections = DefaultConnections)
     {
         LoadOptions leader = await site.PrepareLeaderLoadAsync();
-        return new(site, leader.Endpoints[0], leader.IsEtcd);
+        return new(site, leader.Endpoints[0], leader.IsEtcd, connections);
     }
 
-    public GrpcChannel NextChannel() => _channels[Interlocked.Increment(ref _requests) % Connections];
+    public GrpcChannel NextChannel() => _channels[Interlocked.Increment(ref _requests) % _channels.Length];
 
     /// <summary>Counts from 1, so that callers can choose different keys and leases.</summary>
     public int NextNumber() => Interlocked.Increment(ref _lastNumber);
@@ -54,5 +47,15 @@ internal sealed class SweepClient : IDisposable
     {
         Array.ForEach(_channels, static channel => channel.Dispose());
         Http.Dispose();
+    }
+
+    // No large reply waits for the flow control of HTTP/2, and none is compressed.
+    private static GrpcChannel Connect(Site site, IPEndPoint node)
+    {
+        SocketsHttpHandler handler = site.CreateHandler();
+        handler.InitialHttp2StreamWindowSize = 1 << 24;
+        return GrpcChannel.ForAddress(
+            site.AddressOf(node),
+            new() { HttpHandler = handler, DisposeHttpClient = true, MaxReceiveMessageSize = null, CompressionProviders = [] });
     }
 }

@@ -12,11 +12,14 @@ internal sealed record SweepRow(string Name, int Callers, Func<Caller, Task<Swee
 
     public Meter Meter { get; init; } = Meter.ProcessorTime;
 
+    /// <summary>The calls use them in turn.</summary>
+    public int Connections { get; init; } = SweepClient.DefaultConnections;
+
     /// <summary>Null: a turn lasts for <c>--seconds</c>.</summary>
     public int? CallsPerTurn { get; init; }
 
-    /// <summary>The geometric mean covers the rows that send the same requests to every store, and measure processor time.</summary>
-    public bool IsInMean => Setup.Spec.HasEtcdPort && Meter == Meter.ProcessorTime;
+    /// <summary>The geometric mean covers each kind of call once: with the same requests for every store, and the usual client.</summary>
+    public bool IsInMean => Setup == SweepSetup.EtcdPort && Connections == SweepClient.DefaultConnections;
 
     /// <summary>A row that needs no preparation.</summary>
     public static SweepRow Row(string name, int callers, SweepCall call) => new(name, callers, _ => Task.FromResult(call));

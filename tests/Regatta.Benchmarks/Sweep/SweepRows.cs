@@ -46,7 +46,28 @@ internal static class SweepRows
         new("watch: 128 B to 300 streams", 1, static c => c.PrepareDeliveryAsync(new("watched", 1, 128), streams: 300)),
         new("watch: 100 kB to 100 streams", 1, static c => c.PrepareDeliveryAsync(new("watched", 1, 100_000), streams: 100)),
 
-        Row("put 128 B without an etcd port", 64, static c => c.PutThroughOwnApiAsync(Of128B)) with { Setup = SweepSetup.NoEtcdPort },
+        OwnConnections("get 128 B", static c => c.GetAsync(Of128B)),
+        OwnConnections("get 128 B, linearizable", static c => c.GetLinearizableAsync(Of128B)),
+        OwnConnections("put 128 B", static c => c.PutAsync(Of128B)),
+
+        OwnApi("regatta.v1: get 128 B", 64, static c => c.GetThroughOwnApiAsync(Of128B, isLinearizable: false)),
+        OwnApi("regatta.v1: get 128 B, linearizable", 64, static c => c.GetThroughOwnApiAsync(Of128B, isLinearizable: true)),
+        OwnApi("regatta.v1: get 100 kB", 4, static c => c.GetThroughOwnApiAsync(Of100kB, isLinearizable: false)),
+        OwnApi("regatta.v1: list 1,000 keys", 4, static c => c.ListThroughOwnApiAsync(Of128B, 1_000)),
+        OwnApi("regatta.v1: put 128 B", 64, static c => c.PutThroughOwnApiAsync(Of128B)),
+        OwnApi("regatta.v1: put 100 kB", 4, static c => c.PutThroughOwnApiAsync(Of100kB)),
+        OwnApi("HTTP: get 128 B", 16, static c => c.GetOverHttpAsync(Of128B)),
+        OwnApi("HTTP: get 100 kB", 4, static c => c.GetOverHttpAsync(Of100kB)),
+        OwnApi("HTTP: put 128 B", 16, static c => c.PutOverHttpAsync(Of128B)),
+
+        Secure("get 128 B", 64, static c => c.GetAsync(Of128B)),
+        Secure("get 100 kB", 4, static c => c.GetAsync(Of100kB)),
+        Secure("put 128 B", 64, static c => c.PutAsync(Of128B)),
+
+        new("100 tables: put 128 B", 200, static c => c.PrepareTablesAsync(new("spread", 1_000, 128), tables: 100))
+        {
+            Setup = SweepSetup.ManyTables,
+        },
 
         new("disk: put 1 MB, changelog at its limit", 1, static c => c.PrepareRewritesAtChangelogLimitAsync(Incompressible))
         {
@@ -55,6 +76,15 @@ internal static class SweepRows
             CallsPerTurn = 2 * Incompressible.Count,
         },
     ];
+
+    private static SweepRow OwnConnections(string name, SweepCall call) =>
+        Row($"64 connections: {name}", 64, call) with { Connections = 64 };
+
+    private static SweepRow OwnApi(string name, int callers, SweepCall call) =>
+        Row(name, callers, call) with { Setup = SweepSetup.NoEtcdPort };
+
+    private static SweepRow Secure(string name, int callers, SweepCall call) =>
+        Row($"TLS and rules: {name}", callers, call) with { Setup = SweepSetup.Secure };
 
     /// <summary>Writes 10,000 keys twice. The call gets them, and the revision in between.</summary>
     private static SweepRow InThePast(string name, Func<Caller, KeySet, long, Task> call) => new(name, 1, async preparing =>

@@ -10,11 +10,18 @@ internal sealed record SweepSetup(SiteSpec Spec, ImmutableArray<KeySet> Content)
 {
     public static readonly SweepSetup EtcdPort = new(new(HasEtcdPort: true), [Of128B, Of4kB, Of100kB, Of1MB]);
 
-    public static readonly SweepSetup NoEtcdPort = new(new(), [Of128B]);
+    public static readonly SweepSetup NoEtcdPort = new(new(), [Of128B, Of100kB]);
+
+    public static readonly SweepSetup Secure = new(new(HasEtcdPort: true), [Of128B, Of100kB]) { HasTls = true };
+
+    public static readonly SweepSetup ManyTables = new(new(), []);
 
     /// <summary>The content is larger than the changelog's limit.</summary>
     public static readonly SweepSetup FullChangelog =
         new(new(Nodes: 1, HasEtcdPort: true) { Options = ["--changelog.max-bytes=64MiB"] }, [Incompressible]);
+
+    /// <summary>Whether all ports have TLS and client certificates, and the store has access rules.</summary>
+    public bool HasTls { get; private init; }
 
     public async Task FillAsync(Site site)
     {
