@@ -67,6 +67,8 @@ internal static class SweepRows
         new("100 tables: put 128 B", 200, static c => c.PrepareTablesAsync(new("spread", 1_000, 128), tables: 100))
         {
             Setup = SweepSetup.ManyTables,
+            // For a minute after a write, the periodic checks of so many tables alone exceed what counts as idle elsewhere.
+            Meter = Meter.ProcessorTime with { IdleGrowth = 60_000 },
         },
 
         new("disk: put 1 MB, changelog at its limit", 1, static c => c.PrepareRewritesAtChangelogLimitAsync(Incompressible))
