@@ -83,6 +83,7 @@ export const sections = {
   },
   'Background': {
     'docs/design/comparison.md': 'Compared with others',
+    'docs/design/speed.md': 'Speed beside etcd',
     'docs/design/capacity.md': 'Capacity',
     'docs/design/costs.md': 'What calls cost',
     'docs/design/track-record.md': 'Defects found so far',
