@@ -64,7 +64,7 @@ public sealed class EtcdTxnReader : IIncrementalQuery<CommandResult>
     }
 
     /// <returns>Null if the work ran out.</returns>
-    private TxnOpResult? Read(TxnOp.Select read, ref ScanBudget work)
+    private TxnOpResult.Range? Read(TxnOp.Select read, ref ScanBudget work)
     {
         if (read.Selection.Revision > 0)
             return TableQueries.PastReadPlaceholder;

@@ -245,7 +245,7 @@ internal sealed unsafe partial class TableDatabase : SafeHandle
         foreach (nint family in _families) SstFileRewriter.Run(handle, Directory, family, default, default, linked.Token, blobShare: 1);
     }
 
-    /// <summary>Like <see cref="RewriteFiles"/>, for the data files with keys in [first, last]. An empty key leaves that end open.</summary>
+    /// <summary>Like <see cref="RewriteFiles"/>, for the data files with keys in [first, last]. An empty end is open.</summary>
     internal void RewriteRange(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last) =>
         SstFileRewriter.Run(handle, Directory, FamilyHandle(Family.Data), first, last, Closing);
 
