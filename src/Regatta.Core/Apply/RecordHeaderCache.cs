@@ -29,7 +29,7 @@ internal sealed class RecordHeaderCache
 
     public bool TryGet(ReadOnlySpan<byte> key, out RecordHeader header)
     {
-        int set = GetSetIndex(key);
+        int set = GetSetIndex(_tableTag, key);
         lock (LockOf(set))
         {
             ref Slot slot = ref Find(set, key);
@@ -43,7 +43,7 @@ internal sealed class RecordHeaderCache
     {
         if (key.Length > MaxKeyBytes)
             return;
-        int set = GetSetIndex(key);
+        int set = GetSetIndex(_tableTag, key);
         lock (LockOf(set))
         {
             ref Slot slot = ref Find(set, key);
@@ -61,7 +61,7 @@ internal sealed class RecordHeaderCache
 
     public void Remove(ReadOnlySpan<byte> key)
     {
-        int set = GetSetIndex(key);
+        int set = GetSetIndex(_tableTag, key);
         lock (LockOf(set))
         {
             ref Slot slot = ref Find(set, key);
@@ -90,21 +90,42 @@ internal sealed class RecordHeaderCache
     /// </param>
     private static ref Slot AllocateSlot(int set, long evictionSeed)
     {
-        Span<Slot> slots = SlotsOf(set);
-        for (int way = 0; way < SlotsPerSet; way++)
-        {
-            if (slots[way].TableTag == 0)
-                return ref slots[way];
-        }
-
-        // No slot is free, so double the size of this stripe (shard) if the limit allows. Growing discards the stripe's entries.
-        ref Slot[] stripe = ref Slots[set % StripeCount];
-        if (2 * stripe.Length <= MaxSlotsPerStripe)
-            stripe = new Slot[2 * stripe.Length];
-        return ref SlotsOf(set)[(int)(evictionSeed % SlotsPerSet)];
+        ref Slot free = ref FindFreeSlot(set);
+        if (Unsafe.IsNullRef(ref free) && TryGrow(set % StripeCount))
+            free = ref FindFreeSlot(set);
+        return ref Unsafe.IsNullRef(ref free) ? ref SlotsOf(set)[(int)(evictionSeed % SlotsPerSet)] : ref free;
     }
 
-    private int GetSetIndex(ReadOnlySpan<byte> key) => (KeyComparer.Instance.GetHashCode(key) + (int)_tableTag) & int.MaxValue;
+    private static ref Slot FindFreeSlot(int set)
+    {
+        foreach (ref Slot slot in SlotsOf(set))
+        {
+            if (slot.TableTag == 0)
+                return ref slot;
+        }
+
+        return ref Unsafe.NullRef<Slot>();
+    }
+
+    /// <summary>Doubles a stripe if the limit allows. Each set splits in two, so all entries fit.</summary>
+    private static bool TryGrow(int stripe)
+    {
+        Slot[] entries = Slots[stripe];
+        if (2 * entries.Length > MaxSlotsPerStripe)
+            return false;
+
+        Slots[stripe] = new Slot[2 * entries.Length];
+        foreach (ref Slot entry in entries.AsSpan())
+        {
+            if (entry.TableTag != 0)
+                FindFreeSlot(GetSetIndex(entry.TableTag, entry.Key[..entry.KeyLength])) = entry;
+        }
+
+        return true;
+    }
+
+    private static int GetSetIndex(long tableTag, ReadOnlySpan<byte> key) =>
+        (KeyComparer.Instance.GetHashCode(key) + (int)tableTag) & int.MaxValue;
 
     private ref Slot Find(int set, ReadOnlySpan<byte> key)
     {

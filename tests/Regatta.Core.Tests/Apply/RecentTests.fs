@@ -75,6 +75,14 @@ let tests =
               let cachedCount = List.sumBy (fun key -> if (find recent $"key{key}").IsSome then 1 else 0) [ 1..1000 ]
               Expect.isGreaterThan cachedCount 850 "of 1000"
 
+          testCase "survive the growth of the cache"
+          <| fun () ->
+              let recent = RecordHeaderCache()
+              let keys = [ for key in 1..30_000 -> $"key{key}" ]
+              keys |> List.iteri (fun index key -> put recent key (int64 index))
+              let cachedCount = keys |> List.sumBy (fun key -> if (find recent key).IsSome then 1 else 0)
+              Expect.isGreaterThan cachedCount 24_000 "of 30,000 that were put once"
+
           testCase "long keys are not kept"
           <| fun () ->
               let recent = RecordHeaderCache()
