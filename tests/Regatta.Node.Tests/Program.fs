@@ -24,6 +24,7 @@ let private tests =
       HealthTests.tests
       EncodingTests.tests
       ShortPathTests.tests
+      BufferBlockTests.tests
       QuietNodeTests.tests
       ReflectionTests.tests
       CallGuardTests.tests

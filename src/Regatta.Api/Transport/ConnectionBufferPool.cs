@@ -16,23 +16,23 @@ internal sealed class ConnectionBufferPool(MemoryPool<byte> pool, ClientConnecti
     // Adding any real amount to this leaves it negative.
     private const long DisposedSentinel = long.MinValue / 2;
 
-    private const int BlockBytes = 4 << 10;
-
     private long _rentedBytes;
 
     public long RentedBytes => Volatile.Read(ref _rentedBytes);
 
     public bool HasCountedBytes => RentedBytes > TrackingThresholdBytes;
 
-    public override int MaxBufferSize => pool.MaxBufferSize;
+    public override int MaxBufferSize => BufferBlocks.MaxBytes;
 
     MemoryPool<byte> IMemoryPoolFeature.MemoryPool => this;
 
     public override IMemoryOwner<byte> Rent(int minBufferSize = -1)
     {
+        MemoryPool<byte> source = minBufferSize > pool.MaxBufferSize ? Shared : pool;
+
         // The pool keeps its peak size for minutes, and nothing else can use that memory. So a burst gets ordinary arrays.
-        IMemoryOwner<byte>? pooled = connection.Owner.IsOverSoftBufferLimit ? null : pool.Rent(minBufferSize);
-        Memory<byte> memory = pooled?.Memory ?? new byte[Math.Max(minBufferSize, BlockBytes)];
+        IMemoryOwner<byte>? pooled = connection.Owner.IsOverSoftBufferLimit ? null : source.Rent(minBufferSize);
+        Memory<byte> memory = pooled?.Memory ?? new byte[Math.Max(minBufferSize, BufferBlocks.DefaultBytes)];
         AddBytes(memory.Length);
         return new RentedBlock(memory, pooled, this);
     }

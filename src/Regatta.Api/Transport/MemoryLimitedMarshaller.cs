@@ -1,4 +1,3 @@
-using System.Buffers;
 using Google.Protobuf;
 using Grpc.Core;
 using Regatta.Protocol;
@@ -39,16 +38,15 @@ internal static class MemoryLimitedMarshaller
 
     private static void SerializeReply<TResponse>(Marshaller<TResponse> plain, TResponse reply, SerializationContext context)
     {
-        if (reply is not (IMessage message and IHasEncodedFields { EncodedFields: var encoded }))
+        if (reply is not IMessage message)
         {
             plain.ContextualSerializer(reply, context);
             return;
         }
 
-        context.SetPayloadLength(message.CalculateSize() + encoded.Length);
-        IBufferWriter<byte> output = context.GetBufferWriter();
-        message.WriteTo(output);
-        output.Write(encoded.Span);
+        ReplyWriter writer = new(message);
+        context.SetPayloadLength(writer.Length);
+        writer.WriteTo(context.GetBufferWriter());
         context.Complete();
     }
 }

@@ -24,7 +24,7 @@ internal sealed class TlsWriteBatchingPipe(PipeReader input, PipeWriter output) 
     {
         IDuplexPipe encrypted = context.Transport;
         Pipe responses = new(new PipeOptions(context.Features.Get<IMemoryPoolFeature>()?.MemoryPool, useSynchronizationContext: false));
-        context.Transport = new TlsWriteBatchingPipe(encrypted.Input, responses.Writer);
+        context.Transport = new TlsWriteBatchingPipe(encrypted.Input, new GrowingPipeWriter(responses.Writer));
         Task sendTask = SendAsync(responses.Reader, encrypted.Output);
         try
         {

@@ -6,7 +6,6 @@ using Google.Protobuf;
 using Grpc.Core;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
-using Regatta.Protocol;
 using Regatta.Protocol.Parsing;
 
 namespace Regatta.Api.Transport;
@@ -70,15 +69,13 @@ internal sealed class UnaryGrpcFastPath(PortCallPolicy port, ClientConnections c
 
     private static void WriteResponse(HttpContext http, IMessage reply, Metadata metadata)
     {
-        ReadOnlySpan<byte> encoded = reply is IHasEncodedFields encodedReply ? encodedReply.EncodedFields.Span : [];
+        ReplyWriter message = new(reply);
         PipeWriter output = http.Response.BodyWriter;
         Span<byte> header = output.GetSpan(FrameHeaderBytes);
         header[0] = 0;
-        BinaryPrimitives.WriteInt32BigEndian(header[1..], reply.CalculateSize() + encoded.Length);
+        BinaryPrimitives.WriteInt32BigEndian(header[1..], message.Length);
         output.Advance(FrameHeaderBytes);
-        reply.WriteTo(output);
-        if (!encoded.IsEmpty)
-            output.Write(encoded);
+        message.WriteTo(output);
         IHeaderDictionary trailers = ((IHttpResponseTrailersFeature)http.Features[typeof(IHttpResponseTrailersFeature)]!).Trailers;
         GrpcServerBuilder.AddMetadata(trailers, metadata);
         trailers.GrpcStatus = "0";

@@ -50,6 +50,8 @@ internal sealed class WebServer(string optionName, ListenAddress address, WebApp
             {
                 listen.Protocols = router is null ? protocols : HttpProtocols.Http2;
                 listen.Use(next => connection => connections.ServeAsync(connection, next));
+                if (tls is null)
+                    listen.Use(next => connection => GrowingPipeWriter.ServeAsync(connection, next));
                 if (router is not null)
                     listen.Use(next => connection =>
                         router.ServeAsync(connection, next, kestrel.Limits.KeepAliveTimeout, connections.Time));
