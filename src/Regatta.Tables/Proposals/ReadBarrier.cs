@@ -44,21 +44,9 @@ internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirmLeadership)
     /// </summary>
     private async Task RunAsync()
     {
-        while (true)
+        ReadWaiters? waiters = TakeWaitersOrStop();
+        while (waiters is not null)
         {
-            ReadWaiters waiters;
-            lock (_gate)
-            {
-                if (_nextCheckWaiters is null)
-                {
-                    _isCheckRunning = false;
-                    return;
-                }
-
-                waiters = _nextCheckWaiters;
-                _nextCheckWaiters = null;
-            }
-
             RaftMetrics.ReadBarriers.Add(1);
             BarrierOutcome outcome;
             try
@@ -70,7 +58,20 @@ internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirmLeadership)
                 outcome = new BarrierOutcome(GroupFailure.NoLeader, $"Leadership could not be confirmed: {e.Message}");
             }
 
-            waiters.Complete(outcome);
+            ReadWaiters? next = TakeWaitersOrStop();
+            waiters.Complete(outcome, isThreadFree: next is null && Thread.CurrentThread.IsThreadPoolThread);
+            waiters = next;
+        }
+    }
+
+    private ReadWaiters? TakeWaitersOrStop()
+    {
+        lock (_gate)
+        {
+            ReadWaiters? waiters = _nextCheckWaiters;
+            _nextCheckWaiters = null;
+            _isCheckRunning = waiters is not null;
+            return waiters;
         }
     }
 
@@ -93,11 +94,14 @@ internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirmLeadership)
             return _wakeupBatches[^1].Task;
         }
 
-        /// <summary>Resumes the waiting reads on the thread pool, so that the calling thread can start the next leadership check.</summary>
-        public void Complete(BarrierOutcome outcome)
+        /// <summary>Resumes the waiting reads on the thread pool.</summary>
+        /// <param name="isThreadFree">Whether this thread has no check to start. It then resumes a batch itself, and wakes no other.</param>
+        public void Complete(BarrierOutcome outcome, bool isThreadFree)
         {
-            foreach (TaskCompletionSource<BarrierOutcome> part in _wakeupBatches)
+            foreach (TaskCompletionSource<BarrierOutcome> part in _wakeupBatches.Skip(isThreadFree ? 1 : 0))
                 ThreadPool.UnsafeQueueUserWorkItem(static work => work.part.SetResult(work.outcome), (part, outcome), preferLocal: false);
+            if (isThreadFree)
+                _wakeupBatches[0].SetResult(outcome);
         }
     }
 }
