@@ -72,23 +72,13 @@ internal static class CommandLine
     private static RootCommand CreateRootCommand(CommandContext context, CommonCliOptions common, bool withNodeOptions)
     {
         RootCommand root = new("Regatta is a geo-distributed key-value store.");
-        Command[] commands = FrontEnd.IsThisProgram ? CreateFrontEndCommands(common) : CreateCommands(context, common, withNodeOptions);
+        Command[] commands = FrontEnd.IsThisProgram ? FrontEnd.CreateCommands(common) : CreateCommands(context, common, withNodeOptions);
         foreach (Command command in commands)
             root.Add(command);
         AddAliases(root);
         HelpPage.AddTo(root, common.ConnectionOptions);
         return root;
     }
-
-    private static Command[] CreateFrontEndCommands(CommonCliOptions common) =>
-        [
-            KvCommands.Create(common),
-            LeaseCommands.Create(common),
-            TableCommands.Create(common),
-            StatusCommand.Create(common),
-            AccessCommands.Create(common),
-            LimitCommands.Create(common),
-        ];
 
     private static Command[] CreateCommands(CommandContext context, CommonCliOptions common, bool withNodeOptions) =>
         [
