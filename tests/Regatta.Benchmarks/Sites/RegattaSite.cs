@@ -60,6 +60,8 @@ internal sealed class RegattaSite : Site
 
     public override ImmutableArray<IPEndPoint> EtcdEndpoints => [.. _extraEndpoints];
 
+    public override IEnumerable<int> ServingPids => Pids.Concat(_spec.Upstream?.ServingPids ?? []);
+
     public Uri ReplicationAddress => new($"{Scheme}://{_replication[0]}");
 
     /// <summary>The name of a table of <see cref="PrepareSpreadLoadAsync"/>.</summary>

@@ -16,6 +16,9 @@ internal abstract class Site(string program, int nodes, SiteCertificates? tls) :
     /// <summary>Where each node serves etcd's API.</summary>
     public virtual ImmutableArray<IPEndPoint> EtcdEndpoints => Endpoints;
 
+    /// <summary>The processes that work for a call at this site.</summary>
+    public virtual IEnumerable<int> ServingPids => Pids;
+
     protected SiteCertificates? Tls => tls;
 
     protected string Scheme => tls is null ? "http" : "https";

@@ -8,7 +8,12 @@ namespace Regatta.Benchmarks.Sweep;
 internal sealed record Meter(string Unit, Func<Site, double> Read, double IdleGrowth)
 {
     /// <summary>Of all nodes together.</summary>
-    public static readonly Meter ProcessorTime = new("µs", static site => site.Pids.Sum(ProcessStatus.CpuMs) * 1000, IdleGrowth: 20_000);
+    public static readonly Meter ProcessorTime =
+        new("µs", static site => site.ServingPids.Sum(ProcessStatus.CpuMs) * 1000, IdleGrowth: 20_000);
+
+    /// <summary>Of all nodes and this process, which is the client.</summary>
+    public static readonly Meter ProcessorTimeWithClient =
+        ProcessorTime with { Read = static site => ProcessorTime.Read(site) + (ProcessStatus.CpuMs(Environment.ProcessId) * 1000) };
 
     // Regatta decides once a second whether to flush a table and to compact its logs, so a site must be idle for longer than that.
     private const int IdleWindows = 4;

@@ -57,8 +57,18 @@ internal sealed class SweepBenchmark(SweepOptions options, IReadOnlyList<SweepSt
                 await setup.FillAsync(sites[^1]);
             }
 
+            List<Site> called = [.. sites];
+            for (int store = 0; store < called.Count && setup.HasFollowerSite; store++)
+            {
+                if (called[store] is not RegattaSite leaderSite)
+                    continue;
+                RegattaSite follower = new(leaderSite.Program, setup.Spec with { Upstream = leaderSite });
+                sites.Add(called[store] = follower);
+                await follower.CatchUpAsync(leaderSite);
+            }
+
             foreach (SweepRow row in rows)
-                await MeasureAsync(row, sites);
+                await MeasureAsync(row, called);
         }
         finally
         {
@@ -85,7 +95,8 @@ internal sealed class SweepBenchmark(SweepOptions options, IReadOnlyList<SweepSt
                 {
                     Turn turn = await runs[store].TakeTurnAsync(options.Duration);
                     await Console.Error.WriteLineAsync(
-                        $"{row.Name}: {turn.Cost:N2} {row.Meter.Unit}, {turn.CallsPerSecond:N1} calls a second, {stores[store].Name}");
+                        $"{row.Name}: {turn.Cost:N2} {row.Meter.Unit}, {turn.CallsPerSecond:N1} calls a second, p99 {turn.P99:N2} ms, "
+                            + stores[store].Name);
                 }
             }
 

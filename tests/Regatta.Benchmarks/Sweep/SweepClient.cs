@@ -2,6 +2,7 @@ using System.Net;
 using Grpc.Net.Client;
 using Regatta.Benchmarks.Load;
 using Regatta.Benchmarks.Sites;
+using Regatta.Client;
 
 namespace Regatta.Benchmarks.Sweep;
 
@@ -14,6 +15,7 @@ internal sealed class SweepClient : IDisposable
     public const int DefaultConnections = 4;
 
     private readonly GrpcChannel[] _channels;
+    private readonly RegattaClient _dotNetClient;
     private uint _requests;
     private int _lastNumber;
 
@@ -22,6 +24,8 @@ internal sealed class SweepClient : IDisposable
         Uri httpAddress = site.AddressOf(site is RegattaSite regatta && !isEtcd ? regatta.RestEndpointOf(node) : node);
         (Site, IsEtcd, Http) = (site, isEtcd, new(site.CreateHandler()) { BaseAddress = httpAddress });
         _channels = [.. Enumerable.Range(0, connections).Select(_ => Connect(site, node))];
+        _dotNetClient = new(ClientOptions.Of(node.ToString()));
+        DefaultTable = _dotNetClient.Table("default");
     }
 
     public Site Site { get; }
@@ -31,6 +35,9 @@ internal sealed class SweepClient : IDisposable
 
     /// <summary>For etcd's JSON gateway, or else for Regatta's HTTP API, over HTTP/1.1.</summary>
     public HttpClient Http { get; }
+
+    /// <summary>Through the .NET client with its default options. It connects at its first call.</summary>
+    public IKeyValueTable DefaultTable { get; }
 
     public static async Task<SweepClient> ConnectToLeaderAsync(Site site, int connections = DefaultConnections)
     {
@@ -47,6 +54,7 @@ internal sealed class SweepClient : IDisposable
     {
         Array.ForEach(_channels, static channel => channel.Dispose());
         Http.Dispose();
+        _dotNetClient.Dispose();
     }
 
     // No large reply waits for the flow control of HTTP/2, and none is compressed.

@@ -19,7 +19,7 @@ internal sealed class SweepReport(ImmutableArray<string> stores)
         string[] figures =
         [
             stores[0], .. stores.Skip(1).SelectMany(static peer => new[] { peer, "advantage" }),
-            .. stores.Select(static store => $"{store}, calls/s"),
+            .. stores.Select(static store => $"{store}, calls/s"), .. stores.Select(static store => $"{store}, p99 ms"),
         ];
         PrintLine(["row", "unit", .. figures]);
         Console.WriteLine($"|---|---|{string.Concat(figures.Select(static _ => "--:|"))}");
@@ -33,7 +33,7 @@ internal sealed class SweepReport(ImmutableArray<string> stores)
         double[] figures =
         [
             ours, .. medians.Skip(1).SelectMany(peer => new[] { peer.Cost, peer.Cost / ours }),
-            .. medians.Select(static median => median.CallsPerSecond),
+            .. medians.Select(static median => median.CallsPerSecond), .. medians.Select(static median => median.P99),
         ];
         PrintLine([row.Name, row.Meter.Unit, .. figures.Select(Format)]);
     }

@@ -60,6 +60,15 @@ internal static class SweepRows
         OwnApi("HTTP: get 100 kB", 4, static c => c.GetOverHttpAsync(Of100kB)),
         OwnApi("HTTP: put 128 B", 16, static c => c.PutOverHttpAsync(Of128B)),
 
+        DotNetClient("get 128 B", 64, static c => c.GetThroughClientAsync(Of128B)),
+        DotNetClient("get 100 kB", 4, static c => c.GetThroughClientAsync(Of100kB)),
+        DotNetClient("list 1,000 keys", 4, static c => c.ListThousandThroughClientAsync(Of128B)),
+        DotNetClient("put 128 B", 64, static c => c.PutThroughClientAsync(Of128B)),
+
+        AtFollowerSite("get 128 B", static c => c.GetThroughOwnApiAsync(Of128B, isLinearizable: false)),
+        AtFollowerSite("get 128 B, linearizable", static c => c.GetThroughOwnApiAsync(Of128B, isLinearizable: true)),
+        AtFollowerSite("put 128 B", static c => c.PutThroughOwnApiAsync(Of128B)),
+
         Secure("get 128 B", 64, static c => c.GetAsync(Of128B)),
         Secure("get 100 kB", 4, static c => c.GetAsync(Of100kB)),
         Secure("put 128 B", 64, static c => c.PutAsync(Of128B)),
@@ -84,6 +93,12 @@ internal static class SweepRows
 
     private static SweepRow OwnApi(string name, int callers, SweepCall call) =>
         Row(name, callers, call) with { Setup = SweepSetup.NoEtcdPort };
+
+    private static SweepRow DotNetClient(string name, int callers, SweepCall call) =>
+        OwnApi($".NET client: {name}", callers, call) with { Meter = Meter.ProcessorTimeWithClient };
+
+    private static SweepRow AtFollowerSite(string name, SweepCall call) =>
+        Row($"follower site: {name}", 64, call) with { Setup = SweepSetup.FollowerSite };
 
     private static SweepRow Secure(string name, int callers, SweepCall call) =>
         Row($"TLS and rules: {name}", callers, call) with { Setup = SweepSetup.Secure };

@@ -14,6 +14,8 @@ internal sealed record SweepSetup(SiteSpec Spec, ImmutableArray<KeySet> Content)
 
     public static readonly SweepSetup Secure = new(new(HasEtcdPort: true), [Of128B, Of100kB]) { HasTls = true };
 
+    public static readonly SweepSetup FollowerSite = new(new(), [Of128B]) { HasFollowerSite = true };
+
     public static readonly SweepSetup ManyTables = new(new(), []);
 
     /// <summary>The content is larger than the changelog's limit.</summary>
@@ -22,6 +24,9 @@ internal sealed record SweepSetup(SiteSpec Spec, ImmutableArray<KeySet> Content)
 
     /// <summary>Whether all ports have TLS and client certificates, and the store has access rules.</summary>
     public bool HasTls { get; private init; }
+
+    /// <summary>Whether Regatta gets the calls at a follower site with the same number of nodes. etcd has no such site.</summary>
+    public bool HasFollowerSite { get; private init; }
 
     public async Task FillAsync(Site site)
     {
