@@ -38,6 +38,7 @@ let private tests =
       SmallNodeTests.tests
       StreamTests.tests
       ProgressTests.tests
+      LeaderBalanceTests.tests
       SitePinTests.tests
       LockRightsTests.tests
       LeaseRightsTests.tests

@@ -167,8 +167,9 @@ internal static class ServerServiceRegistration
         .AddLoop<TableRepairs>(static repairs => repairs.RunAsync)
         .AddLoop<StoredLeaderAddresses>(static addresses => addresses.RunAsync)
         .AddLoop<NodeStallMonitor>(static monitor => monitor.RunAsync)
+        .AddLoop<LeaderBalancer>(static balancer => balancer.RunAsync)
         .AddLoop<SiteHealthReporter>(static reporter => reporter.RunAsync)
-            .AddLoop<StorageUpgrade>(static upgrade => upgrade.RunAsync)
+        .AddLoop<StorageUpgrade>(static upgrade => upgrade.RunAsync)
         .AddLoop<PeerReportSync>(static reports => reports.RunAsync)
         .AddLoop<ElectionLog>(static elections => elections.RunAsync)
         .AddLoop<RecentMetrics>(static metrics => metrics.RunAsync);

@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using Regatta.Core;
 using Regatta.Raft.Core;
 using Regatta.Transport;
 
@@ -50,11 +51,7 @@ internal sealed class SiteMembers
     /// <summary>
     /// Whether this node should start elections for the given group before the others do. Spreads the groups' leaders over the nodes.
     /// </summary>
-    public bool IsPreferredLeader(long groupId)
-    {
-        ImmutableArray<long> ids = Ids;
-        return ids[(int)(groupId % ids.Length)] == _localId;
-    }
+    public bool IsPreferredLeader(long groupId) => PreferredLeader.Of(groupId, Ids) == _localId;
 
     /// <summary>Call from one thread at a time.</summary>
     /// <param name="ids">The new node ids. This node's id is added if it is missing.</param>

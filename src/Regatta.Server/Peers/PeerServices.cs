@@ -12,6 +12,7 @@ internal static class PeerServices
         .Add<TableHashing>()
         .AddAs<IPeerRequestHandler, NodeInfoPeerHandler>()
         .AddAs<IPeerRequestHandler, TableHashPeerHandler>()
+        .AddAs<IPeerRequestHandler, ChosenLeaders>()
         .Add<ReplicaHashComparison>()
         .Add<TableCapacityCheck>()
         .AddSingleton<INodeAdminClient>(static provider => provider.Get<NodeAdminClient>())

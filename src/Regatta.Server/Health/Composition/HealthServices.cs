@@ -28,5 +28,6 @@ internal static class HealthServices
         .Add<DownstreamReportHandler>()
         .Add<SiteWideHealthCheck>()
         .Add<NodeHealthCheck>()
+        .Add<LeaderBalancer>()
         .Add<NodeStallMonitor>();
 }

@@ -22,7 +22,8 @@ internal sealed record TableHealth(ReplyHeader Header, long CommitIndex, long Ap
 /// <summary>Serves the operators' calls for a table. Thread-safe.</summary>
 internal sealed class TableMaintenance(
     Authorizer access, ServedTables tables, WriteGate gate, INodeAdminClient site, ReplicaHashComparison comparison,
-    ReplicationAdmin following, IGroupHost groups, IReadSources sources, CallDeadlinePool deadlines, TimeProvider time)
+    ChosenLeaders chosenLeaders, ReplicationAdmin following, IGroupHost groups, IReadSources sources, CallDeadlinePool deadlines,
+    TimeProvider time)
 {
     private const int DiscardedWritesPerPage = 1000;
 
@@ -113,6 +114,7 @@ internal sealed class TableMaintenance(
         {
             if (await site.MoveLeaderAsync(table, (long)nodeId, deadline.Token) is { } error)
                 throw error.ToException();
+            await chosenLeaders.RecordAsync(table.Group.GroupId, (long)nodeId);
             return sources.LatestHeader(table);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
