@@ -95,7 +95,7 @@ internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirmLeadership)
         }
 
         /// <summary>Resumes the waiting reads on the thread pool.</summary>
-        /// <param name="isThreadFree">Whether this thread has no check to start. It then resumes a batch itself, and wakes no other.</param>
+        /// <param name="isThreadFree">Whether this thread has no check to start. It then resumes the first batch itself.</param>
         public void Complete(BarrierOutcome outcome, bool isThreadFree)
         {
             foreach (TaskCompletionSource<BarrierOutcome> part in _wakeupBatches.Skip(isThreadFree ? 1 : 0))
