@@ -102,7 +102,9 @@ internal sealed partial class OpenWatch
         if (sentRevision <= staging.RingForkRevision && SourceTable.Group.Reader.RevisionScheme.CanWatchFrom(Start.Revision))
         {
             // Request progress to learn the watch's position: a watch without events can be far past the last revision it sent.
-            Watch.RequestProgress();
+            // Each request wakes the watch, so asking again while it waits for a scan would spin.
+            if (!Watch.IsProgressDue)
+                Watch.RequestProgress();
             WatchItem? item = ClampRevision(Watch.Next(maxRevision: staging.RingForkRevision), staging.RingForkRevision);
             if (item is not WatchItem.Progress progress)
                 return item;

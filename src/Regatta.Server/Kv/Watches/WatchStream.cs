@@ -26,6 +26,9 @@ internal sealed partial class WatchStream(WatchHub hub, Call call, IWatchConnect
 
     private (WatchProgressBarrier Barrier, TaskCompletionSource Completion)? _pendingProgress;
 
+    /// <summary>A progress request that cannot begin until these watches have switched to another table, or have ended.</summary>
+    private (HashSet<OpenWatch> Switching, TaskCompletionSource Completion)? _deferredProgress;
+
     public async Task RunAsync(TimeSpan progressInterval, CancellationToken cancellationToken)
     {
         using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
@@ -179,6 +182,8 @@ internal sealed partial class WatchStream(WatchHub hub, Call call, IWatchConnect
                 BeginProgress(completion);
             }
 
+            if (work.Watch is { } served)
+                ResumeDeferredProgress(served);
             if (_pendingProgress is not null)
                 await ContinueProgressAsync(work.Watch, cancellationToken);
             // End the stream once the client has finished sending and no watch is left. Some clients, such as Patroni 3, ignore the message
@@ -198,11 +203,11 @@ internal sealed partial class WatchStream(WatchHub hub, Call call, IWatchConnect
         lock (_gate)
             watches = [.. _watches.Values];
         // A progress notification reports one revision for all watches, so they must all read from the same table. If some have yet to
-        // switch to a redirect's target, wake them, and requeue the progress request after them.
+        // switch to a redirect's target, wake them, and defer the progress request.
         if (watches.Where(static watch => watch.HasSourceChanged).ToList() is [_, ..] switching)
         {
             switching.ForEach(static watch => watch.Wake());
-            _sendQueue.Writer.TryWrite(new SendQueueItem(null, null, completion));
+            _deferredProgress = ([.. switching], completion);
             return;
         }
 
@@ -210,6 +215,17 @@ internal sealed partial class WatchStream(WatchHub hub, Call call, IWatchConnect
             _pendingProgress = (barrier, completion);
         else
             completion.SetResult();
+    }
+
+    private void ResumeDeferredProgress(OpenWatch served)
+    {
+        if (_deferredProgress is not var (switching, completion) || (IsOpen(served) && served.HasSourceChanged))
+            return;
+        switching.Remove(served);
+        if (switching.Count > 0)
+            return;
+        _deferredProgress = null;
+        _sendQueue.Writer.TryWrite(new SendQueueItem(null, null, completion));
     }
 
     private async Task ContinueProgressAsync(OpenWatch? last, CancellationToken cancellationToken)

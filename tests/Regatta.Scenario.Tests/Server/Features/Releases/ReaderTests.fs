@@ -221,6 +221,50 @@ let private underLoad =
                 do! watcher.ExpectEvents [ yield! written; "a=new" ]
         })
 
+/// The simulator fails a run in which a loop never waits.
+let private whileCatchingUp =
+    onlySimulated "watches that wait for a scan of the changelog rest while their table is staged, and then go on" (fun fleet ->
+        task {
+            let! lab = fleet.Leader(named "lab")
+            let! first = lab.Put("a", "0")
+
+            for number in 1..40 do
+                let! _ = lab.Put($"busy/{number}", String('x', 1_000))
+                ()
+
+            let resume (asksForProgress: bool) =
+                task {
+                    use watcher = new Watcher(lab)
+                    let request = Etcd.WatchCreateRequest(Key = bytes "a", StartRevision = first + 1L)
+                    let! _ = watcher.Send(Etcd.WatchRequest(CreateRequest = request))
+
+                    if asksForProgress then
+                        do! sleep 30.
+                        let! progress = watcher.Send(Etcd.WatchRequest(ProgressRequest = Etcd.WatchProgressRequest()))
+                        Expect.isEmpty progress.Events "events in the answer to a progress request"
+
+                    do! watcher.ExpectEvents [ "a=new" ]
+                }
+
+            let watchers = ResizeArray()
+
+            let staging =
+                task {
+                    do! sleep 150.
+                    do! lab.Init(twoRings ())
+                }
+
+            while not staging.IsCompleted do
+                watchers.AddRange [ resume false; resume true ]
+                do! sleep 10.
+
+            do! staging
+            do! sleep 1000.
+            do! lab.Release("a", "new")
+            let! _ = Task.WhenAll watchers
+            ()
+        })
+
 /// The change ends the follower site's watch. After a relist, it sees the write of a=2.
 let private endsWatches (name: string) (change: Fleet -> Node -> Task) (write: Node -> Task) =
     simulated $"after {name}, a watch ends as compacted and a relist works" (fun fleet ->
@@ -336,5 +380,5 @@ let private etcdctl =
 let tests =
     testList
         "readers"
-        ([ inUse; contained; replacedLeader; removalAtReplacedLeader ]
+        ([ inUse; whileCatchingUp; contained; replacedLeader; removalAtReplacedLeader ]
          @ List.map Tier.medium ([ afterRemoval; otherRing; resumed; underLoad; plainHttp; etcdctl ] @ endings))
