@@ -44,9 +44,21 @@ internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirmLeadership)
     /// </summary>
     private async Task RunAsync()
     {
-        ReadWaiters? waiters = TakeWaitersOrStop();
-        while (waiters is not null)
+        while (true)
         {
+            ReadWaiters waiters;
+            lock (_gate)
+            {
+                if (_nextCheckWaiters is null)
+                {
+                    _isCheckRunning = false;
+                    return;
+                }
+
+                waiters = _nextCheckWaiters;
+                _nextCheckWaiters = null;
+            }
+
             RaftMetrics.ReadBarriers.Add(1);
             BarrierOutcome outcome;
             try
@@ -58,20 +70,7 @@ internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirmLeadership)
                 outcome = new BarrierOutcome(GroupFailure.NoLeader, $"Leadership could not be confirmed: {e.Message}");
             }
 
-            ReadWaiters? next = TakeWaitersOrStop();
-            waiters.Complete(outcome, isThreadFree: next is null && Thread.CurrentThread.IsThreadPoolThread);
-            waiters = next;
-        }
-    }
-
-    private ReadWaiters? TakeWaitersOrStop()
-    {
-        lock (_gate)
-        {
-            ReadWaiters? waiters = _nextCheckWaiters;
-            _nextCheckWaiters = null;
-            _isCheckRunning = waiters is not null;
-            return waiters;
+            waiters.Complete(outcome);
         }
     }
 
@@ -94,14 +93,11 @@ internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirmLeadership)
             return _wakeupBatches[^1].Task;
         }
 
-        /// <summary>Resumes the waiting reads on the thread pool.</summary>
-        /// <param name="isThreadFree">Whether this thread has no check to start. It then resumes the first batch itself.</param>
-        public void Complete(BarrierOutcome outcome, bool isThreadFree)
+        /// <summary>Resumes the waiting reads on the thread pool, so that the calling thread can start the next leadership check.</summary>
+        public void Complete(BarrierOutcome outcome)
         {
-            foreach (TaskCompletionSource<BarrierOutcome> part in _wakeupBatches.Skip(isThreadFree ? 1 : 0))
+            foreach (TaskCompletionSource<BarrierOutcome> part in _wakeupBatches)
                 ThreadPool.UnsafeQueueUserWorkItem(static work => work.part.SetResult(work.outcome), (part, outcome), preferLocal: false);
-            if (isThreadFree)
-                _wakeupBatches[0].SetResult(outcome);
         }
     }
 }

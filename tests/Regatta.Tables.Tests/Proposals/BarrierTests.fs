@@ -122,27 +122,6 @@ let private barriers =
                   do! await blocked
               }
 
-          taskCase "a lone read resumes on the thread of its check, and does not delay the next check there"
-          <| fun () ->
-              task {
-                  let check = TaskCompletionSource<BarrierOutcome>()
-                  let barrier = ReadBarrier(fun () -> check.Task)
-
-                  let readAgain (_: Task<BarrierOutcome>) =
-                      Environment.CurrentManagedThreadId, barrier.WaitAsync(CancellationToken.None).IsCompletedSuccessfully
-
-                  let read = barrier.WaitAsync(CancellationToken.None).AsTask()
-                  let resumed = read.ContinueWith(readAgain, TaskContinuationOptions.ExecuteSynchronously)
-
-                  let completeCheck () =
-                      check.SetResult success
-                      Environment.CurrentManagedThreadId
-
-                  let! checkThread = awaitResult (Task.Run<int>(Func<int> completeCheck))
-                  let! outcome = awaitResult resumed
-                  Expect.equal outcome (checkThread, true) "the read's thread, and whether its next read is answered at once"
-              }
-
           taskCase "a failed leadership check fails all its readers, and the next one starts"
           <| fun () ->
               task {
