@@ -79,6 +79,20 @@ let private reads =
           Expect.equal (run 600L) [ 4; 4; 4 ] "the records"
           throws<ResponseTooLargeException> "more than 199 bytes" (fun () -> run 599L |> ignore))
 
+      testCase "a read-only transaction stops at its limit on scanning, in steps of any size" (fun () ->
+          use view = filled().Store.OpenView()
+
+          let run (ranges: int) (units: int64) =
+              let counts: TxnOp list = List.replicate ranges (TxnOp.Select(EtcdRangeQuery(allKeys, 0L, 0L, false, true)))
+              use reader = new EtcdTxnReader(view, etcd [] counts, 0L, 1000L, MaxScanBytes = 100_000L)
+
+              while not (reader.Advance units) do
+                  ()
+
+          for units in [ 1L; Int64.MaxValue ] do
+              run 10 units
+              throws<ScanLimitException> "reads too much" (fun () -> run 30 units))
+
       testCase "a sorted read keeps no more than twice its limit" (fun () ->
           use view = filled().Store.OpenView()
 

@@ -14,7 +14,7 @@ public sealed class TxnCostEstimator : IDisposable
     /// The most data that one transaction may scan. Each record counts as its size plus a fixed overhead, so this allows 64 MiB of large
     /// records or about 100,000 small ones.
     /// </summary>
-    private const long MaxScanBytes = 64 << 20;
+    public const long MaxScanBytes = 64 << 20;
 
     private readonly ITableView _view;
     private readonly ImmutableArray<PlannedRead> _reads;

@@ -15,6 +15,7 @@ public sealed class EtcdTxnReader : IIncrementalQuery<CommandResult>
     private readonly TxnCompareEvaluator _compares;
     private readonly ImmutableArray<TxnOpResult>.Builder _responses = ImmutableArray.CreateBuilder<TxnOpResult>();
     private long _remainingBytes;
+    private long _scannedBytes;
     private ChosenTxnBranch? _branch;
     private TxnRefusal? _refusal;
     private EtcdRangeReader? _range;
@@ -31,10 +32,35 @@ public sealed class EtcdTxnReader : IIncrementalQuery<CommandResult>
         _compares = new TxnCompareEvaluator(view, txn.Compares, emptyIsMissing: true);
     }
 
+    /// <summary>The most that the compares and ranges may scan together, in the units of <see cref="ScanBudget"/>.</summary>
+    public long MaxScanBytes { get; init; } = long.MaxValue;
+
     /// <exception cref="ResponseTooLargeException">The response would exceed the maximum size.</exception>
+    /// <exception cref="ScanLimitException">The transaction needs more than <see cref="MaxScanBytes"/>.</exception>
     public bool Advance(long units)
     {
-        ScanBudget work = new(units);
+        long allowed = Math.Min(units, MaxScanBytes - _scannedBytes);
+        ScanBudget work = new(allowed);
+        if (Advance(ref work))
+            return true;
+        _scannedBytes += allowed - work.Remaining;
+        if (_scannedBytes >= MaxScanBytes)
+            throw new ScanLimitException();
+        return false;
+    }
+
+    public CommandResult TakeResult() => _refusal is { } reason
+        ? new TxnRefusedResult(_view.Revision, reason)
+        : new TxnResult(_view.Revision, _branch!.Succeeded, _responses.DrainToImmutable());
+
+    public void Dispose()
+    {
+        _range?.Dispose();
+        _compares.Dispose();
+    }
+
+    private bool Advance(ref ScanBudget work)
+    {
         if (_branch is null)
         {
             if (_compares.Evaluate(ref work) is not { } succeeded)
@@ -53,16 +79,6 @@ public sealed class EtcdTxnReader : IIncrementalQuery<CommandResult>
         return true;
     }
 
-    public CommandResult TakeResult() => _refusal is { } reason
-        ? new TxnRefusedResult(_view.Revision, reason)
-        : new TxnResult(_view.Revision, _branch!.Succeeded, _responses.DrainToImmutable());
-
-    public void Dispose()
-    {
-        _range?.Dispose();
-        _compares.Dispose();
-    }
-
     /// <returns>Null if the work ran out.</returns>
     private TxnOpResult.Range? Read(TxnOp.Select read, ref ScanBudget work)
     {
@@ -79,3 +95,6 @@ public sealed class EtcdTxnReader : IIncrementalQuery<CommandResult>
         return TableQueries.ToResult(page);
     }
 }
+
+/// <summary>Thrown when a read-only transaction has scanned as much as it may.</summary>
+public sealed class ScanLimitException() : Exception("the transaction reads too much");

@@ -281,8 +281,7 @@ internal sealed class LocalReads(
             CommandResult evaluated;
             if (txn.IsEtcd)
                 evaluated = await scheduler.ReadAsync(
-                    () => new EtcdTxnReader(view, txn, reader.CompactRevision, sorted.MaxResponseBytes),
-                    TxnWorkLimiter.HasManyOperations(txn), deadline.Token);
+                    () => OpenEtcdTxn(view, txn, reader.CompactRevision), TxnWorkLimiter.HasManyOperations(txn), deadline.Token);
             else
                 evaluated = await scheduler.ReadAsync(
                     () => new TxnReader(view, txn, _pageBytes), TxnWorkLimiter.HasManyOperations(txn), txn.IsCount(), deadline.Token);
@@ -294,12 +293,23 @@ internal sealed class LocalReads(
         {
             throw sorted.ResponseTooLargeError.ToException();
         }
+        catch (ScanLimitException)
+        {
+            throw TxnWorkLimiter.TooLargeError.ToException();
+        }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
             throw deadline.ExpiredError(
                 "the transaction's compares and ranges could not be read completely in time; use smaller ranges or set a later deadline");
         }
     }
+
+    // etcd's replies have no pages, so the limit for transactions that write applies.
+    private EtcdTxnReader OpenEtcdTxn(ITableView view, TxnCommand txn, long compactRevision) =>
+        new(view, txn, compactRevision, sorted.MaxResponseBytes)
+        {
+            MaxScanBytes = TxnCostEstimator.NeedsEstimate(txn, options.Limits) ? TxnCostEstimator.MaxScanBytes : long.MaxValue,
+        };
 
     /// <param name="toResult">Its time does not count as a stall of the client.</param>
     private async Task SendPagesAsync(

@@ -12,7 +12,7 @@ internal sealed class TxnWorkLimiter(ReadScheduler scheduler, SortedReads sorted
 {
     private const int ManyOperationsThreshold = 500;
 
-    private static readonly ServerError TooLargeError = new ServerError(
+    public static readonly ServerError TooLargeError = new ServerError(
         ErrorKind.TooLarge,
         "the transaction reads too much; nothing was written. In a transaction that writes, compares and reads can scan at most 64 MiB, "
         + "or about 100,000 small keys. Use smaller ranges, or read them in a separate request")
