@@ -385,8 +385,9 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
         {
             await call;
             // The gRPC library returns as soon as it has encoded the reply, which can still be in a buffer. Wait for the flush, so that the
-            // reply counts against the memory budget until the client takes it.
-            if (_hasLargeReply)
+            // reply counts against the memory budget until the client takes it. An error without a reply has its status in the headers,
+            // which must end the stream, and so must not be flushed.
+            if (_hasLargeReply && context.Response.Headers.GrpcStatus.Count == 0)
                 await context.Response.BodyWriter.FlushAsync(context.RequestAborted);
         }
         catch (InvalidOperationException) when (call.IsCompletedSuccessfully)
