@@ -63,6 +63,10 @@ internal sealed partial class LeaderSiteCallRunner
     /// </summary>
     private static ServerException ToRelayError(RpcException e, ChannelRoute route, bool canRetry)
     {
+        if (IsReplyTooLarge(e) && !canRetry)
+            return new ServerException(ErrorKind.Unknown, $"at a relay site, {ReplyTooLargeMessage}; {RaftErrors.UnknownOutcomeMessage}");
+        if (IsReplyTooLarge(e))
+            return new ServerException(ErrorKind.ResourceExhausted, $"at a relay site, {ReplyTooLargeMessage}");
         bool isBroken = BrokenCall.NeverSent(e) || BrokenCall.Broke(e);
         if (!isBroken && (canRetry || e.StatusCode != StatusCode.Unavailable))
             return V1Errors.FromRemoteRpcException(e).ToException(WriteOutcomes.Of(e));

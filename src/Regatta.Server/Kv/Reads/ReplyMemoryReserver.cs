@@ -16,10 +16,17 @@ internal sealed class ReplyMemoryReserver(ServedTables tables, ReadScheduler sch
     // The work of finding one record, in the scheduler's units.
     private const int WorkUnitsPerRecord = 512;
 
+    /// <exception cref="ServerException">The reply to a write of etcd's API would be too large for this node to receive.</exception>
     public async ValueTask ReserveForwardedAsync(Call call, ByteString table, TableCommand command)
     {
+        if (command is TxnCommand { IsEtcd: true, IsReadOnly: false } write)
+        {
+            await ReserveOrRefuseAsync(call, table, write, options.ReplicationMaxReceiveBytes);
+            return;
+        }
+
         // A reply of the native API has at most a page of ranges, and a page of previous values.
-        long maxBytes = command is TxnCommand { IsEtcd: true } ? sorted.MaxResponseBytes : 2 * options.PageBytes;
+        long maxBytes = command is TxnCommand { IsEtcd: true } ? options.ReplicationMaxReceiveBytes : 2 * options.PageBytes;
         await ReserveAsync(call, await EstimateBytesAsync(call, table, OperationsOf(command), maxBytes));
     }
 
@@ -32,14 +39,17 @@ internal sealed class ReplyMemoryReserver(ServedTables tables, ReadScheduler sch
 
     /// <summary>Reserves memory for the reply to a transaction of etcd's API, before it is proposed.</summary>
     /// <exception cref="ServerException">The reply would be too large.</exception>
-    public async ValueTask ReserveEtcdAsync(Call call, ByteString table, TxnCommand txn)
+    public ValueTask ReserveEtcdAsync(Call call, ByteString table, TxnCommand txn) =>
+        ReserveOrRefuseAsync(call, table, txn, sorted.MaxResponseBytes);
+
+    private async ValueTask ReserveOrRefuseAsync(Call call, ByteString table, TxnCommand txn, long maxBytes)
     {
-        long bytes = await EstimateBytesAsync(call, table, OperationsOf(txn), sorted.MaxResponseBytes + 1);
-        if (bytes > sorted.MaxResponseBytes)
+        long bytes = await EstimateBytesAsync(call, table, OperationsOf(txn), maxBytes + 1);
+        if (bytes > maxBytes)
         {
             throw new ServerException(
                 ErrorKind.ResourceExhausted,
-                $"the response would be larger than {sorted.MaxResponseBytes >> 20} MiB; nothing was written; "
+                $"the response would be larger than {maxBytes >> 20} MiB; nothing was written; "
                     + "read or change fewer keys at a time, or do not set prev_kv");
         }
 
