@@ -13,9 +13,18 @@ public static class PreferredLeader
     /// node. Fibonacci hashing spreads any small step evenly.
     /// </remarks>
     /// <param name="nodeIds">All nodes of the site, in ascending order.</param>
-    public static long Of(long groupId, ImmutableArray<long> nodeIds)
+    public static long Of(long groupId, ImmutableArray<long> nodeIds) => Rank(groupId, nodeIds).First();
+
+    /// <summary>Returns the preferred leader, and then the other nodes in an order that spreads the groups as evenly.</summary>
+    public static IEnumerable<long> Rank(long groupId, ImmutableArray<long> nodeIds)
     {
-        ulong hash = unchecked((ulong)groupId * FibonacciMultiplier);
-        return nodeIds[(int)Math.BigMul(hash, (ulong)nodeIds.Length, out _)];
+        // A fraction of 2^64. The whole part of each product chooses a node, and the rest is the next fraction.
+        ulong fraction = unchecked((ulong)groupId * FibonacciMultiplier);
+        while (!nodeIds.IsEmpty)
+        {
+            int index = (int)Math.BigMul(fraction, (ulong)nodeIds.Length, out fraction);
+            yield return nodeIds[index];
+            nodeIds = nodeIds.RemoveAt(index);
+        }
     }
 }

@@ -23,7 +23,10 @@ internal sealed partial class LeaderBalancer(
     private const int MinMisplacedTables = 3;
     private const int MinMisplacedPercent = 10;
 
-    private const int RequiredHealthyChecks = 3;
+    private static readonly TimeSpan RequiredHealthyTime = TimeSpan.FromSeconds(30);
+
+    // Short enough to notice a peer's restart.
+    private static readonly TimeSpan HealthCheckInterval = TimeSpan.FromSeconds(1);
 
     private static readonly TimeSpan CheckInterval = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan TransferTimeout = TimeSpan.FromSeconds(5);
@@ -31,37 +34,42 @@ internal sealed partial class LeaderBalancer(
     // Some faults show only while the node leads, such as a thin link to the leader site. It then gives the tables up again.
     private readonly RetryGate _rounds = new(new Backoff(TimeSpan.FromMinutes(5), TimeSpan.FromHours(12), Random.Shared));
 
-    private int _healthyChecks;
+    /// <summary>Null unless this node is waiting to take tables.</summary>
+    private long? _healthySince;
 
     // Each transfer leaves its table without a leader for a moment. A table that stays without one is another problem, a stall.
     private bool IsSiteHealthy => readiness.FindProblems().All(static problem => problem is NodeProblem.TablesLeaderless)
         && !upstream.IsCongested && groups.Membership.Nodes.All(static node => node.State == MemberState.Member);
 
     /// <summary>Runs until cancelled. Call it once.</summary>
-    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(CheckAsync, CheckInterval, time, logger, stopping);
+    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(CheckAsync, [], time, logger, stopping);
 
-    private async Task CheckAsync(CancellationToken stopping)
+    /// <returns>The time until the next check.</returns>
+    private async Task<TimeSpan> CheckAsync(CancellationToken stopping)
     {
         if (!_rounds.CanRetry(time))
-            return;
+            return CheckInterval;
 
         ITableGroup[] tables = [.. served.Snapshot.Tables.Select(static table => table.Group)];
         ITableGroup[] misplaced = [.. SelectTablesToTake(tables)];
         if (misplaced.Length < MinMisplacedTables || 100 * misplaced.Length < MinMisplacedPercent * tables.Count(IsPreferredHere))
         {
-            _healthyChecks = 0;
+            _healthySince = null;
             _rounds.RecordSuccess();
-            return;
+            return CheckInterval;
         }
 
-        _healthyChecks = IsSiteHealthy ? _healthyChecks + 1 : 0;
-        if (_healthyChecks < RequiredHealthyChecks)
-            return;
+        _healthySince = IsSiteHealthy ? _healthySince ?? time.GetTimestamp() : null;
+        if (_healthySince is not { } healthySince)
+            return CheckInterval;
+        if (time.GetElapsedTime(healthySince) < RequiredHealthyTime)
+            return HealthCheckInterval;
 
-        _healthyChecks = 0;
+        _healthySince = null;
         _rounds.RecordFailure(time);
         int takenCount = await TakeAsync(misplaced, stopping);
         LogBalanced(takenCount, misplaced.Length);
+        return CheckInterval;
     }
 
     /// <summary>Selects a table only if its leader then leads no fewer than this node, so that no move makes the balance worse.</summary>

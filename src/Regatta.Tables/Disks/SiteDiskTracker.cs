@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using Regatta.Core;
 using Regatta.RaftLog.Engines;
 using Regatta.Transport;
 
@@ -22,9 +23,6 @@ internal sealed class SiteDiskTracker(SiteMembers members, DiskSpaceMonitor loca
     /// <summary>The disk status of this node and of every node that has reported recently, sorted by node id.</summary>
     public NodeDiskStatus[] Nodes => [.. members.Ids.Select(Find).OfType<NodeDiskStatus>()];
 
-    /// <summary>The other connected nodes, with those short of disk space last.</summary>
-    public long[] LeaderTransferCandidates => [.. members.Ids.Where(IsConnected).OrderBy(id => Find(id)?.Level ?? DiskLevel.Normal)];
-
     public long[] PeersWithSpace => [.. members.Ids.Where(id => IsConnected(id) && Find(id) is { Level: DiskLevel.Normal })];
 
     /// <summary>Whether this node should let another node lead, because it is low on disk space and a connected node is not.</summary>
@@ -47,6 +45,10 @@ internal sealed class SiteDiskTracker(SiteMembers members, DiskSpaceMonitor loca
     /// <summary>Whether the other nodes whose disks are not full form a majority.</summary>
     public bool CanPeersCommit =>
         members.Ids.Count(id => IsConnected(id) && Find(id) is not { Level: DiskLevel.Full }) > members.Ids.Length / 2;
+
+    /// <summary>The other connected nodes, in the order in which they should take a group. Those short of disk space come last.</summary>
+    public long[] GetLeaderTransferCandidates(long groupId) =>
+        [.. PreferredLeader.Rank(groupId, members.Ids).Where(IsConnected).OrderBy(id => Find(id)?.Level ?? DiskLevel.Normal)];
 
     /// <param name="maxLevel">
     /// The worst level at which the command is accepted. See <see cref="GroupSpec.GetWorstAllowedDiskLevel"/>.

@@ -224,8 +224,8 @@ internal sealed partial class GroupLifecycle(
         using CancellationTokenSource timeout = new(LeaderTransferTimeout, context.Time);
         try
         {
-            await Task.WhenAll(
-                groups.Running.Select(group => group.TransferLeadershipAsync(context.Disks.LeaderTransferCandidates, timeout.Token)))
+            await Task.WhenAll(groups.Running.Select(group =>
+                group.TransferLeadershipAsync(context.Disks.GetLeaderTransferCandidates(group.GroupId), timeout.Token)))
                 .ConfigureAwait(false);
         }
         catch (OperationCanceledException)

@@ -34,10 +34,6 @@ internal sealed class LowDiskLeadershipMover(SiteDiskTracker disks, GroupSet gro
         return true;
     }
 
-    private Task MoveAsync(TableGroup group, CancellationToken cancellationToken)
-    {
-        long[] nodes = disks.PeersWithSpace;
-        int first = nodes.Length == 0 ? 0 : (int)(group.GroupId % nodes.Length);
-        return group.TransferLeadershipAsync([.. nodes[first..], .. nodes[..first]], cancellationToken);
-    }
+    private Task MoveAsync(TableGroup group, CancellationToken cancellationToken) => group.TransferLeadershipAsync(
+        [.. disks.GetLeaderTransferCandidates(group.GroupId).Intersect(disks.PeersWithSpace)], cancellationToken);
 }

@@ -128,9 +128,9 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         if (list.Find(context.NodeId) is null)
         {
             // This node is being removed. Transfer the leadership, and let the next leader remove it from the group.
-            await group.TransferLeadershipAsync(
-                [.. context.Disks.LeaderTransferCandidates.Where(id => list.Find(id) is not null && current.Voters.Contains((int)id))],
-                cancellationToken).ConfigureAwait(false);
+            IEnumerable<long> successors = context.Disks.GetLeaderTransferCandidates(group.GroupId)
+                .Where(id => list.Find(id) is not null && current.Voters.Contains((int)id));
+            await group.TransferLeadershipAsync([.. successors], cancellationToken).ConfigureAwait(false);
             return;
         }
 

@@ -56,6 +56,14 @@ let tests =
                       let isEven (_, count) = abs (count - 300 / int nodes) <= 10
                       Expect.all counts isEven $"300 groups in steps of {step}: %A{counts}")
 
+          testCase "the groups of a node that stops are spread over the others" (fun () ->
+              let ranks =
+                  [ for number in 1L .. 300L -> List.ofSeq (PreferredLeader.Rank(10_000L + 3L * number, ImmutableArray.Create(1L, 2L, 3L))) ]
+
+              let counts = List.countBy id ranks
+              Expect.hasLength counts 6 "the orders of three nodes"
+              Expect.all counts (fun (_, count) -> abs (count - 50) <= 5) $"300 groups: %A{counts}")
+
           onlySimulated "returns after a rolling restart" (fun fleet ->
               task {
                   let! site = startLeaderSite fleet
@@ -90,6 +98,19 @@ let tests =
 
                   do! sleepMinutes 2
                   do! expectCounts [ 30; 0; 0 ] site[0]
+              })
+
+          onlySimulated "waits again after a short outage of another node" (fun fleet ->
+              task {
+                  let! site = startLeaderSite fleet
+                  do! rollingRestart site
+                  do! sleep 22_000.
+                  do! site[0].Stop()
+                  do! sleep 3_000.
+                  do! site[0].Start()
+                  let! before = countsAt site[1]
+                  do! sleep 25_000.
+                  do! expectCounts before site[1]
               })
 
           onlySimulated "waits while a node is down" (fun fleet ->
