@@ -38,7 +38,7 @@ internal static class CommandLine
             if (parsed.Action is not HelpPage)
                 EmptyValueCheck.CheckArguments(arguments, parsed);
             ThrowIfValueIsOption(parsed);
-            if (FindUnknownOption(parsed) is { } unknownOption)
+            if (FindUnknownOption(parsed) is { } unknownOption && !BeginsWithUnknownCommand(parsed))
                 return ReportUnknownOption(unknownOption, parsed, context);
             if (parsed.Action is ParseErrorAction || HasUnknownCommand(parsed))
                 return ReportParseError(parsed, context);
@@ -149,6 +149,10 @@ internal static class CommandLine
     // The parser ignores errors if it sees --help, and would print the help of the parent command.
     private static bool HasUnknownCommand(ParseResult parsed) =>
         parsed.Action is HelpPage && parsed.UnmatchedTokens.Count > 0 && parsed.CommandResult.Command.Subcommands.Count > 0;
+
+    // The options after a mistyped command are unknown too, but only as a consequence.
+    private static bool BeginsWithUnknownCommand(ParseResult parsed) =>
+        parsed.UnmatchedTokens is [[not '-', ..], ..] && parsed.CommandResult.Command.Subcommands.Count > 0;
 
     private static int ReportParseError(ParseResult parsed, CommandContext context)
     {

@@ -35,6 +35,7 @@ let private wrong =
         task {
             use! site = FakeSite.start ()
             do! expectUsage site "`regatta kv` has no command gte; did you mean get?" [ "kv"; "gte"; "a" ]
+            do! expectUsage site "has no command statsu; did you mean status?" [ "statsu"; "--endpoints"; "127.0.0.1:1" ]
             do! expectUsage site "`regatta` has no command kw; did you mean kv?" [ "kw" ]
             do! expectUsage site "`regatta` has no command kw; did you mean kv?" [ "help"; "kw" ]
             do! expectUsage site "`regatta kv` has no command gte; did you mean get?" [ "kv"; "gte"; "--help" ]
