@@ -3,9 +3,10 @@ using System.Diagnostics.CodeAnalysis;
 using Regatta.Cli.Commands;
 using Regatta.Cli.Commands.Kv;
 using Regatta.Cli.Health;
+using Regatta.Cli.Running;
 using Regatta.Platform;
 
-namespace Regatta.Cli.Running;
+namespace Regatta.Cli;
 
 /// <summary>
 /// The native packages have two builds of this program, because a process takes longer to start the more code it has. The front end has
