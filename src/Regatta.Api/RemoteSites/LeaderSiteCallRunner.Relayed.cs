@@ -63,9 +63,9 @@ internal sealed partial class LeaderSiteCallRunner
     /// </summary>
     private static ServerException ToRelayError(RpcException e, ChannelRoute route, bool canRetry)
     {
-        if (IsReplyTooLarge(e) && !canRetry)
+        if (BrokenCall.ReplyWasTooLarge(e) && !canRetry)
             return new ServerException(ErrorKind.Unknown, $"at a relay site, {ReplyTooLargeMessage}; {RaftErrors.UnknownOutcomeMessage}");
-        if (IsReplyTooLarge(e))
+        if (BrokenCall.ReplyWasTooLarge(e))
             return new ServerException(ErrorKind.ResourceExhausted, $"at a relay site, {ReplyTooLargeMessage}");
         bool isBroken = BrokenCall.NeverSent(e) || BrokenCall.Broke(e);
         if (!isBroken && (canRetry || e.StatusCode != StatusCode.Unavailable))

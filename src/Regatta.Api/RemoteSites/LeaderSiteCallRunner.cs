@@ -162,11 +162,6 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
     /// <summary>Whether this node closed the connection itself, because it is shutting down or the leader site has changed.</summary>
     private static bool IsClosedLocally(RpcException e) => e.StatusCode == StatusCode.Cancelled && !IsRegattaResponse(e.Trailers);
 
-    /// <summary>Whether this node's gRPC client has dropped the reply. A server that refuses a large request sends trailers.</summary>
-    private static bool IsReplyTooLarge(RpcException e) =>
-        e is { StatusCode: StatusCode.ResourceExhausted, Trailers.Count: 0 }
-        && e.Status.Detail.StartsWith("Received message exceeds", StringComparison.Ordinal);
-
     private static ServerException ToWriteError(RpcException e, ChannelRoute route, ForwardedCall call, CallDeadline deadline)
     {
         string cause = LeaderSiteChannelFactory.DescribeFailure(e, route.Address);
@@ -174,7 +169,7 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
             return new ServerException(ErrorKind.Unavailable, $"{cause}; {RaftErrors.NotAppliedMessage}; {RaftErrors.LocalReadsHint}");
         if (WriteOutcomes.Of(e) != WriteOutcome.Unknown)
             return ToClientError(e, route, call);
-        if (IsReplyTooLarge(e))
+        if (BrokenCall.ReplyWasTooLarge(e))
             return new ServerException(ErrorKind.Unknown, $"{ReplyTooLargeMessage}; {RaftErrors.UnknownOutcomeMessage}");
         if (IsTimeout(e, deadline))
             return deadline.ExpiredError("the leader site did not answer in time; " + RaftErrors.UnknownOutcomeMessage);
@@ -198,7 +193,7 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
 
     private static ServerException ToReadError(RpcException e, ChannelRoute route, ForwardedCall call)
     {
-        if (IsReplyTooLarge(e))
+        if (BrokenCall.ReplyWasTooLarge(e))
         {
             return new ServerException(
                 ErrorKind.ResourceExhausted, $"{ReplyTooLargeMessage}; set a limit and read the range in pages, or read serializably");
