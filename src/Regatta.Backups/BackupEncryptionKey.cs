@@ -1,5 +1,6 @@
 using System.Security.Cryptography;
 using System.Text;
+using Regatta.Protocol;
 
 namespace Regatta.Backups;
 
@@ -29,7 +30,7 @@ internal sealed class BackupEncryptionKey
         string text;
         try
         {
-            text = File.ReadAllText(path);
+            text = TextFile.Read(path);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {

@@ -43,7 +43,7 @@ internal static class CommandLine
             if (parsed.Action is ParseErrorAction || HasUnknownCommand(parsed))
                 return ReportParseError(parsed, context);
             if (parsed.Action == parsed.CommandResult.Command.Action)
-                EmptyValueCheck.CheckVariables(context.Environment, CliEnvironmentVariables.NonEmpty, parsed);
+                CheckValues(parsed, context);
             using StreamWriter output = new(context.Output, leaveOpen: true);
             InvocationConfiguration configuration = new()
             {
@@ -112,6 +112,13 @@ internal static class CommandLine
             CertsCommand.Create(context),
             ShellCompletionCommand.Create(context),
         ];
+
+    private static void CheckValues(ParseResult parsed, CommandContext context)
+    {
+        EmptyValueCheck.CheckVariables(context.Environment, CliEnvironmentVariables.NonEmpty, parsed);
+        TypedValueCheck.CheckArguments(parsed);
+        TypedValueCheck.CheckVariables(context, CliEnvironmentVariables.NonEmpty, parsed);
+    }
 
     private static void AddAliases(Command parent)
     {

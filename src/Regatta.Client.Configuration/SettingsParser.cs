@@ -36,7 +36,7 @@ internal static class SettingsParser
 
     /// <param name="entry">Its key must start with the prefix.</param>
     /// <exception cref="FormatException">
-    /// The value is not a valid JSON document, although it starts like a JSON object or its key ends in <c>.json</c> or <c>.jsonc</c>.
+    /// The value is not text. Or it is no JSON document, although it starts like a JSON object or its key ends in <c>.json</c> or <c>.jsonc</c>.
     /// </exception>
     public static KeySettings Parse(TableEntry entry, string prefix)
     {
@@ -95,8 +95,14 @@ internal static class SettingsParser
     /// <summary>Decodes a value like a file: as UTF-8, unless a byte order mark says otherwise.</summary>
     private static string ReadText(TableEntry entry)
     {
-        using StreamReader reader = new(new MemoryStream(entry.Value.ToArray()));
-        return reader.ReadToEnd();
+        try
+        {
+            return TextFile.Decode(entry.Value, "the value");
+        }
+        catch (IOException e)
+        {
+            throw new FormatException(e.Message, e);
+        }
     }
 
     /// <summary>The name without its extension, or null if that is neither .json nor .jsonc.</summary>

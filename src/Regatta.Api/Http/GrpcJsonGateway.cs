@@ -176,7 +176,8 @@ internal sealed class GrpcJsonGateway(
                 ErrorKind.RequestTooLarge,
                 $"the request is larger than {maxRequestBytes} bytes (limits.max-request-bytes)").ToRpcException();
         }
-        catch (Exception e) when (e is InvalidProtocolBufferException or InvalidJsonException or JsonException or FormatException)
+        catch (Exception e)
+            when (e is InvalidProtocolBufferException or InvalidJsonException or JsonException or FormatException or InvalidDataException)
         {
             string hint = e.GetBaseException() is FormatException ? "; fields of type bytes, such as keys and values, must be base64" : "";
             string reason = string.Concat(JsonErrorFormatter.Describe(e).Take(MaxErrorLength));

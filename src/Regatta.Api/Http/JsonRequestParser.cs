@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using System.Text;
 using System.Text.Json;
+using System.Text.Unicode;
 using Google.Protobuf;
 using Google.Protobuf.Reflection;
 using Regatta.Protocol.Parsing;
@@ -24,6 +25,8 @@ internal sealed class JsonRequestParser(JsonParser parser, IParseMemoryBudget bu
     {
         if (json.IsEmpty)
             json = "{}"u8.ToArray();
+        if (!Utf8.IsValid(json.Span))
+            throw new InvalidDataException("it is not UTF-8");
         int maxTokenBytes = ChargeAndMeasureLongestToken(json.Span, out int longIntegerCount);
         // The parser holds one token at a time, in UTF-16.
         budget.SetChargedBytes(_estimatedMemoryBytes + (2L * maxTokenBytes));

@@ -59,10 +59,18 @@ internal static class SiteInitCommand
         if (file.Errors.Count > 0)
             throw CommandException.UsageError(string.Join('\n', file.Errors));
         SettingsLayer variables = EnvironmentSettings.Read(context.Environment);
+        if (directory is null && FindDataDirectoryProblem(file, variables) is { } problem)
+            throw CommandException.UsageError(problem);
         NodeOptions options = EffectiveSettings.Resolve(new NodeOptions { Role = NodeRole.Leader }, file, variables).Options;
         options = options with { DataDirectory = directory ?? options.DataDirectory };
         if (options.DataDirectory.Length == 0)
             throw CommandException.UsageError("the node's data directory is not known", "pass --data-dir DIR, or --config FILE");
         return options;
+    }
+
+    private static string? FindDataDirectoryProblem(SettingsLayer file, SettingsLayer variables)
+    {
+        RawNodeSetting? setting = file.Settings.Concat(variables.Settings).LastOrDefault(static setting => setting.Name == "data-dir");
+        return setting is not null && SettingTextCheck.FindProblem(setting) is { } problem ? $"{setting.Source}: {problem}" : null;
     }
 }

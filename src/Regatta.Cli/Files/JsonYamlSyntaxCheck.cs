@@ -48,7 +48,7 @@ internal static partial class JsonYamlSyntaxCheck
         try
         {
             if (ConfigParser.IsJson(path))
-                _ = ConfigParser.ParseJson(path, DecodeText(content), allowDuplicateKeys: true);
+                new JsonConfigBuilder(path, DecodeText(content)).CheckSyntax();
             else if (ConfigParser.IsYaml(path))
                 _ = ConfigParser.ParseYaml(path, DecodeText(content));
             return null;

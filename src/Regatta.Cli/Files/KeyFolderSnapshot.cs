@@ -8,7 +8,7 @@ namespace Regatta.Cli.Files;
 /// <param name="Pairs">The key-value pairs, indexed by the key without the folder's prefix.</param>
 internal sealed record KeyFolderSnapshot(KeyFolder Folder, ulong Revision, Dictionary<ByteString, KeyValue> Pairs)
 {
-    public const long MaxBytes = 512 << 20;
+    public const int MaxBytes = 512 << 20;
     private const int MaxKeys = 250_000;
 
     /// <summary>The <c>header.epoch</c> that came with <see cref="Revision"/>.</summary>

@@ -1,4 +1,3 @@
-using System.Text;
 using Google.Protobuf;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
@@ -26,20 +25,20 @@ internal static class KeyValueFileParser
 
     private static ConfigElement Parse(string path)
     {
+        if (new FileInfo(path).Length > KeyFolderSnapshot.MaxBytes)
+        {
+            throw CommandException.UsageError(
+                $"{path} has more than {KeyFolderSnapshot.MaxBytes >> 20} MiB, which is too much for this command",
+                "for a file of records, use `regatta import --prune`; with --dry-run, it only counts the differences");
+        }
+
         try
         {
-            using StreamReader reader = new(FileArgumentReader.OpenRead(path), new UTF8Encoding(true, throwOnInvalidBytes: true));
-            if (reader.BaseStream is { CanSeek: true, Length: > KeyFolderSnapshot.MaxBytes })
-            {
-                throw CommandException.UsageError(
-                    $"{path} has more than {KeyFolderSnapshot.MaxBytes >> 20} MiB, which is too much for this command",
-                    "for a file of JSON lines, use `regatta import --prune`; with --dry-run, it only counts the differences");
-            }
-            return ConfigParser.Read(path, reader.ReadToEnd());
+            return ConfigParser.Read(path, FileArgumentReader.ReadText(path, KeyFolderSnapshot.MaxBytes));
         }
-        catch (Exception e) when (e is FormatException or DecoderFallbackException or InvalidOperationException)
+        catch (FormatException e)
         {
-            throw CommandException.UsageError(e is FormatException ? e.Message : $"cannot parse {path}: {e.Message}", UsageHint);
+            throw CommandException.UsageError(e.Message, UsageHint);
         }
     }
 

@@ -15,7 +15,11 @@ internal sealed class HelpPage(IReadOnlyList<Option> connectionOptions, bool sho
 
     public static void AddTo(RootCommand root, IReadOnlyList<Option> connectionOptions)
     {
-        root.Options.OfType<HelpOption>().Single().Action = new HelpPage(connectionOptions, showAll: false);
+        HelpOption help = root.Options.OfType<HelpOption>().Single();
+        help.Action = new HelpPage(connectionOptions, showAll: false);
+        // The library's aliases for Windows are ordinary keys and values here.
+        help.Aliases.Remove("/h");
+        help.Aliases.Remove("/?");
         root.Add(new HelpOption("--help-all") { Action = new HelpPage(connectionOptions, showAll: true) });
     }
 

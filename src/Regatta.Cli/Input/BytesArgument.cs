@@ -15,16 +15,9 @@ internal static class BytesArgument
         new("--escaped", "Interpret the escape sequences \\n \\t \\r \\\\ and \\xNN in keys, prefixes and values, as used in the output.");
 
     /// <param name="argumentName">The argument's name, for error messages.</param>
-    /// <exception cref="CommandException">The text is not UTF-8, or has an invalid escape sequence.</exception>
-    public static ByteString Parse(string text, string argumentName, bool escaped)
-    {
-        if (escaped)
-            return ParseEscaped(text, argumentName);
-        // .NET replaces invalid UTF-8 in arguments with U+FFFD. Reject such text, or the command would silently use a different key.
-        if (text.Contains('\uFFFD', StringComparison.Ordinal))
-            throw CommandException.UsageError($"{argumentName} is not UTF-8", "use --escaped, and write bytes as \\xNN");
-        return ByteString.CopyFrom(text, Encoding.UTF8);
-    }
+    /// <exception cref="CommandException">The text has an invalid escape sequence.</exception>
+    public static ByteString Parse(string text, string argumentName, bool escaped) =>
+        escaped ? ParseEscaped(text, argumentName) : ByteString.CopyFrom(text, Encoding.UTF8);
 
     private static ByteString ParseEscaped(string text, string argumentName)
     {

@@ -52,13 +52,10 @@ internal static class EmptyValueCheck
     {
         foreach ((string variable, string? optionName) in optionsByVariable)
         {
-            if (environment.GetValueOrDefault(variable) is "" && (optionName is null || UsesDefault(parsed, optionName)))
+            if (environment.GetValueOrDefault(variable) is "" && (optionName is null || parsed.FindUnspecifiedOption(optionName) is not null))
                 throw CommandException.UsageError($"{variable} is empty", $"give it a value, or run `unset {variable}`");
         }
     }
-
-    private static bool UsesDefault(ParseResult parsed, string optionName) => parsed.CommandResult.Command.AllOptions()
-        .Any(option => option.Name == optionName && parsed.GetResult(option) is not { Implicit: false });
 
     // A node's options, and Go Regatta's hidden ones, can also come from variables and files. They are checked when those are merged.
     private static bool MayBeEmpty(Command command, Symbol symbol) =>

@@ -1,4 +1,5 @@
 using Regatta.Cli.Running;
+using Regatta.Protocol;
 
 namespace Regatta.Cli.Input;
 
@@ -8,6 +9,8 @@ namespace Regatta.Cli.Input;
 /// </summary>
 internal static class FileArgumentReader
 {
+    public const string StandardInputName = "standard input";
+
     /// <exception cref="CommandException">The file cannot be read; the message names it and the reason.</exception>
     public static FileStream OpenRead(string path)
     {
@@ -21,11 +24,32 @@ internal static class FileArgumentReader
         }
     }
 
-    /// <exception cref="CommandException">The file cannot be read.</exception>
-    public static string ReadText(string path)
+    /// <exception cref="CommandException">The file cannot be read, is too large, or is not text.</exception>
+    public static string ReadText(string path, int maxBytes = TextFile.MaxBytes)
     {
-        using StreamReader reader = new(OpenRead(path));
-        return reader.ReadToEnd();
+        using FileStream file = OpenRead(path);
+        try
+        {
+            return TextFile.Read(file, path, maxBytes);
+        }
+        catch (IOException e)
+        {
+            throw CommandException.UsageError(e.Message);
+        }
+    }
+
+    /// <summary>Reads a file, or standard input if the path is null.</summary>
+    /// <exception cref="IOException">The input is too large.</exception>
+    public static async Task<ReadOnlyMemory<byte>> ReadBytesAsync(string? path, CommandContext context, CancellationToken token)
+    {
+        await using FileStream? file = path is null ? null : OpenRead(path);
+        if (file is { CanSeek: true, Length: > ReadBuffer.MaxBytes })
+            throw TextFile.TooLargeError(path!, ReadBuffer.MaxBytes);
+        await using ReadBuffer buffer = new(file ?? context.Input);
+        await buffer.FillAsync(ReadBuffer.MaxBytes + 1, token);
+        if (buffer.IsFull)
+            throw TextFile.TooLargeError(path ?? StandardInputName, ReadBuffer.MaxBytes);
+        return buffer.Unread;
     }
 
     /// <summary>Whether the exception is an expected file error; anything else is a bug.</summary>

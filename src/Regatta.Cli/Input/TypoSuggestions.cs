@@ -22,6 +22,9 @@ internal static class TypoSuggestions
     public static string DidYouMean(string word, IEnumerable<string> candidates) =>
         FindClosest(word, candidates) is { } nearest ? $"; did you mean {nearest}?" : "";
 
+    public static bool DiffersByOneLetter(string word, string other) =>
+        Math.Abs(word.Length - other.Length) <= 1 && word.FirstOrDefault() == other.FirstOrDefault() && EditDistance(word, other) == 1;
+
     // The word's length without leading dashes or REGATTA_, which all candidates share.
     private static int LengthWithoutPrefix(string word) =>
         word.TrimStart('-').Length - (word.StartsWith("REGATTA_", StringComparison.Ordinal) ? "REGATTA_".Length : 0);

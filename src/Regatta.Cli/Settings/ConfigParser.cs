@@ -1,8 +1,4 @@
-using System.Runtime.CompilerServices;
-using System.Text;
-using System.Text.Json;
 using System.Text.RegularExpressions;
-using Regatta.Protocol;
 using YamlDotNet.Core;
 using YamlDotNet.Core.Events;
 using YamlDotNet.RepresentationModel;
@@ -18,7 +14,7 @@ internal static partial class ConfigParser
     public static ConfigElement Read(string path, string text)
     {
         if (IsJson(path))
-            return ReadJson(path, text);
+            return JsonConfigBuilder.Build(path, text);
         if (!IsYaml(path))
             throw new FormatException($"cannot tell the format of {path}: the file name must end in .yaml, .yml or .json");
         return ReadYaml(path, text);
@@ -28,54 +24,11 @@ internal static partial class ConfigParser
 
     public static bool IsYaml(string path) => Path.GetExtension(path).ToUpperInvariant() is ".YAML" or ".YML";
 
-    /// <summary>Comments and trailing commas are allowed, as in .NET's appsettings.json.</summary>
-    /// <exception cref="FormatException">The text is not JSON; the message contains the position.</exception>
-    public static JsonElement ParseJson(string path, string text, bool allowDuplicateKeys)
-    {
-        JsonDocumentOptions options = new()
-        {
-            CommentHandling = JsonCommentHandling.Skip,
-            AllowTrailingCommas = true,
-            AllowDuplicateProperties = allowDuplicateKeys,
-        };
-        try
-        {
-            return JsonElement.Parse(JsonComments.Blank(Encoding.UTF8.GetBytes(text)).Span, options);
-        }
-        catch (JsonException e)
-        {
-            string location = e.LineNumber is { } line ? $"{path}, line {line + 1}" : path;
-            throw new FormatException($"{location}: invalid JSON: {JsonErrorFormatter.GetReason(e)}", e);
-        }
-    }
-
-    private static ConfigElement ReadJson(string path, string text)
-    {
-        try
-        {
-            return FromJson(path, ParseJson(path, text, allowDuplicateKeys: false));
-        }
-        catch (InvalidOperationException e)
-        {
-            throw new FormatException($"{path}: invalid JSON: a string has half a surrogate pair; check its \\u escapes", e);
-        }
-    }
-
-    private static ConfigElement FromJson(string location, JsonElement element) => element.ValueKind switch
-    {
-        JsonValueKind.Object => new ConfigMap(
-            location, [.. element.EnumerateObject().Select(entry => KeyValuePair.Create(entry.Name, FromJson(location, entry.Value)))]),
-        JsonValueKind.Array => new ConfigList(location, [.. element.EnumerateArray().Select(item => FromJson(location, item))]),
-        JsonValueKind.String => new ConfigScalar(location, element.GetString()),
-        JsonValueKind.Null => new ConfigScalar(location, null),
-        _ => new ConfigScalar(location, element.GetRawText()),
-    };
-
     /// <exception cref="FormatException">The text is not YAML; the message contains the position.</exception>
     public static ConfigElement ReadYaml(string path, string text) => ParseYaml(path, text).Documents switch
     {
         [] => new ConfigMap(path, []),
-        [{ RootNode: var root }] => FromYaml(path, root, root.Start),
+        [{ RootNode: var root }] => YamlConfigBuilder.Build(path, root, text.Length),
         _ => throw new FormatException($"{path} has several YAML documents separated by ---; only one is allowed"),
     };
 
@@ -102,17 +55,21 @@ internal static partial class ConfigParser
 
     private static YamlStream ParseStrictYaml(string path, string text)
     {
-        DepthLimitedParser parser = new(new Parser(new StringReader(text)));
+        Scanner scanner = new(new StringReader(text));
+        CheckedParser parser = new(new Parser(scanner));
         try
         {
             YamlStream stream = [];
             stream.Load(parser);
             return stream;
         }
+        catch (AnchorNotFoundException e)
+        {
+            throw new FormatException($"{path}, line {parser.UndefinedAliasLine ?? 1}: invalid YAML: {e.Message}; quote a leading *", e);
+        }
         catch (YamlException e)
         {
-            string hint = e.Message.StartsWith("Duplicate key", StringComparison.Ordinal) ? "; remove one of them" : "";
-            throw new FormatException($"{path}, line {e.Start.Line}: invalid YAML: {e.InnerException?.Message ?? e.Message}{hint}", e);
+            throw new FormatException($"{path}, {Describe(e, text, scanner.CurrentPosition.Line)}", e);
         }
         catch (InvalidOperationException e)
         {
@@ -125,32 +82,15 @@ internal static partial class ConfigParser
         }
     }
 
-    /// <param name="start">The position to report in errors. For a value in a map, this is the position of its key.</param>
-    private static ConfigElement FromYaml(string path, YamlNode node, Mark start)
+    /// <summary>YamlDotNet marks some errors with the start of the file, and a tab with the start of the value before it.</summary>
+    private static string Describe(YamlException error, string text, long scannedLine)
     {
-        string location = $"{path}, line {start.Line}";
-        ConfigElement result = node switch
-        {
-            _ when !RuntimeHelpers.TryEnsureSufficientExecutionStack() =>
-                throw new FormatException(
-                    $"{location}: the nesting is too deep; look for a YAML alias (*name) inside its own anchor (&name)"),
-            YamlMappingNode map => new ConfigMap(
-                location,
-                [.. map.Children.Select(
-                    entry => KeyValuePair.Create(KeyOf(path, entry.Key), FromYaml(path, entry.Value, entry.Key.Start)))]),
-            YamlSequenceNode list => new ConfigList(location, [.. list.Children.Select(item => FromYaml(path, item, item.Start))]),
-            YamlScalarNode { Style: ScalarStyle.Plain, Value: "" or "~" or "null" or null } => new ConfigScalar(location, null),
-            YamlScalarNode scalar => new ConfigScalar(location, scalar.Value),
-            _ => throw new FormatException($"{location}: unsupported YAML element; use a plain value, a list or a map"),
-        };
-        return result with { Line = start.Line };
-    }
-
-    private static string KeyOf(string path, YamlNode key)
-    {
-        if (key is not YamlScalarNode { Value: { } name })
-            throw new FormatException($"{path}, line {key.Start.Line}: a key must be plain text, not a list or a map");
-        return name;
+        string line = text.Split('\n', (int)scannedLine + 1).ElementAtOrDefault((int)scannedLine - 1) ?? "";
+        if (error is SyntaxErrorException && line.TrimStart(' ').StartsWith('\t'))
+            return $"line {scannedLine}: invalid YAML: the line is indented with a tab; use spaces";
+        string hint = error.Message.StartsWith("Duplicate key", StringComparison.Ordinal) ? "; remove one of them" : "";
+        return $"line {(error.End.Index == 0 ? scannedLine : error.Start.Line)}: invalid YAML: "
+            + $"{error.InnerException?.Message ?? error.Message}{hint}";
     }
 
     /// <summary>Matches a double-quoted YAML value that does not cross a document separator (---).</summary>
@@ -161,11 +101,15 @@ internal static partial class ConfigParser
     /// A parser that rejects very deeply nested YAML, and says where. YamlDotNet's own limit is a little higher, but its exception has the
     /// same type as that for an unclosed bracket, and no position.
     /// </summary>
-    private sealed class DepthLimitedParser(Parser inner) : IParser
+    private sealed class CheckedParser(Parser inner) : IParser
     {
         private const int MaxDepth = 100;
 
+        private readonly HashSet<AnchorName> _anchors = [];
         private int _depth;
+
+        /// <summary>The line of the first alias without an earlier anchor. YamlDotNet reports those without a position.</summary>
+        public long? UndefinedAliasLine { get; private set; }
 
         public ParsingEvent? Current => inner.Current;
 
@@ -174,6 +118,10 @@ internal static partial class ConfigParser
             bool hasMore = inner.MoveNext();
             if (Current is { } next && (_depth += next.NestingIncrease) > MaxDepth)
                 throw new YamlException(next.Start, next.End, "the nesting is too deep");
+            if (Current is NodeEvent { Anchor.IsEmpty: false } anchored)
+                _anchors.Add(anchored.Anchor);
+            if (Current is AnchorAlias alias && !_anchors.Contains(alias.Value))
+                UndefinedAliasLine ??= alias.Start.Line;
             return hasMore;
         }
     }

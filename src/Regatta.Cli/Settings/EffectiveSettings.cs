@@ -23,14 +23,15 @@ internal sealed record EffectiveSettings(NodeOptions Options, IReadOnlyDictionar
         foreach (RawNodeSetting setting in layers.SelectMany(layer => layer.Settings))
         {
             OptionDefinition option = OptionCatalog.Find(setting.Name)!;
-            if (EmptySettingCheck.FindProblem(option, setting.Text) is { } problem)
+            string? problem = EmptySettingCheck.FindProblem(option, setting.Text) ?? SettingTextCheck.FindProblem(setting);
+            if (problem is not null)
                 errors.Add($"{setting.Source}: {problem}");
             else if (HasUserInfo(option, setting.Text))
                 errors.Add($"{setting.Source}: {option.Name} cannot have a user name or password");
             else if (option.TrySet(options, setting.Text, out NodeOptions? changed, out string? error))
                 (options, sources[setting.Name]) = (changed, setting.Source);
             else
-                errors.Add($"{setting.Source}: {error}");
+                errors.Add($"{setting.Source}: {SettingTextCheck.FindHiddenCause(option, setting.Text) ?? error}");
         }
         UnsupportedGoSetting[] goSettings =
             [.. layers.SelectMany(layer => layer.GoSettings), .. GoRegattaSettings.FindOpenedPorts(options)];

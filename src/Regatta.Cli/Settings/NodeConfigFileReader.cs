@@ -6,10 +6,12 @@ namespace Regatta.Cli.Settings;
 
 /// <summary>
 /// Reads a node's configuration file. An option can be written with its full name, as in <c>api.address: ...</c>, or nested, as in <c>api:
-/// {address: ...}</c>. Options with several values accept a list, and <c>raft.initial-members</c> accepts a map. Unknown keys are errors.
+/// {address: ...}</c>. Options with several values accept a list, and those with NAME=VALUE pairs a map. Unknown keys are errors.
 /// </summary>
 internal sealed class NodeConfigFileReader
 {
+    private static readonly string[] ListTypes = ["list", "urls", "members", "ports", "routes", "issuers"];
+
     private readonly List<RawNodeSetting> _settings = [];
     private readonly List<string> _errors = [];
     private readonly List<UnsupportedGoSetting> _goSettings = [];
@@ -57,12 +59,24 @@ internal sealed class NodeConfigFileReader
             Set(option, node);
         else if (GoRegattaSettings.Replacements.TryGetValue(name, out string? advice))
             _goSettings.Add(new UnsupportedGoSetting($"{node.SourceLocation}: {name}", advice));
-        else if (node is ConfigMap map && OptionCatalog.Names.Concat(GoRegattaSettings.Names)
-            .Any(optionName => optionName.StartsWith(name + ".", StringComparison.OrdinalIgnoreCase)))
-            AddAll(name + ".", map);
+        else if (IsSection(name))
+            AddSection(name, node);
         else
-            _errors.Add(
-                $"{node.SourceLocation}: {name} is not an option{TypoSuggestions.DidYouMean(name, OptionCatalog.Names)}");
+            _errors.Add($"{node.SourceLocation}: {name} is not an option{DidYouMean(name)}");
+    }
+
+    private static bool IsSection(string name) => OptionCatalog.Names.Concat(GoRegattaSettings.Names)
+        .Any(optionName => optionName.StartsWith(name + ".", StringComparison.OrdinalIgnoreCase));
+
+    private static string DidYouMean(string name) => TypoSuggestions.DidYouMean(name.ToLowerInvariant(), OptionCatalog.Names);
+
+    private void AddSection(string name, ConfigElement node)
+    {
+        if (node is ConfigMap map)
+            AddAll(name + ".", map);
+        // A section has no value if all its lines are comments.
+        else if (node is not ConfigScalar { Text: null })
+            _errors.Add($"{node.SourceLocation}: {name} is not an option, but a section; write its options below it, as NAME: VALUE");
     }
 
     private void Set(OptionDefinition option, ConfigElement node)
@@ -78,8 +92,8 @@ internal sealed class NodeConfigFileReader
     private static string? ToOptionText(OptionDefinition option, ConfigElement node) => node switch
     {
         ConfigScalar scalar => scalar.Text,
-        ConfigList list when option.Type is "list" or "members" => JoinWithCommas(list.Items.Select(item => (item as ConfigScalar)?.Text)),
-        ConfigMap map when option.Type == "members" =>
+        ConfigList list when ListTypes.Contains(option.Type) => JoinWithCommas(list.Items.Select(item => (item as ConfigScalar)?.Text)),
+        ConfigMap map when option.Type is "members" or "ports" or "routes" =>
             JoinWithCommas(
                 map.Entries.Select(entry => entry.Value is ConfigScalar { Text: { } address } ? $"{entry.Key}={address}" : null)),
         ConfigMap map when option.Type == "issuers" =>
@@ -102,7 +116,7 @@ internal sealed class NodeConfigFileReader
 
     private static string DescribeExpectedValue(OptionDefinition option) => option.Type switch
     {
-        "list" => "a value, or a list of values without commas",
+        "list" or "urls" or "ports" or "routes" => "a value, or a list of values without commas",
         "issuers" => "a map from names to maps of settings, whose values have no commas",
         "members" => "a map from node IDs to HOST:PORT",
         _ => "one value",

@@ -53,7 +53,7 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
             return new SavedContexts("", new SortedDictionary<string, SavedContext>(StringComparer.Ordinal));
         try
         {
-            return JsonSerializer.Deserialize(File.ReadAllBytes(path), ContextsJson.Default.SavedContexts)
+            return JsonSerializer.Deserialize(TextFile.Read(path), ContextsJson.Default.SavedContexts)
                 ?? throw new JsonException("it is empty");
         }
         catch (Exception e) when (e is JsonException or IOException or UnauthorizedAccessException)

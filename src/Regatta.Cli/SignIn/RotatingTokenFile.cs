@@ -1,3 +1,5 @@
+using Regatta.Protocol;
+
 namespace Regatta.Cli.SignIn;
 
 /// <summary>A token in a file that another program replaces, as the kubelet does, or a script that rotates it. Thread-safe.</summary>
@@ -14,7 +16,7 @@ internal sealed class RotatingTokenFile(string path, string initialToken)
             // A pipe has no length, and opening it again could block.
             if ((file.ResolveLinkTarget(returnFinalTarget: true) ?? file) is not FileInfo { Length: > 0 })
                 return _lastToken;
-            string text = File.ReadAllText(path).Trim();
+            string text = TextFile.Read(path).Trim();
             if (IsLikeLastToken(text))
                 _lastToken = text;
         }

@@ -16,7 +16,7 @@ internal static class TxnParser
     public static TxnRequest Parse(string text, string table)
     {
         TxnRequest request = new() { Table = Google.Protobuf.ByteString.CopyFromUtf8(table) };
-        string[] lines = text.Replace("\r\n", "\n", StringComparison.Ordinal).TrimEnd('\n').Split('\n');
+        string[] lines = text.TrimEnd('\r', '\n').Split(["\r\n", "\n", "\r"], StringSplitOptions.None);
         bool hasHeadings = lines.Any(line => Array.IndexOf(Headings, line.Trim()) >= 0);
         int section = hasHeadings ? -1 : 0;
         for (int i = 0; i < lines.Length; i++)
@@ -31,6 +31,8 @@ internal static class TxnParser
             else
                 ParseLine(request, section, lines[i], i + 1);
         }
+        if (request.Compare.Count + request.Success.Count + request.Failure.Count == 0)
+            throw CommandException.UsageError("the transaction is empty", "if a program writes it, check whether that has failed");
         return request;
     }
 

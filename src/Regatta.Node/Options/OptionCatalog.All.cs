@@ -13,7 +13,7 @@ public static partial class OptionCatalog
     /// <summary>All options, in the order of the documentation.</summary>
     public static ImmutableArray<OptionDefinition> All { get; } =
     [
-        Option("data-dir", OptionKinds.Text, o => o.DataDirectory, (o, v) => o with { DataDirectory = v },
+        Option("data-dir", OptionKinds.Path, o => o.DataDirectory, (o, v) => o with { DataDirectory = v },
             "Directory where the node stores its data. Required."),
         Option("log-level", OptionKinds.Level, o => o.LogLevel, (o, v) => o with { LogLevel = v },
             "Minimum level of messages to log: DEBUG, INFO, WARN or ERROR."),
@@ -28,9 +28,10 @@ public static partial class OptionCatalog
             "Percentage of requests to trace when the client makes no sampling decision. Traces started by a client are always continued.",
             "percent"),
         new OptionDefinition<string>("site-name", OptionKinds.Text, o => o.ClusterName, (o, v) => o with { ClusterName = v },
-            "Name of the site. Use the same name on all of its nodes.") { Alias = "memberlist.cluster-name" },
+            "Name of the site. Use the same name on all of its nodes.", check: ValidateName) { Alias = "memberlist.cluster-name" },
         new OptionDefinition<string>("node-name", OptionKinds.Text, o => o.NodeName, (o, v) => o with { NodeName = v },
-            "Name of the node in `regatta node list`. Defaults to \"node-\" followed by the node ID.") { Alias = "memberlist.node-name" },
+            "Name of the node in `regatta node list`. Defaults to \"node-\" followed by the node ID.", check: ValidateName)
+        { Alias = "memberlist.node-name" },
         .. DefineTls(), .. DefineJoin(), .. DefineNetwork(), .. DefineRaft(), .. DefineTables(), .. DefineEtcd(), .. DefineBackups(),
         .. DefineLimits(), .. DefineRaftLog(), .. DefineStorage(),
     ];
@@ -85,7 +86,7 @@ public static partial class OptionCatalog
             o with { Tls = o.Tls with { RestClientAuth = v } },
             "Require clients of rest.address to present a certificate signed by tls.ca."),
         .. DefineSignIn(),
-        Option("audit.file", OptionKinds.Text, o => o.AuditFile, (o, v) => o with { AuditFile = v },
+        Option("audit.file", OptionKinds.Path, o => o.AuditFile, (o, v) => o with { AuditFile = v },
             "Path to the audit log, which records administrative and denied requests as JSON lines, without keys or values. The file is "
                 + "rotated to FILE.1 at 64 MiB. If not set, audit logging is disabled."),
         Option("audit.writes", OptionKinds.Flag, o => o.AuditWrites, (o, v) => o with { AuditWrites = v },
@@ -93,7 +94,7 @@ public static partial class OptionCatalog
         Option("releases.allowed-hosts", OptionKinds.List, o => o.ReleasesAllowedHosts, (o, v) => o with { ReleasesAllowedHosts = v },
             "Hosts that the checks and webhooks of release plans may call: names, *.DOMAIN, IP addresses, CIDR ranges, or * for "
                 + "all but link-local addresses. If not set, only public addresses."),
-        Option("webhook.secrets-dir", OptionKinds.Text, o => o.WebhookSecretsDir, (o, v) => o with { WebhookSecretsDir = v },
+        Option("webhook.secrets-dir", OptionKinds.Path, o => o.WebhookSecretsDir, (o, v) => o with { WebhookSecretsDir = v },
             "Directory with the secrets that sign the webhooks of release plans: one file per table, named after it. "
                 + "Changes to the files need no restart."),
     ];
@@ -104,11 +105,11 @@ public static partial class OptionCatalog
             "Join token from `regatta site invite`, which gives the node its site's name, its upstream and its certificate. Only needed "
                 + "on first start. Follower sites only.",
             secret: true),
-        Option("join-file", OptionKinds.Text, o => o.Join.TokenFile, (o, v) => o with { Join = o.Join with { TokenFile = v } },
+        Option("join-file", OptionKinds.Path, o => o.Join.TokenFile, (o, v) => o with { Join = o.Join with { TokenFile = v } },
             "File containing the join token. You can delete it once the node has joined."),
-        Option("tls.join-ca", OptionKinds.Text, o => o.Join.Authorities, (o, v) => o with { Join = o.Join with { Authorities = v } },
+        Option("tls.join-ca", OptionKinds.Path, o => o.Join.Authorities, (o, v) => o with { Join = o.Join with { Authorities = v } },
             "CA certificates of sites that join with a token (PEM). They are trusted only between sites, never for clients."),
-        Option("tls.join-ca-key", OptionKinds.Text, o => o.Join.AuthorityKey, (o, v) => o with { Join = o.Join with { AuthorityKey = v } },
+        Option("tls.join-ca-key", OptionKinds.Path, o => o.Join.AuthorityKey, (o, v) => o with { Join = o.Join with { AuthorityKey = v } },
             "Private key for the first certificate in tls.join-ca (unencrypted PEM). Set it at the leader site and at sites that may be "
                 + "promoted, so that they can issue and renew certificates."),
         RangedOption("tls.join-lifetime", OptionKinds.Duration, o => o.Join.CertificateLifetime, (o, v) =>
@@ -224,7 +225,7 @@ public static partial class OptionCatalog
         RangedOption("raft.rate-limit-bytes", OptionKinds.Bytes, o => o.RaftSnapshotBytesPerSecond, (o, v) =>
             o with { RaftSnapshotBytesPerSecond = v },
             0, TiB, "Maximum rate at which this node sends snapshots, in bytes per second. Set to 0 for no limit."),
-        Option("raft.trace-dir", OptionKinds.Text, o => o.RaftTraceDirectory, (o, v) => o with { RaftTraceDirectory = v },
+        Option("raft.trace-dir", OptionKinds.Path, o => o.RaftTraceDirectory, (o, v) => o with { RaftTraceDirectory = v },
             "Directory to write traces of all Raft groups to. For testing only: tracing is slow, and the files grow without limit. If "
                 + "empty, tracing is disabled."),
         .. DefineRaftGroups(),
@@ -273,16 +274,21 @@ public static partial class OptionCatalog
             "Maximum key length for tables listed in etcd.listen, across all APIs. Ignored if limits.max-key-bytes is larger."),
     ];
 
+    // Other sites refuse the reports of a name that is not safe to show. Commands take lists of names, and patterns.
+    private static string? ValidateName(string name) => UntrustedText.IsSafeName(name) && !name.AsSpan().ContainsAny(',', '*')
+        ? null
+        : $"must have at most {UntrustedText.MaxNameLength} characters, without commas, *, invisible characters or repeated spaces";
+
     private static string? ValidateGlobalOrSite(string value) =>
         value is "global" or "site" ? null : $"must be global or site, not \"{value}\"";
 
     private static OptionDefinition[] DefineBackups() =>
     [
-        Option("backup.storage", OptionKinds.Text, o => o.Backup.Storage, (o, v) => o with { Backup = o.Backup with { Storage = v } },
+        Option("backup.storage", OptionKinds.Path, o => o.Backup.Storage, (o, v) => o with { Backup = o.Backup with { Storage = v } },
             "Directory or s3://BUCKET/PREFIX for scheduled backups of all tables. If several nodes in a site share a location, only one of "
                 + "them takes each backup. If not set, scheduled backups are disabled.",
             static value => value.Length == 0 ? null : BackupStorageFactory.ValidateLocation(value)),
-        Option("backup.encryption-key-file", OptionKinds.Text, o => o.Backup.EncryptionKeyFile,
+        Option("backup.encryption-key-file", OptionKinds.Path, o => o.Backup.EncryptionKeyFile,
             (o, v) => o with { Backup = o.Backup with { EncryptionKeyFile = v } },
             "File containing the key that encrypts and authenticates scheduled backups (32 random bytes, base64-encoded). All backups in a "
                 + "location must use the same key. If not set, backups are not encrypted."),
@@ -336,7 +342,7 @@ public static partial class OptionCatalog
     private static OptionDefinition<string> FileOption(
         string name, Func<TlsOptions, CertificateFiles> files, Func<TlsOptions, CertificateFiles, TlsOptions> withFiles,
         Func<CertificateFiles, string> get, Func<CertificateFiles, string, CertificateFiles> with, string description) =>
-        new(name, OptionKinds.Text, o => get(files(o.Tls)), (o, v) => o with { Tls = withFiles(o.Tls, with(files(o.Tls), v)) },
+        new(name, OptionKinds.Path, o => get(files(o.Tls)), (o, v) => o with { Tls = withFiles(o.Tls, with(files(o.Tls), v)) },
             description);
 
     private static OptionDefinition<T> RangedOption<T>(

@@ -39,6 +39,9 @@ public abstract class OptionDefinition
 
     public bool IsSecret { get; }
 
+    /// <summary>Whether the value names a file or a directory.</summary>
+    public abstract bool IsPath { get; }
+
     /// <summary>The default as text; empty for "not set".</summary>
     public abstract string Default { get; }
 
@@ -81,6 +84,8 @@ internal sealed class OptionDefinition<T>(
 
     // Whether the value must lie between min and max. Only numbers and durations have a range. For other options, min equals max.
     private readonly bool _hasRange = !EqualityComparer<T>.Default.Equals(min, max);
+
+    public override bool IsPath => kind.IsPath;
 
     public override string Default => kind.Format(get(Defaults));
 

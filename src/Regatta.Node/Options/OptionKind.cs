@@ -10,7 +10,10 @@ namespace Regatta.Node.Options;
 /// <param name="Label">The name of the type in the documentation, such as "duration".</param>
 /// <param name="TryParse">Parses a value; on failure, gives an error text such as "must be a whole number".</param>
 /// <param name="Format">Formats a value as text that <paramref name="TryParse"/> parses to the same value.</param>
-internal sealed record OptionKind<T>(string Label, OptionParser<T> TryParse, Func<T, string> Format);
+internal sealed record OptionKind<T>(string Label, OptionParser<T> TryParse, Func<T, string> Format)
+{
+    public bool IsPath { get; init; }
+}
 
 /// <returns>
 /// False on failure. <paramref name="problem"/> then holds text to append to the option's name, such as "must be a whole number".
@@ -20,6 +23,8 @@ internal delegate bool OptionParser<T>(string text, out T value, out string? pro
 internal static class OptionKinds
 {
     public static readonly OptionKind<string> Text = new("text", ReadText, value => value);
+
+    public static readonly OptionKind<string> Path = Text with { IsPath = true };
 
     public static readonly OptionKind<bool> Flag = new("flag", ReadFlag, value => value ? "true" : "false");
 
@@ -61,7 +66,7 @@ internal static class OptionKinds
     private static bool ReadText(string text, out string value, out string? problem)
     {
         value = text;
-        // Reject NUL, which neither paths nor headers can contain. A configuration file saved as UTF-16 is a typical source.
+        // Reject NUL, which neither paths nor headers can contain.
         problem = text.Contains('\0', StringComparison.Ordinal) ? "must be text without NUL characters" : null;
         return problem is null;
     }

@@ -48,7 +48,7 @@ let private mistakes directory =
       node [ "--data-dir"; at "file" ], ExitCode.Failed, $"""data directory {at "file"} cannot be created"""
       node [ "--data-dir"; at "file/below" ], ExitCode.Failed, $"""data directory {at "file/below"} cannot be created"""
       node [ "--data-dir"; at "full" ], ExitCode.Failed, "choose an empty directory"
-      node [ "--data-dir"; "a\000b" ], ExitCode.Usage, "data-dir must be text without NUL characters"
+      node [ "--data-dir"; "a\000b" ], ExitCode.Usage, "data-dir has the invisible character U+0000"
       [ "leader"; "--config"; at "none.yaml" ], ExitCode.Usage, $"""{at "none.yaml"} cannot be read: it does not exist"""
       [ "leader"; "--config"; at "full" ], ExitCode.Usage, $"""{at "full"} cannot be read: it is a directory"""
       [ "dev"; "--data-dir"; "" ], ExitCode.Usage, "--data-dir is empty"

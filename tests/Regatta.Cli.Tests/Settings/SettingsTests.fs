@@ -141,7 +141,7 @@ let private files =
 
               expectError "api.adress is not an option; did you mean api.address?" (yaml [ "api:"; "  adress: x" ])
               expectError "apo is not an option" (yaml [ "apo:"; "  address: x" ])
-              expectError "node.json: raft.nodeid is not an option; did you mean raft.node-id?" (json """{"raft": {"nodeid": 1}}"""))
+              expectError "node.json, line 1: raft.nodeid is not an option; did you mean raft.node-id?" (json """{"raft": {"nodeid": 1}}"""))
 
           testCase "that gives an option twice, or without a value, or of the wrong shape, is refused" (fun () ->
               expectError
@@ -262,7 +262,7 @@ let private printing =
                       let! fromEnvironment = Run.withSetup setup [ "leader"; "--print-config" ]
                       Expect.stringContains fromEnvironment.Output $"site-name: one  # {firstFile}, line 1\n" "REGATTA_CONFIG"
                       let! fromFlag = Run.withSetup setup [ "leader"; "--print-config"; "--config"; two ]
-                      Expect.stringContains fromFlag.Output $"site-name: two  # {two}\n" "--config"
+                      Expect.stringContains fromFlag.Output $"site-name: two  # {two}, line 1\n" "--config"
                   finally
                       directory.Delete true
               }) ]
@@ -349,4 +349,52 @@ let private ofGoRegatta =
                           File.Delete path
                   })) ]
 
-let all = testList "settings" [ precedence; files; variables; printing; ofGoRegatta ]
+let private asTyped =
+    testList
+        "As people type them"
+        [ testCase "options with several values take a list, and a section may be empty" (fun () ->
+              for ports in [ [ "    - 2379=default"; "    - 2381=policies" ]; [ "    2379: default"; "    2381: policies" ] ] do
+                  let file =
+                      yaml ([ "tls:"; "  # cert: node.crt"; "replication.leader-address: [http://a:1]"; "etcd:"; "  listen:" ] @ ports)
+
+                  Expect.isEmpty file.Errors "errors"
+
+                  Expect.equal
+                      (settingsOf file)
+                      [ "replication.leader-address", "http://a:1"; "etcd.listen", "2379=default,2381=policies" ]
+                      "settings")
+
+          testCase "an error names the line of its cause" (fun () ->
+              yaml [ "site-name: us"; "data-dir: d"; ""; "api:"; "\taddress: x" ]
+              |> expectError "line 5: invalid YAML: the line is indented with a tab"
+
+              yaml [ "site-name: us"; ""; "\tdata-dir: d" ] |> expectError "line 3: invalid YAML: the line is indented with a tab"
+              yaml [ "site-name: us"; "data-dir: *other" ] |> expectError "line 2: invalid YAML: The anchor"
+              yaml [ "site-name: us"; "data-dir: !env DATA" ] |> expectError "line 2: the YAML tag !env is not supported"
+              yaml [ "site-name: us"; "DATA-DIR: d" ] |> expectError "line 2: DATA-DIR is not an option; did you mean data-dir?"
+              json "{\n\"api\": {\n\"adress\": 1}}" |> expectError "node.json, line 3: api.adress is not an option"
+              json "{\"insecure\": true,\n\"insecure\": false}" |> expectError "line 2: invalid JSON: duplicate field name")
+
+          testCase "aliases that expand a short file to a billion values are refused" (fun () ->
+              let level number = $"""a{number}: &a{number} [{String.replicate 10 $"*a{number - 1},"}]"""
+              yaml ("a0: &a0 x" :: List.map level [ 1..9 ]) |> expectError "the YAML aliases (*name) expand to too much")
+
+          for variable, value, reason in
+              [ "DATA_DIR", "\"/data\"", "data-dir has quotes around it"
+                "DATA_DIR", "/data\r", "data-dir ends with a carriage return"
+                "DATA_DIR", " /data", "data-dir begins or ends with a space"
+                "DATA_DIR", "/data # the volume", "ends with a comment"
+                "DATA_DIR", "~/data", "data-dir begins with ~"
+                "DATA_DIR", "$HOME/data", "data-dir has a variable that was not expanded"
+                "DATA_DIR", "/donn\uFFFDes", "data-dir is not UTF-8"
+                "BACKUP_STORAGE", "'s3://bucket'", "backup.storage has quotes around it"
+                "TLS_CA", "/etc/$(POD_NAME)/ca.crt", "tls.ca has a variable"
+                "TABLES_TOKEN", "\"secret\"", "tables.token has quotes around it"
+                "RAFT_NODE_ID", "2\r", "raft.node-id ends with a carriage return"
+                "SITE_NAME", "eu\t", "site-name has the invisible character U+0009"
+                "SITE_NAME", "eu,us", "site-name must have at most 300 characters, without commas" ] do
+              testCase $"a variable is refused: {reason}" (fun () ->
+                  let errors = (resolve [ environment [ $"REGATTA_{variable}", value ]; dataDir ]).Errors
+                  Expect.stringContains (Seq.exactlyOne errors) reason "the error") ]
+
+let all = testList "settings" [ asTyped; precedence; files; variables; printing; ofGoRegatta ]

@@ -148,11 +148,10 @@ let private sections =
               Expect.equal (txn.Compare.Count, txn.Success.Count, txn.Failure.Count) (2, 2, 1) "sizes"
               Expect.equal (txn.Table.ToStringUtf8()) "t" "table")
 
-          testCase "may each be empty" (fun () ->
+          testCase "may each be empty, but not all" (fun () ->
               let txn = lines [ ""; ""; "put a 1" ]
               Expect.equal (txn.Compare.Count, txn.Success.Count, txn.Failure.Count) (0, 0, 1) "failure only"
-              let none = parse ""
-              Expect.equal (none.Compare.Count, none.Success.Count, none.Failure.Count) (0, 0, 0) "nothing")
+              Expect.equal (Expect.throwsC (fun () -> parse "# none\n" |> ignore) _.Message) "the transaction is empty" "all of them")
 
           testCase "come in any order and with any empty lines under headings" (fun () ->
               let txn = parse (KvTxnCommand.Example.Replace("\n", "\r\n"))

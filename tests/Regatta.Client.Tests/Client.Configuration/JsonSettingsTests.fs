@@ -80,6 +80,9 @@ let private compare (name: string) (key: string) (asFile: string -> string) =
 let tests =
     testList
         "JSON settings"
-        [ compare "appsettings.json configures exactly what the same file would, or both are refused" "shop/appsettings.json" id
+        [ testCase "a value in Windows-1252 is refused, and not read with replaced letters" (fun () ->
+              Expect.isNone (fromValue "shop/Banner" (Encoding.Latin1.GetBytes "größe")) "the settings")
+
+          compare "appsettings.json configures exactly what the same file would, or both are refused" "shop/appsettings.json" id
           compare "a section's value configures exactly what a file with that section would" "shop/Checkout/Limits.json" (fun text ->
               "{\"Checkout\": {\"Limits\": " + text + "\n}}") ]

@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using System.Text.Unicode;
 using Google.Protobuf;
 using Grpc.Core;
 using Microsoft.AspNetCore.Http;
@@ -75,6 +76,8 @@ internal sealed class KvHttpRequest
             return (string?)Http.Request.Headers[parameter.Name];
         if (GetBytes(parameter) is not { } bytes)
             return null;
+        if (!Utf8.IsValid(bytes))
+            throw InvalidArgumentError($"{parameter.Name} is not UTF-8");
         return Encoding.UTF8.GetString(bytes);
     }
 

@@ -22,7 +22,8 @@ internal static class ApplyFilesCommand
     public static Command Create(CommonCliOptions common)
     {
         Positional<string> path = new("PATH",
-            "A directory with one file per key, or a YAML or JSON file with many keys. Skips .git, .env and what .regattaignore lists.");
+            "A directory with one file per key, or a YAML or JSON file with many keys. Skips .git, .env, and what .gitignore or "
+                + ".regattaignore lists.");
         Flag prune = new("--prune", "Also delete the keys under the prefix that PATH does not define. Keeps leased and ignored keys.");
         Flag noValidate = new("--no-validate", "Store the .json, .jsonc, .yaml and .yml files of a directory even if they do not parse.");
         Flag lenientJson = new("--lenient-json", "Allow comments, trailing commas and a byte order mark in .json files, as in .jsonc.");
@@ -167,8 +168,10 @@ internal static class ApplyFilesCommand
     {
         if (!Directory.Exists(path))
         {
-            if (changes.Length > 0)
-                JsonYamlSyntaxCheck.Validate(path, ByteString.CopyFromUtf8(FileArgumentReader.ReadText(path)), lenientJson);
+            if (changes.Length == 0)
+                return;
+            string text = FileArgumentReader.ReadText(path, KeyFolderSnapshot.MaxBytes);
+            JsonYamlSyntaxCheck.Validate(path, ByteString.CopyFromUtf8(text), lenientJson);
             return;
         }
 

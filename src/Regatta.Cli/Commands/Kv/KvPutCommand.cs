@@ -88,10 +88,9 @@ internal static class KvPutCommand
         string text, bool literal, bool escaped, CommandContext context, CancellationToken token)
     {
         if (!literal && text == "-")
-            return await ByteString.FromStreamAsync(context.Input, token);
+            return UnsafeByteOperations.UnsafeWrap(await FileArgumentReader.ReadBytesAsync(path: null, context, token));
         if (literal || !text.StartsWith('@'))
             return BytesArgument.Parse(text, "VALUE", escaped);
-        await using FileStream file = FileArgumentReader.OpenRead(text[1..]);
-        return await ByteString.FromStreamAsync(file, token);
+        return UnsafeByteOperations.UnsafeWrap(await FileArgumentReader.ReadBytesAsync(text[1..], context, token));
     }
 }

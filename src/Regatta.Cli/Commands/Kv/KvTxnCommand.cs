@@ -1,8 +1,8 @@
 using System.CommandLine;
-using System.Text;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Cli.Txn;
+using Regatta.Protocol;
 using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
@@ -43,21 +43,17 @@ internal static class KvTxnCommand
 
     private static async Task<string> ReadTxnTextAsync(string file, CommandContext context, CancellationToken token)
     {
-        // Reject invalid UTF-8. The default decoder would replace the invalid bytes, silently changing a key or value.
-        UTF8Encoding strictUtf8 = new(encoderShouldEmitUTF8Identifier: false, throwOnInvalidBytes: true);
-        if (file == "-" && context.InputIsTerminal)
+        string? path = file == "-" ? null : file;
+        if (path is null && context.InputIsTerminal)
             context.StandardError.WriteLine("reading the transaction from the terminal; end it with Ctrl-D");
+        ReadOnlyMemory<byte> bytes = await FileArgumentReader.ReadBytesAsync(path, context, token);
         try
         {
-            using StreamReader reader = file == "-"
-                ? new StreamReader(context.Input, strictUtf8, leaveOpen: true)
-                : new StreamReader(FileArgumentReader.OpenRead(file), strictUtf8);
-            return await reader.ReadToEndAsync(token);
+            return TextFile.Decode(bytes, path ?? FileArgumentReader.StandardInputName);
         }
-        catch (DecoderFallbackException)
+        catch (IOException e)
         {
-            throw CommandException.UsageError(
-                "the text of the transaction is not UTF-8", "save it as UTF-8, and write binary bytes as \\xNN within double quotes");
+            throw CommandException.UsageError(e.Message, "write binary bytes as \\xNN within double quotes");
         }
     }
 }

@@ -4,6 +4,7 @@ using Google.Protobuf;
 using Microsoft.Extensions.Logging;
 using Microsoft.IdentityModel.Protocols.OpenIdConnect;
 using Microsoft.IdentityModel.Tokens;
+using Regatta.Protocol;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Options;
@@ -124,7 +125,7 @@ internal sealed partial class IssuerKeyCache(
     private async Task<IssuerSigningKeys> FetchAsync(CancellationToken stopping)
     {
         if (options.KeysFile is { Length: > 0 } file)
-            return Parse(new() { Issuer = options.Issuer, Keys = await File.ReadAllTextAsync(file, stopping) }, file);
+            return Parse(new() { Issuer = options.Issuer, Keys = TextFile.Read(file) }, file);
         OpenIdConnectConfiguration metadata = await issuer.DiscoverAsync(options.Issuer, stopping);
         StoredIssuer stored = new() { Issuer = options.Issuer, Keys = await issuer.GetAsync(metadata.JwksUri, stopping) };
         // Browser sign-in is optional: an issuer that serves only programs, such as a CI service, has no sign-in page.

@@ -35,7 +35,7 @@ internal sealed class ReleaseAdmission(
                 + "and stage a small table that names the current one").ToException();
         }
         if (plan.Webhook is not null)
-            await WebhookSecrets.ReadAsync(options, table, deadline.Token);
+            WebhookSecrets.Read(options, table);
         // Count how many additional tables the plan needs. Existing draft and ring tables all reduce that number, because each is either
         // reused or deleted before new ones are created.
         int existingCount = served.Snapshot.Tables.Count(

@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using Regatta.Protocol;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
 using Regatta.Security;
@@ -138,7 +139,7 @@ internal sealed partial class SiteJoinClient(RedeemCall redeem, ServerOptions op
     {
         { Token: { Length: > 0 } text } => JoinTokenText.Parse(text.Trim()),
         // A missing token file is an error only until the site has joined. After that, the operator may delete it.
-        { TokenFile: { Length: > 0 } file } when File.Exists(file) => JoinTokenText.Parse(File.ReadAllText(file).Trim()),
+        { TokenFile: { Length: > 0 } file } when File.Exists(file) => JoinTokenText.Parse(TextFile.Read(file).Trim()),
         // Keep the path out of the message: it might be the secret token itself, passed to the wrong option.
         { TokenFile.Length: > 0 } when !hasJoined => throw new JoinException(
             "the join token file does not exist; check the path in the setting join-file"),

@@ -42,7 +42,7 @@ internal sealed partial class WebhookClient(HttpClient http, ServerOptions optio
         using TimeLimit limit = new(RequestTimeout, time, cancellationToken);
         try
         {
-            byte[][] secrets = await WebhookSecrets.ReadAsync(options, decision.Table, limit.Token);
+            byte[][] secrets = WebhookSecrets.Read(options, decision.Table);
             long now = time.GetUtcNow().ToUnixTimeSeconds();
             using HttpRequestMessage request = PlanHttpHandler.CreateRequest(decision, HttpMethod.Post, new Uri(decision.Plan.Webhook.Url));
             request.Content = new StringContent(message.Body, new MediaTypeHeaderValue("application/json"));

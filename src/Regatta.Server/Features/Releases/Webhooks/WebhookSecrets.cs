@@ -1,4 +1,5 @@
 using System.Buffers.Text;
+using Regatta.Protocol;
 using Regatta.Server.Options;
 
 namespace Regatta.Server.Features.Releases.Webhooks;
@@ -13,14 +14,14 @@ internal static class WebhookSecrets
     private const int MinSecretBytes = 24;
 
     /// <exception cref="ServerException">The file is missing or malformed. The message never quotes its content.</exception>
-    public static async Task<byte[][]> ReadAsync(ServerOptions options, string table, CancellationToken cancellationToken)
+    public static byte[][] Read(ServerOptions options, string table)
     {
         if (options.WebhookSecretsDir.Length == 0)
             throw LoadError("webhook.secrets-dir is not set");
         try
         {
-            string text = await File.ReadAllTextAsync(Path.Combine(options.WebhookSecretsDir, table), cancellationToken);
-            string[] lines = text.Split('\n', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
+            string text = TextFile.Read(Path.Combine(options.WebhookSecretsDir, table));
+            string[] lines = text.Split(['\r', '\n'], StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
             if (lines.Length > 0 && lines.All(IsSecret))
                 return [.. lines.Select(static line => Convert.FromBase64String(line[SecretPrefix.Length..]))];
             throw LoadError("the secret file is malformed");
