@@ -31,6 +31,8 @@ internal sealed partial class GitignorePattern
 
     private static Regex? ToRegex(string text)
     {
+        // These characters need no backslash, and Matcher.ToRegex mistranslates one.
+        text = EscapeRegex().Replace(text, static escape => ".${}()|+".Contains(escape.Value[1]) ? escape.Value[1..] : escape.Value);
         if (text.Length == 0 || UnsupportedSyntaxRegex().IsMatch(text))
             return null;
         string fromRoot = text.Contains('/', StringComparison.Ordinal) ? text.TrimStart('/') : "**/" + text;
@@ -50,6 +52,9 @@ internal sealed partial class GitignorePattern
     /// </summary>
     [GeneratedRegex(@"(?<!\[)[!^]|\\[.${}()|+]|(?<!\\)\[[^\]]*$")]
     private static partial Regex UnsupportedSyntaxRegex();
+
+    [GeneratedRegex(@"\\.")]
+    private static partial Regex EscapeRegex();
 
     [GeneratedRegex(@"(?<=[^/*])\*{2,}|\*{2,}(?=[^/*])")]
     private static partial Regex RepeatedStarsRegex();

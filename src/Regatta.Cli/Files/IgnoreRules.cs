@@ -1,55 +1,52 @@
 using Regatta.Cli.Running;
-using Regatta.Platform;
 
 namespace Regatta.Cli.Files;
 
 /// <summary>
-/// Applies the .regattaignore files of a directory tree. As in Git, the last matching rule wins, and ignoring a directory ignores
-/// everything in it.
+/// Applies the .regattaignore and .gitignore files of a directory tree. As in Git, the last matching rule wins, and ignoring a directory
+/// ignores everything in it. Git's rules decide only if none of ours matches.
 /// </summary>
 internal sealed class IgnoreRules(string root)
 {
-    public const string FileName = ".regattaignore";
-
     private const int MaxCachedFolders = 100_000;
 
-    private static readonly Rule[] Defaults = Parse([".env", ".env.*"], "", "the default rules");
+    private static readonly FolderRules Defaults = new(IgnoreFile.Parse([".env", ".env.*"], "", "the default rules"), Git: []);
 
     /// <summary>Caches the rules by folder path, which is empty or ends with a slash. The value is null for an ignored folder.</summary>
-    private readonly Dictionary<string, Rule[]?> _rulesByFolder = [];
+    private readonly Dictionary<string, FolderRules?> _rulesByFolder = [];
 
     /// <param name="path">The slash-separated path, relative to the root. It need not exist.</param>
     /// <exception cref="CommandException">An ignore file is malformed.</exception>
     public bool IsIgnored(string path, bool isDirectory)
     {
         int nameStart = path.LastIndexOf('/') + 1;
+        string name = path[nameStart..];
         // Always ignore .git. In a CI checkout it holds credentials, which a pull request could otherwise expose by changing the ignore
         // rules.
-        return KeyFilePathMapper.IsGitDirectoryName(path[nameStart..])
-            || path[nameStart..].Equals(FileName, StringComparison.OrdinalIgnoreCase) || GetRules(path[..nameStart]) is not { } rules
-            || Array.FindLast(rules, rule => rule.Pattern.Matches(path[rule.Folder.Length..], isDirectory)) is { IsNegated: false };
+        if (KeyFilePathMapper.IsGitDirectoryName(name) || name.Equals(IgnoreFile.OwnName, StringComparison.OrdinalIgnoreCase))
+            return true;
+        if (GetRules(path[..nameStart]) is not { } rules)
+            return true;
+        IgnoreRule? decisive = Array.FindLast(rules.Own, Matches) ?? Array.FindLast(rules.Git, Matches);
+        return decisive is { IsNegated: false };
+
+        bool Matches(IgnoreRule rule) => rule.Matches(path, isDirectory);
     }
 
-    private static Rule[] Parse(string[] lines, string folder, string file) =>
-    [
-        .. from line in lines.Index()
-           let text = line.Item.EndsWith("\\ ", StringComparison.Ordinal) ? line.Item : line.Item.TrimEnd(' ')
-           where text is [not '#', ..]
-           let isNegated = text[0] == '!'
-           select new Rule(folder, new GitignorePattern(isNegated ? text[1..] : text, $"{file}, line {line.Index + 1}"), isNegated),
-    ];
-
-    private Rule[]? GetRules(string folder)
+    private FolderRules? GetRules(string folder)
     {
-        if (_rulesByFolder.TryGetValue(folder, out Rule[]? cached))
+        if (_rulesByFolder.TryGetValue(folder, out FolderRules? cached))
             return cached;
         if (_rulesByFolder.Count >= MaxCachedFolders)
             _rulesByFolder.Clear();
-        Rule[]? inherited = GetInheritedRules(folder);
-        return _rulesByFolder[folder] = inherited is null ? null : [.. inherited, .. Read(folder)];
+        if (GetInheritedRules(folder) is not { } inherited)
+            return _rulesByFolder[folder] = null;
+        return _rulesByFolder[folder] = new FolderRules(
+            [.. inherited.Own, .. IgnoreFile.Read(root, folder, IgnoreFile.OwnName)],
+            [.. inherited.Git, .. IgnoreFile.Read(root, folder, IgnoreFile.GitName)]);
     }
 
-    private Rule[]? GetInheritedRules(string folder)
+    private FolderRules? GetInheritedRules(string folder)
     {
         if (folder.Length == 0)
             return Defaults;
@@ -60,17 +57,5 @@ internal sealed class IgnoreRules(string root)
         return GetRules(parent);
     }
 
-    private Rule[] Read(string folder)
-    {
-        string file = Path.Join(root, folder, FileName);
-        if (!File.Exists(file))
-            return [];
-        if (new FileInfo(file).LinkTarget is not null || FileSystem.IsSpecial(file))
-            throw CommandException.UsageError(
-                $"{KeyFileTree.EscapeForDisplay(file)} is a symbolic link or a special file",
-                "replace it with a regular file containing the rules");
-        return Parse(File.ReadAllLines(file), folder, file);
-    }
-
-    private sealed record Rule(string Folder, GitignorePattern Pattern, bool IsNegated);
+    private sealed record FolderRules(IgnoreRule[] Own, IgnoreRule[] Git);
 }

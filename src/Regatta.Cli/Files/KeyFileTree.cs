@@ -18,7 +18,7 @@ internal sealed class KeyFileTree
     /// </summary>
     private const int EntryOverheadBytes = 1 << 10;
 
-    private const string IgnoreHint = $"or list it in {IgnoreRules.FileName}";
+    private const string IgnoreHint = $"or list it in {IgnoreFile.OwnName}";
 
     private readonly string _root;
     private readonly string _resolvedRootPath;
@@ -116,6 +116,8 @@ internal sealed class KeyFileTree
             token.ThrowIfCancellationRequested();
             CountTowardSizeLimit(EntryOverheadBytes);
             (string path, string realPath, bool isDirectory) = (folder + entry.Name, realFolder + entry.Name, entry is DirectoryInfo);
+            if (IgnoreFile.IsMisnamed(_resolvedRootPath, realFolder, entry.Name))
+                throw PathError(path, "is not read, so its rules would have no effect", $"rename it to {IgnoreFile.OwnName}");
             if (_rules.IsIgnored(path, isDirectory) || (realPath != path && _rules.IsIgnored(realPath, isDirectory)))
             {
                 IgnoredPaths.Add(path);

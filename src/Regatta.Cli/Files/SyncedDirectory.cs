@@ -20,7 +20,7 @@ namespace Regatta.Cli.Files;
 [UnsupportedOSPlatform("windows")]
 internal sealed class SyncedDirectory : IDisposable
 {
-    public const string DataLinkName = "..data";
+    public const string DataLinkName = ProjectedVolume.DataLinkName;
 
     /// <summary>
     /// Holds the lock file and each snapshot's <see cref="SyncState"/>, so that a snapshot contains only the synced files.
@@ -89,7 +89,7 @@ internal sealed class SyncedDirectory : IDisposable
     /// <summary>The name of the snapshot directory that the <c>..data</c> link points to, or null if nothing has been synced yet.</summary>
     private string? CurrentSnapshotName => new FileInfo(Path.Join(Root, DataLinkName)).LinkTarget;
 
-    public static bool IsManagedBySync(string root) => Directory.Exists(Path.Join(root, StateDirectoryName));
+    private static bool IsManagedBySync(string root) => Directory.Exists(Path.Join(root, StateDirectoryName));
 
     /// <exception cref="CommandException">The directory was deleted or replaced, or its state is damaged. A retry cannot help.</exception>
     public void ThrowIfLost()

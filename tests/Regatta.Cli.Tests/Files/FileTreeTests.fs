@@ -67,7 +67,7 @@ let private likeGit =
             let expected = gitFiles.Split('\n', StringSplitOptions.RemoveEmptyEntries) |> List.ofArray |> List.sort
             Expect.equal (List.map fst (read (shell.Path ""))) expected rules
 
-        for rule in [ "[a"; "a["; "\\!a"; "a\\.c" ] do
+        for rule in [ "[a"; "a["; "\\!a" ] do
             shell.Write [ ".regattaignore", $"ok\n{rule}" ]
             expectRefusal (shell.Path "") "line 2: cannot use the pattern")
 

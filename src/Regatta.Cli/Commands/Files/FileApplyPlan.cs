@@ -3,7 +3,6 @@ using Regatta.Cli.Files;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 using Regatta.Client;
-using Regatta.Platform;
 using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Files;
@@ -41,7 +40,7 @@ internal sealed record FileApplyPlan(
         {
             throw CommandException.UsageError(
                 $"{path} defines no keys: it is empty, or has only ignored files or empty placeholders such as .gitkeep",
-                "check the path and any .regattaignore files; to delete all keys, use `regatta kv del --prefix`");
+                "check the path and any .regattaignore and .gitignore files; to delete all keys, use `regatta kv del --prefix`");
         }
 
         if (folder.Prefix.IsEmpty && source.ContainsKey(ByteString.Empty))
@@ -61,16 +60,7 @@ internal sealed record FileApplyPlan(
 
         if (!Directory.Exists(path))
             throw CommandException.UsageError($"{path} does not exist", "check the path");
-        // `regatta sync` keeps its files under a symbolic link named ..data. Do not follow that link unless the user names it, because in a
-        // malicious directory it could point anywhere.
-        if (FileSystem.CanReplaceSymlinks && SyncedDirectory.IsManagedBySync(path))
-        {
-            throw CommandException.UsageError(
-                $"{path} is managed by `regatta sync`, which keeps the files behind a symbolic link",
-                $"specify {Path.Join(path, SyncedDirectory.DataLinkName)} instead");
-        }
-
-        KeyFileTree tree = KeyFileTree.Read(path, token);
+        KeyFileTree tree = KeyFileTree.Read(ProjectedVolume.FindCurrentFiles(path) ?? path, token);
         if (tree.IgnoredPaths.Count > 0)
             notes.Add("ignoring files: "
                 + ShortList.Format([.. tree.IgnoredPaths.Select(KeyFileTree.EscapeForDisplay).Order(StringComparer.Ordinal)]));
