@@ -46,6 +46,7 @@ export const sections = {
     'docs/how-to/quotas.md': 'Quotas',
     'docs/how-to/tenants.md': 'Tenants',
     'docs/how-to/administration.md': 'Administration in Git',
+    'docs/how-to/import.md': 'Import CSV or JSON',
     'docs/how-to/large-tables.md': 'Large tables',
     'docs/how-to/add-site.md': 'Add a site',
     'docs/how-to/status.md': 'Check health',

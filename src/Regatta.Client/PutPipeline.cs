@@ -256,7 +256,8 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
 
     private async Task<ResponseHeader?> WriteAsync(List<PutRecord> records)
     {
-        if (records is [var record])
+        // Only a transaction has a dry run.
+        if (records is [var record] && !client.Options.IsDryRun)
         {
             PutRequest request = new() { Table = _table, Key = record.Key, Value = record.Value };
             return (await client.Kv.PutAsync(request, CancellationToken.None).ConfigureAwait(false)).Header;

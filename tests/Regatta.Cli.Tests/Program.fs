@@ -8,6 +8,8 @@ let private tests =
     [ PlanFileTests.tests
       TextTests.all
       RecordTests.tests
+      FormatTests.tests
+      TypedInputTests.tests
       BaselineTests.all
       TxnTextTests.all
       SettingsTests.all

@@ -1,128 +1,124 @@
+using System.Buffers;
 using System.Runtime.CompilerServices;
 using Google.Protobuf;
+using Regatta.Cli.Bulk.Formats;
+using Regatta.Cli.Output;
 using Regatta.Cli.Running;
-using Regatta.Client;
 
 namespace Regatta.Cli.Bulk;
 
-/// <summary>
-/// Reads the input of <c>import</c>, one key-value record per line. An instance can be used only once. <see cref="BytesRead"/> and
-/// <see cref="LinesRead"/> are safe to read from any thread.
-/// </summary>
-/// <param name="fromLine">The first line to parse, counted from 1; earlier lines are skipped.</param>
-/// <param name="keyPrefix">Is put before each key. Can be empty.</param>
-internal sealed class ImportRecordReader(Stream input, ByteString keyPrefix, long fromLine, bool skipMalformed)
+/// <summary>Yields the valid records of an input with their whole keys, and collects the errors. Can be used only once.</summary>
+/// <param name="keyPrefix">Is put before each key, unless the first key has it already. Can be empty.</param>
+/// <param name="fromPosition">The first line or record to read, counted from 1; earlier ones are skipped.</param>
+internal sealed class ImportRecordReader(ImportInput input, ByteString keyPrefix, long fromPosition, bool skipMalformed)
 {
-    // Limits the line length, so that a file without line breaks cannot exhaust memory. The largest value still fits easily, even with
-    // every byte escaped as \u00NN.
-    private const int MaxLineBytes = 64 << 20;
-
     private const int MaxStoredErrors = 100;
 
     private readonly List<ImportLineError> _errors = [];
-    private byte[] _buffer = new byte[256 << 10];
+    private readonly ArrayBufferWriter<byte> _wholeKey = new();
+    private long _recordCount;
 
-    // _unreadStart <= _newlineScanOffset <= _unreadEnd. The unread input is _buffer[_unreadStart.._unreadEnd], and it has no line break
-    // before _newlineScanOffset.
-    private int _unreadStart;
-    private int _newlineScanOffset;
-    private int _unreadEnd;
-    private long _lineNumber;
-    private long _bytesRead;
-    private bool _isInsideLine;
-    private volatile bool _hasInputEnded;
+    /// <summary>Whether the keys have the prefix already, as those of <c>export --prefix</c> do. Null before the first record.</summary>
+    private bool? _hasWholeKeys;
 
-    public long BytesRead => Volatile.Read(ref _bytesRead);
+    public ImportInput Input => input;
 
-    public bool HasInputEnded => _hasInputEnded;
-
-    /// <summary>The errors for malformed lines. Holds at most one error, or the first 100 if <c>skipMalformed</c> is set.</summary>
+    /// <summary>At most one error, or the first 100 and a final one if <c>skipMalformed</c> is set.</summary>
     public IReadOnlyList<ImportLineError> Errors => _errors;
-
-    /// <summary>The number of lines read so far, including skipped ones.</summary>
-    public long LinesRead => Volatile.Read(ref _lineNumber);
 
     public long MalformedCount { get; private set; }
 
-    public ImportLineParser Current { get; } = new(keyPrefix);
+    /// <summary>The position of the last record, even if that was skipped or malformed.</summary>
+    public long LastPosition { get; private set; }
 
-    private bool IsStoppedByMalformedLine => MalformedCount > 0 && !skipMalformed;
+    public bool HasEndedBeforeStart => MalformedCount == 0 && fromPosition > Math.Max(LastPosition, 1);
 
-    /// <summary>Yields records until the input ends. Stops at the first malformed line, unless <c>skipMalformed</c> is set.</summary>
-    public async IAsyncEnumerable<PutRecord> ReadAsync([EnumeratorCancellation] CancellationToken token)
+    /// <summary>The number of records yielded so far. Thread-safe.</summary>
+    public long RecordCount => Volatile.Read(ref _recordCount);
+
+    public ImportPreview Preview { get; } = new(input.Format);
+
+    /// <summary>Lists the formats if the input has errors and no valid record, and so may have another format. Or empty.</summary>
+    public string FormatHint { get; private set; } = "";
+
+    /// <summary>Stops at the first error, unless <c>skipMalformed</c> is set. A record's bytes are valid only until the next.</summary>
+    public async IAsyncEnumerable<ImportRecord> ReadAsync([EnumeratorCancellation] CancellationToken token)
     {
-        while (await FillBufferAsync(token))
+        await using IAsyncEnumerator<ParsedRecord> records = input.ReadAsync(token).GetAsyncEnumerator(token);
+        while (await MoveNextAsync(records))
         {
-            while (TryRead())
-                yield return new PutRecord(_lineNumber, ByteString.CopyFrom(Current.Key.Span), ByteString.CopyFrom(Current.Value.Span));
+            ParsedRecord parsed = records.Current;
+            LastPosition = parsed.Position;
+            if (parsed.Position < fromPosition)
+                continue;
+            if ((parsed.Error ?? FindKeyError(parsed.Key.Span)) is { } error)
+            {
+                Reject(new ImportLineError(parsed.Position, error, ExitCode.Failed), blamesFormat: parsed.Error is not null);
+                if (skipMalformed)
+                    continue;
+                yield break;
+            }
+
+            ImportRecord record = new(GetWholeKey(parsed.Key), parsed.Value, parsed.Position);
+            Preview.Add(record);
+            FormatHint = "";
+            Volatile.Write(ref _recordCount, _recordCount + 1);
+            yield return record;
         }
     }
 
-    /// <summary>Waits for more input. Call it first, and whenever <see cref="TryRead"/> returns false.</summary>
-    /// <returns>False if there are no more records.</returns>
-    public async ValueTask<bool> FillBufferAsync(CancellationToken token)
+    private async ValueTask<bool> MoveNextAsync(IAsyncEnumerator<ParsedRecord> records)
     {
-        if (_hasInputEnded || IsStoppedByMalformedLine)
-            return false;
-        _buffer.AsSpan(_unreadStart.._unreadEnd).CopyTo(_buffer);
-        (_unreadStart, _newlineScanOffset, _unreadEnd) = (0, _newlineScanOffset - _unreadStart, _unreadEnd - _unreadStart);
-        if (_unreadEnd == _buffer.Length)
-            Array.Resize(ref _buffer, 2 * _unreadEnd < MaxLineBytes ? 2 * _unreadEnd : MaxLineBytes + 1);
-        int count = await input.ReadAsync(_buffer.AsMemory(_unreadEnd), token);
-        _unreadEnd += count;
-        _hasInputEnded = count == 0;
-        return true;
-    }
-
-    /// <summary>Parses the next buffered record into <see cref="Current"/>, without allocating.</summary>
-    public bool TryRead()
-    {
-        for (bool isContinuation = _isInsideLine; !IsStoppedByMalformedLine && TryReadLine(out ReadOnlySpan<byte> line);
-            isContinuation = _isInsideLine)
+        try
         {
-            if (!isContinuation && TryParseLine(line))
-                return true;
+            return await records.MoveNextAsync();
         }
-        return false;
-    }
-
-    private bool TryReadLine(out ReadOnlySpan<byte> line)
-    {
-        int newlineIndex = _buffer.AsSpan(_newlineScanOffset.._unreadEnd).IndexOf((byte)'\n');
-        _newlineScanOffset = newlineIndex < 0 ? _unreadEnd : _newlineScanOffset + newlineIndex;
-        line = _buffer.AsSpan(_unreadStart.._newlineScanOffset);
-        // Without a line break, wait for more input, unless the input has ended or the line is already too long. An overlong line is
-        // returned in pieces: the caller reports an error for the first piece and skips the others.
-        if (newlineIndex >= 0)
-            _newlineScanOffset++;
-        else if (line.IsEmpty || !(_hasInputEnded || line.Length > MaxLineBytes))
+        catch (Exception e) when (e is IOException or InvalidDataException)
+        {
+            string message = e is InvalidDataException ? $"{input.Name}, {e.Message}" : e.Message;
+            ImportLineError error = new(Math.Max(LastPosition + 1, fromPosition), message, ExitCode.Failed) { EndsInput = true };
+            Reject(error, blamesFormat: e is InvalidDataException);
             return false;
-        _isInsideLine = newlineIndex < 0;
-        _bytesRead += _newlineScanOffset - _unreadStart;
-        _unreadStart = _newlineScanOffset;
-        return true;
+        }
     }
 
-    private bool TryParseLine(ReadOnlySpan<byte> line)
+    private string? FindKeyError(ReadOnlySpan<byte> key)
     {
-        _lineNumber++;
-        if (_lineNumber < fromLine)
-            return false;
-        if (line.Length > MaxLineBytes)
-            return RejectLine($"the line is longer than {MaxLineBytes >> 20} MiB");
-        if (_lineNumber == 1 && line.StartsWith("\uFEFF"u8))
-            line = line["\uFEFF"u8.Length..];
-        line = line.Trim(" \t\r"u8);
-        return !line.IsEmpty && (Current.ParseOrGetError(line) is not { } error || RejectLine(error));
+        if (key.IsEmpty)
+            return "the key is empty";
+        bool isWholeKey = key.StartsWith(keyPrefix.Span);
+        _hasWholeKeys ??= isWholeKey;
+        if (isWholeKey == _hasWholeKeys)
+            return null;
+        // Such a file is most likely the export of more than the prefix.
+        string prefix = ByteEscaping.Escape(keyPrefix.Span);
+        string problem = isWholeKey ? $"begins with {prefix}, but the first key does not" : $"lacks {prefix}, but the first key has it";
+        return $"the key {problem}; with --prefix, either all keys or none must begin with it";
     }
 
-    private bool RejectLine(string error)
+    private ReadOnlyMemory<byte> GetWholeKey(ReadOnlyMemory<byte> key)
+    {
+        if (_hasWholeKeys == true)
+            return key;
+        _wholeKey.ResetWrittenCount();
+        _wholeKey.Write(keyPrefix.Span);
+        _wholeKey.Write(key.Span);
+        return _wholeKey.WrittenMemory;
+    }
+
+    private void Reject(ImportLineError error, bool blamesFormat)
     {
         MalformedCount++;
-        if (_errors.Count < MaxStoredErrors)
-            _errors.Add(new ImportLineError(_lineNumber, error, ExitCode.Failed));
-        return false;
+        if (_errors.Count < MaxStoredErrors || error.EndsInput)
+            _errors.Add(error);
+        if (blamesFormat && _recordCount == 0)
+            FormatHint = $"the input was read as {input.Format.Name}; --format can be {ImportFormat.ListAll()}";
     }
 }
 
-internal sealed record ImportLineError(long Line, string Message, int ExitCode);
+/// <param name="Line">The position of the record.</param>
+internal sealed record ImportLineError(long Line, string Message, int ExitCode)
+{
+    /// <summary>Whether nothing from <see cref="Line"/> on was read. The message then names the input and the cause's place.</summary>
+    public bool EndsInput { get; init; }
+}

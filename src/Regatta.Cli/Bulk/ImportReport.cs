@@ -7,6 +7,7 @@ namespace Regatta.Cli.Bulk;
 
 internal sealed class ImportReport
 {
+    private readonly ImportRecordReader _reader;
     private readonly List<ImportLineError> _lineErrors;
     private readonly long _writtenCount;
     private readonly long _failedCount;
@@ -16,6 +17,7 @@ internal sealed class ImportReport
     {
         IEnumerable<ImportLineError> putErrors = result.Failures.Select(failure => ToLineError(failure));
         _lineErrors = [.. putErrors.Concat(reader.Errors).OrderBy(error => error.Line)];
+        _reader = reader;
         _writtenCount = result.Written;
         _failedCount = result.Failed + reader.MalformedCount;
         _isInterrupted = result.Cancelled;
@@ -29,37 +31,45 @@ internal sealed class ImportReport
         _ => _lineErrors[0].ExitCode,
     };
 
+    private string Unit => _reader.Input.Format.PositionName;
+
     public void Write(BufferedOutput output, OutputFormat format) =>
         ResultPrinter.WriteOne(output, format, ("written", _writtenCount), ("failed", _failedCount));
 
-    public void WriteErrors(TextWriter error, string source, bool continueOnError)
+    /// <summary>Writes the errors, and how to go on.</summary>
+    public void WriteErrors(TextWriter error, bool continueOnError, bool isDryRun)
     {
         // An error such as a missing table stops every batch in flight. Only its first line matters for resuming.
-        IEnumerable<(string Lines, string Message)> errors = GroupConsecutiveErrors();
+        IEnumerable<(string Place, string Message)> errors = GroupConsecutiveErrors();
         if (!continueOnError)
             errors = errors.DistinctBy(static run => run.Message);
-        foreach ((string lines, string message) in errors)
-            error.WriteLine($"regatta: {source}, {lines}: {message}");
+        foreach ((string place, string message) in errors)
+            error.WriteLine($"regatta: {place}{message}");
         if (_failedCount > _lineErrors.Count)
-            error.WriteLine(string.Create(CultureInfo.InvariantCulture, $"regatta: and {_failedCount - _lineErrors.Count} more lines"));
-        if (_lineErrors.Count > 0 && !continueOnError && !_isInterrupted)
-            error.WriteLine(
-                string.Create(CultureInfo.InvariantCulture, $"  every line before {_lineErrors[0].Line} is written; {FormatResumeHint()}"));
-        if (_isInterrupted)
+            error.WriteLine(string.Create(CultureInfo.InvariantCulture, $"regatta: and {_failedCount - _lineErrors.Count} more {Unit}s"));
+        if (_isInterrupted && !isDryRun)
             error.WriteLine("regatta: interrupted; the file was imported only in part, and you can import it again");
+        else if (_reader.FormatHint.Length > 0)
+            error.WriteLine($"  nothing was written; {_reader.FormatHint}");
+        else if (!isDryRun && _lineErrors.Find(line => !continueOnError || line.EndsInput) is { } stop)
+            error.WriteLine("  " + FormatResumeHint(stop));
     }
 
-    private string FormatResumeHint()
+    private string FormatResumeHint(ImportLineError stop)
     {
-        string resumeHint = string.Create(
-            CultureInfo.InvariantCulture, $"continue with --from-line {_lineErrors[0].Line} (later records are written again)");
-        if (_lineErrors[0].ExitCode == ExitCode.Failed)
-            return $"fix the cause and {resumeHint}, or skip bad records with --continue";
-        return resumeHint;
+        if (stop.EndsInput && _reader.RecordCount == 0)
+            return "nothing was written";
+        string written = string.Create(CultureInfo.InvariantCulture, $"every {Unit} before {stop.Line} is written");
+        string resume = string.Create(CultureInfo.InvariantCulture, $"continue with --from-line {stop.Line}");
+        if (stop.EndsInput)
+            return $"{written}; fix the cause and {resume}";
+        if (stop.ExitCode == ExitCode.Failed)
+            return $"{written}; fix the cause and {resume} (later records are written again), or skip bad records with --continue";
+        return $"{written}; {resume} (later records are written again)";
     }
 
     // Groups consecutive lines with the same error. When a connection breaks, all lines in flight fail for the same reason.
-    private IEnumerable<(string Lines, string Message)> GroupConsecutiveErrors()
+    private IEnumerable<(string Place, string Message)> GroupConsecutiveErrors()
     {
         for (int first = 0, last; first < _lineErrors.Count; first = last + 1)
         {
@@ -67,11 +77,17 @@ internal sealed class ImportReport
             while (last + 1 < _lineErrors.Count && _lineErrors[last + 1].Line == _lineErrors[last].Line + 1
                 && _lineErrors[last + 1].Message == _lineErrors[first].Message)
                 last++;
-            string lines = last == first
-                ? string.Create(CultureInfo.InvariantCulture, $"line {_lineErrors[first].Line}")
-                : string.Create(CultureInfo.InvariantCulture, $"lines {_lineErrors[first].Line} to {_lineErrors[last].Line}");
-            yield return (lines, _lineErrors[first].Message);
+            yield return (FormatPlace(_lineErrors[first], _lineErrors[last]), _lineErrors[first].Message);
         }
+    }
+
+    private string FormatPlace(ImportLineError first, ImportLineError last)
+    {
+        if (first.EndsInput)
+            return "";
+        if (first.Line == last.Line)
+            return _reader.Input.Locate(first.Line) + ": ";
+        return string.Create(CultureInfo.InvariantCulture, $"{_reader.Input.Name}, {Unit}s {first.Line} to {last.Line}: ");
     }
 
     private static ImportLineError ToLineError(PutFailure failure)

@@ -19,16 +19,15 @@ internal sealed class SortedImportRecords : IDisposable
     /// <summary>An upper bound on the number of keys, for showing progress. A key that is in several runs counts in each.</summary>
     public long KeyCountUpperBound => _runFile.Count;
 
-    /// <param name="source">The input's name, for errors.</param>
     /// <param name="maxBytes">The memory for sorting, and then for merging; at least 64.</param>
     /// <exception cref="CommandException">A line is malformed, or the directory is full.</exception>
     public static async Task<SortedImportRecords> ReadAndSortAsync(
-        ImportRecordReader reader, string source, string directory, int maxBytes, CancellationToken token)
+        ImportRecordReader reader, string directory, int maxBytes, CancellationToken token)
     {
         SortedImportRecords records = new(new TempRecordFile(directory));
         try
         {
-            records._runByteRanges = await WriteRunsAsync(reader, source, new ExternalSortBuffer(records._runFile, maxBytes), token);
+            records._runByteRanges = await WriteRunsAsync(reader, new ExternalSortBuffer(records._runFile, maxBytes), token);
             int maxFanIn = Math.Max(2, maxBytes / records._runFile.MaxReaderMemoryBytes);
             while (records._runByteRanges.Count > maxFanIn)
                 records.MergeRuns(directory, maxFanIn, token);
@@ -47,23 +46,16 @@ internal sealed class SortedImportRecords : IDisposable
     public void Dispose() => _runFile.Dispose();
 
     private static async Task<List<(long Start, long End)>> WriteRunsAsync(
-        ImportRecordReader reader, string source, ExternalSortBuffer buffer, CancellationToken token)
+        ImportRecordReader reader, ExternalSortBuffer buffer, CancellationToken token)
     {
-        while (await reader.FillBufferAsync(token))
-        {
-            while (reader.TryRead())
-            {
-                if (reader.Current.Key.IsEmpty)
-                    throw MalformedLineError(reader.LinesRead, "the key is empty");
-                buffer.Add(new ImportRecord(reader.Current.Key, reader.Current.Value, reader.LinesRead));
-            }
-        }
-        if (reader.Errors is [var error, ..])
-            throw MalformedLineError(error.Line, error.Message);
-        return buffer.FlushAndGetRuns();
-
-        CommandException MalformedLineError(long line, string message) =>
-            new(ExitCode.Failed, $"{source}, line {line}: {message}", "nothing was changed; fix the line and run the command again");
+        await foreach (ImportRecord record in reader.ReadAsync(token))
+            buffer.Add(record);
+        if (reader.Errors is not [var error, ..])
+            return buffer.FlushAndGetRuns();
+        throw new CommandException(
+            ExitCode.Failed,
+            error.EndsInput ? error.Message : $"{reader.Input.Locate(error.Line)}: {error.Message}",
+            "nothing was changed; " + (reader.FormatHint.Length > 0 ? reader.FormatHint : "fix the input and run the command again"));
     }
 
     private static IEnumerable<ImportRecord> Merge(TempRecordFile file, IEnumerable<(long Start, long End)> runs)

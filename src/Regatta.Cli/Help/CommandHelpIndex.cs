@@ -46,7 +46,8 @@ internal static class CommandHelpIndex
             new("lock", "Run a command while holding a lock", "nightly -- ./report.sh"),
             new("export", "Write keys to a file or a directory",
                 "prices.jsonl -t prices", "--dir config --prefix shop/", "--admin site.yaml"),
-            new("import", "Read keys from an exported file", "prices.jsonl -t prices"),
+            new("import", "Read keys from an export, CSV, JSON or a dump", "prices.jsonl -t prices",
+                "prices.csv --format csv --key-column sku --dry-run"),
         ]),
         ("Ship configuration",
         [

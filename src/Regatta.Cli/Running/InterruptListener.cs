@@ -1,8 +1,10 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Runtime.InteropServices;
 
 namespace Regatta.Cli.Running;
 
 /// <summary>Converts Ctrl-C and SIGTERM to a cancellation. After the first signal, Ctrl-C ends the process at once.</summary>
+[SuppressMessage("Usage", "CA2213", Justification = "A handler can still run after Dispose. The token sources hold no resources.")]
 internal sealed class InterruptListener(bool hasDeadline) : IDisposable
 {
     private readonly CancellationTokenSource _interruptSource = new();
@@ -26,11 +28,9 @@ internal sealed class InterruptListener(bool hasDeadline) : IDisposable
     {
         foreach (PosixSignalRegistration registration in _registrations)
             registration.Dispose();
-        _interruptSource.Dispose();
-        _sigtermSource.Dispose();
     }
 
-    private void OnSignal(PosixSignalContext context)
+    public void OnSignal(PosixSignalContext context)
     {
         bool isRepeated = _interruptSource.IsCancellationRequested;
         context.Cancel = !(isRepeated && context.Signal == PosixSignal.SIGINT);

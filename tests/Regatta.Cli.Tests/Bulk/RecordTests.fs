@@ -2,23 +2,21 @@ module RecordTests
 
 open System
 open System.Buffers
-open System.Collections.Generic
 open System.IO
 open System.Threading
 open Expecto
 open FsCheck.FSharp
 open Google.Protobuf
 open Regatta.Cli.Bulk
+open Regatta.Cli.Bulk.Formats
 open Regatta.Cli.Output
 open Regatta.Protocol.Mvcc
 open Regatta.Testing
 
 let private parse (line: byte array) =
-    let record = ImportLineParser ByteString.Empty
-
-    match record.ParseOrGetError(ReadOnlySpan line) with
-    | null -> Ok(record.Key.ToArray(), record.Value.ToArray())
-    | error -> Error error
+    match (RegattaRecordParser(ImportNotes()).Parse(ReadOnlySpan line, 1L)).Value with
+    | record when isNull record.Error -> Ok(record.Key.ToArray(), record.Value.ToArray())
+    | record -> Error(string record.Error)
 
 let private dumpRecord withRevisions (key: byte array, value: byte array) =
     let buffer = ArrayBufferWriter<byte>()
@@ -59,13 +57,10 @@ let private lines =
                   (Ok(Bytes.ofText "A\u00e9\U0001F600", [||]))
                   "escapes")
 
-          testCase "whose value is JSON other than a string keeps that text exactly, unless it is not UTF-8" (fun () ->
+          testCase "whose value is JSON other than a string keeps that text exactly" (fun () ->
               for json in [ """{ "price" : 9007199254740993, "key":["\u00e9 é}", null] }"""; "{}"; "[1,[2]]"; "1.50"; "true" ] do
                   for line in [ $$"""{"key":"a","value":{{json}}}"""; $$"""{"value": {{json}} ,"key":"a"}""" ] do
-                      Expect.equal (parse (Bytes.ofText line)) (Ok(Bytes.ofText "a", Bytes.ofText json)) line
-
-              let binary = Array.concat [ "{\"key\":\"a\",\"value\":[\""B; [| 0xFFuy |]; "\"]}"B ]
-              Expect.equal (parse binary) (Error "value is not UTF-8; give its bytes as value_b64") "binary")
+                      Expect.equal (parse (Bytes.ofText line)) (Ok(Bytes.ofText "a", Bytes.ofText json)) line)
 
           testCase "that is invalid is refused with the reason" (fun () ->
               expectError "value is missing" """{"key":"a"}"""
@@ -88,103 +83,15 @@ let private lines =
               expectError "not JSON" "hello"
               expectError "a record is an object" "[]"
               expectError "a record is an object" "1"
-              expectError "must be numbers" """{"key":"a","value":"b","version":"1"}"""
-
-              match parse (Array.concat [ Bytes.ofText "{\"key\":\""; [| 0xFFuy |]; Bytes.ofText "\",\"value\":\"\"}" ]) with
-              | Error _ -> ()
-              | Ok _ -> failtest "a key that is not UTF-8 was taken") ]
-
-/// Hands out at most a few bytes at a time, so that lines end in the middle of a read.
-type private ShortReadStream(bytes: byte array, piece: int) =
-    inherit MemoryStream(bytes)
-
-    override this.ReadAsync(buffer: Memory<byte>, token: CancellationToken) =
-        base.ReadAsync(buffer.Slice(0, min piece buffer.Length), token)
-
-let private readAll (reader: ImportRecordReader) =
-    task {
-        let parsedRecords = List<int64 * string * string>()
-        let records = reader.ReadAsync(CancellationToken.None).GetAsyncEnumerator()
-        let mutable go = true
-
-        while go do
-            let! hasNext = records.MoveNextAsync()
-            go <- hasNext
-
-            if hasNext then
-                let record = records.Current
-                parsedRecords.Add(record.Position, record.Key.ToStringUtf8(), record.Value.ToStringUtf8())
-
-        do! records.DisposeAsync()
-        return List.ofSeq parsedRecords
-    }
+              expectError "must be numbers" """{"key":"a","value":"b","version":"1"}""") ]
 
 let private record key = $"{{\"key\":\"{key}\",\"value\":\"v\"}}"
-
-let private files =
-    testList
-        "A file of records"
-        [ testCaseTask "is numbered from line 1, blank lines count, and the last line needs no line feed" (fun () ->
-              task {
-                  let text = String.concat "\n" [ "\uFEFF" + record "a"; ""; record "b" + "\r"; "  "; record "c" ]
-
-                  for piece in [ 1; 7; 1000 ] do
-                      let reader = ImportRecordReader(new ShortReadStream(Bytes.ofText text, piece), ByteString.Empty, 1L, false)
-                      let! parsedRecords = readAll reader
-                      Expect.equal parsedRecords [ 1L, "a", "v"; 3L, "b", "v"; 5L, "c", "v" ] $"in pieces of {piece}"
-                      Expect.equal reader.BytesRead (int64 (Bytes.ofText text).Length) "all bytes count as read"
-              })
-
-          testCaseTask "ends at the first line that is not a record, and reports it" (fun () ->
-              task {
-                  let reader =
-                      ImportRecordReader(
-                          new MemoryStream(Bytes.ofText (String.concat "\n" [ record "a"; "x"; record "b" ])),
-                          ByteString.Empty,
-                          1L,
-                          false
-                      )
-
-                  let! parsedRecords = readAll reader
-                  Expect.equal parsedRecords [ 1L, "a", "v" ] "what comes before"
-                  Expect.equal [ for error in reader.Errors -> error.Line ] [ 2L ] "the line"
-              })
-
-          testCaseTask "skips such lines if requested, and counts them" (fun () ->
-              task {
-                  let reader =
-                      ImportRecordReader(
-                          new MemoryStream(Bytes.ofText (String.concat "\n" [ "x"; record "a"; "y"; record "b" ])),
-                          ByteString.Empty,
-                          1L,
-                          true
-                      )
-
-                  let! parsedRecords = readAll reader
-                  Expect.equal parsedRecords [ 2L, "a", "v"; 4L, "b", "v" ] "the others"
-                  Expect.equal reader.MalformedCount 2L "counted"
-              })
-
-          testCaseTask "can be read from a given line on" (fun () ->
-              task {
-                  let reader =
-                      ImportRecordReader(
-                          new MemoryStream(Bytes.ofText (String.concat "\n" [ "not read"; record "a"; record "b" ])),
-                          ByteString.Empty,
-                          2L,
-                          false
-                      )
-
-                  let! parsedRecords = readAll reader
-                  Expect.equal parsedRecords [ 2L, "a", "v"; 3L, "b", "v" ] "from line 2 on"
-              }) ]
 
 let private sort directory maxBytes (lines: byte array seq) =
     let input = new MemoryStream(lines |> Seq.collect (fun line -> [ line; [| 10uy |] ]) |> Array.concat)
 
     SortedImportRecords.ReadAndSortAsync(
-        ImportRecordReader(input, ByteString.Empty, 1L, false),
-        "feed",
+        ImportRecordReader(new ImportInput(input, "feed", ImportFormat.JsonLines, RecordColumns()), ByteString.Empty, 1L, false),
         directory,
         maxBytes,
         CancellationToken.None
@@ -240,4 +147,4 @@ let private sorting =
                           Expect.stringStarts error.Message expected "the error"
                   }) ]
 
-let tests = testList "records" [ lines; files; sorting ]
+let tests = testList "records" [ lines; sorting ]

@@ -112,7 +112,7 @@ let private pruning =
           shell.ExpectFailure(ExitCode.Usage, $"{prune} --max-delete-percent 11", "needs confirmation")
           shell.ExpectFailure(ExitCode.Usage, $"{prune} --yes --continue", "cannot be used with")
           shell.ExpectFailure(ExitCode.Usage, $"{prune} --yes --from-line 2", "cannot be used with")
-          shell.ExpectFailure(ExitCode.Usage, "import ~/feed --dry-run", "need --prune")
+          shell.ExpectFailure(ExitCode.Usage, "import ~/feed --max-delete-percent 5", "needs --prune")
           expectTable shell (numberedPairs 1 100 "old")
           writeFeed shell []
           expectCounts shell " --yes --max-delete-percent 100" "created 0, updated 0, deleted 100, unchanged 0, skipped 0")

@@ -177,6 +177,8 @@ let private administration =
 let private files =
     atEmptySite "the commands of docs/how-to/files.md apply, compare, export and sync a directory" "docs/how-to/files.md"
 
+let private formats = atEmptySite "the commands of docs/how-to/import.md load CSV, JSON and dumps" "docs/how-to/import.md"
+
 let private leaderSiteLost =
     atRehearsalSite
         "the commands of docs/how-to/emergencies/leader-site-lost.md promote a follower site by force, and let the old site follow"
@@ -342,6 +344,7 @@ let tests =
         [ links
           Tier.medium http
           Tier.medium files
+          Tier.medium formats
           Tier.medium largeTables
           safeToPaste
           Tier.long threeRegions

@@ -235,7 +235,7 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
             string limit = e.Reason == ErrorReasons.TooLarge ? $"limits.max-{part}-bytes" : "limits.max-request-bytes";
             throw new CommandException(
                 ExitCode.Failed,
-                $"{import.InputName}, line {line}: the {part} has {Math.Max(keyBytes, valueBytes)} bytes, which exceeds {limit}",
+                $"{import.Input.Locate(line)}: the {part} has {Math.Max(keyBytes, valueBytes)} bytes, which exceeds {limit}",
                 "nothing was changed; fix the line, or raise the limit on the nodes of all sites");
         }
     }
@@ -248,7 +248,7 @@ internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient cli
         (int code, string message, _) = CliErrorPrinter.Describe(failure.Error, token);
         string subject = failure switch
         {
-            { InputLine: > 0 } => $"{import.InputName}, line {failure.InputLine}: ",
+            { InputLine: > 0 } => $"{import.Input.Locate(failure.InputLine)}: ",
             { Key: { } key } => $"cannot delete key {ByteEscaping.EscapeAndTruncate(key.Span, 80)}: ",
             _ => "",
         };

@@ -43,13 +43,12 @@ internal sealed class ImportWithReplace(WholeTableImport import, ReplaceResponse
         // Ask first, so that nobody has to wait for the question.
         if (!isDryRun)
             await confirmation.ConfirmAsync(
-                _invocation, DescribePlan($"the records of {import.InputName}", deleteCount: null), ConfirmationWord, token);
+                _invocation, DescribePlan($"the records of {import.Input.Name}", deleteCount: null), ConfirmationWord, token);
         // The input decides the new content, so a write would be lost from here on.
         string[] replaced = isDryRun || target.Incarnation == 0 ? [] : [_invocation.Table];
         await using KeptFreeze freeze = await KeptFreeze.BeginAsync(_invocation, replaced, token);
-        ImportRecordReader reader = import.CreateReader();
         using SortedImportRecords records = await freeze.ReadInputAsync(
-            () => import.ReadAndSortInputAsync(reader, token), () => reader.HasInputEnded ? null : reader.BytesRead);
+            () => import.ReadAndSortInputAsync(token), () => import.Input.HasEnded ? null : import.Input.BytesRead);
         ReplaceResponse reply = await SendAsync(records, isDryRun, freeze.Id, token);
         long? deleteCount = reply.HasDeleted ? reply.Deleted : null;
         if (isDryRun)
@@ -124,6 +123,6 @@ internal sealed class ImportWithReplace(WholeTableImport import, ReplaceResponse
     }
 
     private CommandException TooLargeError(long line, string part, int bytes, int limit) => new(
-        ExitCode.Failed, $"{import.InputName}, line {line}: the {part} has {bytes} bytes, the limit is {limit}",
+        ExitCode.Failed, $"{import.Input.Locate(line)}: the {part} has {bytes} bytes, the limit is {limit}",
         $"nothing was changed; fix the line, or raise limits.max-{part}-bytes on the nodes of all sites");
 }

@@ -6,21 +6,17 @@ namespace Regatta.Cli.Commands.Files;
 
 /// <summary>What <c>import --prune</c> and <c>import --replace</c> share. Both treat the input as the whole content.</summary>
 /// <param name="Folder">The keys that the input stands for: the whole table, or with <c>--prune</c> those under a prefix.</param>
-/// <param name="InputName">The input's name, for messages.</param>
 /// <param name="MaxDeletePercent">The share of those keys that the import may remove.</param>
 internal sealed record WholeTableImport(
-    CommandInvocation Invocation, KeyFolder Folder, Stream Input, string InputName, ConfirmationPrompt Confirmation, int MaxDeletePercent)
+    CommandInvocation Invocation, KeyFolder Folder, ImportInput Input, ConfirmationPrompt Confirmation, int MaxDeletePercent)
 {
     public const string MaxDeleteOptionName = "--max-delete-percent";
 
+    private readonly ImportRecordReader _reader = new(Input, Folder.Prefix, fromPosition: 1, skipMalformed: false);
+
     /// <summary>Reads and sorts all input. This can take minutes, so check the table and the caller's rights first.</summary>
     /// <exception cref="CommandException">The table is staged, a line is malformed, or the temporary directory is full.</exception>
-    public Task<SortedImportRecords> ReadAndSortInputAsync(CancellationToken token) => ReadAndSortInputAsync(CreateReader(), token);
-
-    public ImportRecordReader CreateReader() => new(Input, Folder.Prefix, fromLine: 1, skipMalformed: false);
-
-    /// <inheritdoc cref="ReadAndSortInputAsync(CancellationToken)"/>
-    public async Task<SortedImportRecords> ReadAndSortInputAsync(ImportRecordReader reader, CancellationToken token)
+    public async Task<SortedImportRecords> ReadAndSortInputAsync(CancellationToken token)
     {
         if (Invocation.Table.Contains('@', StringComparison.Ordinal) || await Invocation.IsStagedAsync(Invocation.Table, token))
         {
@@ -29,12 +25,20 @@ internal sealed record WholeTableImport(
                 $"cannot prune or replace table {Invocation.Table}, because it uses staged releases; nothing was changed",
                 "use `regatta apply --prune --release`, or a plain import into the draft");
         }
-        return await ProgressDisplay.RunAsync(
-            Invocation.Context,
-            Input.CanSeek ? Input.Length : null,
-            () => (reader.BytesRead, reader.LinesRead),
+        SortedImportRecords records = await ProgressDisplay.RunAsync(
+            Invocation.Context, Input.Length, () => (Input.BytesRead, _reader.RecordCount),
             () => SortedImportRecords.ReadAndSortAsync(
-                reader, InputName, Invocation.Context.TemporaryDirectory, SortedImportRecords.DefaultSortMemoryBytes, token));
+                _reader, Invocation.Context.TemporaryDirectory, SortedImportRecords.DefaultSortMemoryBytes, token));
+        foreach (string note in Input.Notes.Describe())
+            Invocation.Warn(note);
+        // Standard output has the plan alone.
+        if (Confirmation.IsDryRun(Invocation))
+        {
+            bool showsValues = Invocation.PlanShowsValues(Invocation.Context.IsStderrTerminal);
+            ConfirmationPrompt.PrintPlan(Invocation, _reader.Preview.Describe(showsValues));
+        }
+
+        return records;
     }
 
     /// <summary>Protects the table from an input that was cut short, which looks valid.</summary>
@@ -46,7 +50,8 @@ internal sealed record WholeTableImport(
                 ExitCode.Failed,
                 $"the import would delete {deleteCount} of {AffectedKeyCount.Format(keyCount)} in {Folder}, "
                     + $"which is more than {MaxDeletePercent} %; nothing was changed",
-                $"check that {InputName} is complete; if it is, add {MaxDeleteOptionName} {(deleteCount * 100 + keyCount - 1) / keyCount}");
+                $"check that {Input.Name} is complete; if it is, add "
+                    + $"{MaxDeleteOptionName} {(deleteCount * 100 + keyCount - 1) / keyCount}");
         }
     }
 }
