@@ -44,7 +44,7 @@ public sealed class CertificateAuthority : IDisposable
     {
         try
         {
-            return new CertificateAuthority(X509Certificate2.CreateFromPemFile(certificateFile, keyFile));
+            return new CertificateAuthority(X509Certificate2.CreateFromPem(PemFile.ReadText(certificateFile), PemFile.ReadText(keyFile)));
         }
         catch (Exception e) when (e is CryptographicException or ArgumentException or IOException or UnauthorizedAccessException)
         {

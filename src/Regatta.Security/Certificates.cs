@@ -81,8 +81,8 @@ public sealed class Certificates
     /// </exception>
     internal static Certificates Load(CertificateFiles files, DateTimeOffset? now, TrustedConnections connections) => new(
         files.Certificate.Length > 0 ? LoadContext(files.Certificate, files.Key, now) : null,
-        files.Authorities.Length > 0 ? ReadPemFile(files.Authorities) : null,
-        files.JoinAuthorities.Length > 0 ? ReadPemFile(files.JoinAuthorities) : [],
+        files.Authorities.Length > 0 ? PemFile.ReadCertificates(files.Authorities) : null,
+        files.JoinAuthorities.Length > 0 ? PemFile.ReadCertificates(files.JoinAuthorities) : [],
         connections, files);
 
     /// <summary>Builds the TLS options for a server.</summary>
@@ -202,7 +202,7 @@ public sealed class Certificates
         }
     }
 
-    /// <summary>Returns the trusted root of this process's certificate chain, in DER format.</summary>
+    /// <summary>Returns the trusted CA at the end of this process's certificate chain, in DER format.</summary>
     /// <exception cref="CertificateException">This process has no valid certificate that chains to a trusted CA.</exception>
     public byte[] Root()
     {
@@ -252,7 +252,7 @@ public sealed class Certificates
     {
         X509Chain chain = new() { ChainPolicy = CreateChainPolicy() };
         chain.ChainPolicy.ExtraStore.AddRange(context.IntermediateCertificates.ToArray());
-        isValid = chain.Build(context.TargetCertificate);
+        isValid = chain.Build(context.TargetCertificate) || IntermediateAnchors.TryAnchor(chain);
         return chain;
     }
 
@@ -267,6 +267,8 @@ public sealed class Certificates
     /// </remarks>
     private string? ValidatePeer(X509Certificate? certificate, X509Chain? chain, SslPolicyErrors errors, string? expectedHost)
     {
+        if (errors.HasFlag(SslPolicyErrors.RemoteCertificateChainErrors) && chain is not null && IntermediateAnchors.TryAnchor(chain))
+            errors &= ~SslPolicyErrors.RemoteCertificateChainErrors;
         if (PeerCertificateValidator.Validate(certificate, chain, errors, expectedHost) is { } problem)
             return problem;
         X509Certificate2 remote = (X509Certificate2)certificate!;
@@ -307,13 +309,13 @@ public sealed class Certificates
 
     private static SslStreamCertificateContext LoadContext(string file, string keyFile, DateTimeOffset? now)
     {
-        X509Certificate2Collection chain = ReadPemFile(file);
+        X509Certificate2Collection chain = PemFile.ReadCertificates(file);
         if (keyFile.Length == 0)
             throw new CertificateException($"the certificate '{file}' was given without its private key; specify the key file too");
         X509Certificate2 certificate;
         try
         {
-            using X509Certificate2 loaded = X509Certificate2.CreateFromPem(File.ReadAllText(file), File.ReadAllText(keyFile));
+            using X509Certificate2 loaded = X509Certificate2.CreateFromPem(PemFile.ReadText(file), PemFile.ReadText(keyFile));
             // Round-trip the key through PKCS #12, because TLS on Windows cannot use a key loaded from PEM. Use the cheapest encryption
             // settings, since the export has no password and stays in memory.
             PbeParameters cheapest = new(PbeEncryptionAlgorithm.TripleDes3KeyPkcs12, HashAlgorithmName.SHA1, iterationCount: 1);
@@ -334,27 +336,6 @@ public sealed class Certificates
             throw new CertificateException($"the certificate '{file}' {problem}");
         chain.RemoveAt(0);
         return SslStreamCertificateContext.Create(certificate, chain, offline: true);
-    }
-
-    private static X509Certificate2Collection ReadPemFile(string file)
-    {
-        X509Certificate2Collection certificates = [];
-        try
-        {
-            certificates.ImportFromPemFile(file);
-        }
-        catch (CryptographicException e)
-        {
-            throw new CertificateException($"'{file}' has a damaged certificate; replace the file", e);
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            throw new CertificateException($"the certificate '{file}' cannot be read: {e.Message}", e);
-        }
-
-        if (certificates.Count > 0)
-            return certificates;
-        throw new CertificateException($"'{file}' has no certificate in PEM format (-----BEGIN CERTIFICATE-----)");
     }
 
     private X509ChainPolicy CreateChainPolicy()

@@ -54,10 +54,13 @@ internal static class PeerCertificateValidator
             return ValidateDates(chain, certificate, chain.ChainPolicy.VerificationTime) ?? "is not valid now";
         }
 
-        if ((flags & (X509ChainStatusFlags.PartialChain | X509ChainStatusFlags.UntrustedRoot)) != 0)
-            return "is not signed by a trusted CA";
+        bool endsEarly = flags.HasFlag(X509ChainStatusFlags.PartialChain) && chain is { ChainElements.Count: > 1 };
+        if (endsEarly && ValidateDates(chain!, chain!.ChainElements[^1].Certificate, chain.ChainPolicy.VerificationTime) is { } expired)
+            return expired;
         if (flags.HasFlag(X509ChainStatusFlags.NotValidForUsage))
             return "has the wrong extended key usage: a client needs clientAuth, and a server serverAuth";
+        if ((flags & (X509ChainStatusFlags.PartialChain | X509ChainStatusFlags.UntrustedRoot)) != 0)
+            return "is not signed by a trusted CA";
         return $"is not valid: {string.Join(" ", chain?.ChainStatus.Select(static status => status.StatusInformation.Trim()) ?? [])}";
     }
 

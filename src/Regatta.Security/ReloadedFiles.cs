@@ -1,4 +1,5 @@
 using System.IO.Hashing;
+using System.Runtime.InteropServices;
 
 namespace Regatta.Security;
 
@@ -98,7 +99,7 @@ public sealed class ReloadedFiles<T>
             try
             {
                 if (file.Length > 0)
-                    hash.Append(File.ReadAllBytes(file));
+                    hash.Append(MemoryMarshal.AsBytes(PemFile.ReadText(file).AsSpan()));
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {

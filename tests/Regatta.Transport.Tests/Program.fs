@@ -11,6 +11,7 @@ let private tests =
       PeerListeningTests.tests
       PeerHandshakeTests.tests
       PeerTlsTests.tests
+      IntermediateCaTests.tests
       CaRemovalTests.tests
       PeerThreadTests.tests
       PeerDamageTests.tests
