@@ -47,6 +47,10 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     /// <summary>An upper bound on how old the data was when the backup was made.</summary>
     internal TimeSpan Staleness => Created - AsOf;
 
+    /// <summary>False if a table's staleness was unknown. <see cref="AsOf"/> is then no real time.</summary>
+    [JsonIgnore]
+    public bool HasDataTime => AsOf != DateTimeOffset.UnixEpoch;
+
     [JsonIgnore]
     public bool IsComplete => Catalogue is not null;
 

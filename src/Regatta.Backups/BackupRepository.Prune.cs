@@ -56,8 +56,11 @@ public sealed partial class BackupRepository
             .Select(static name => $"{FilesFolder}/{name}"),
     ];
 
-    private static IEnumerable<string> GetStoredNames(IEnumerable<StoredBackup> backups) => backups
-        .SelectMany(static backup => backup.Manifest.Tables).SelectMany(static table => table.Files).Select(static file => file.Stored);
+    private static IEnumerable<string> GetStoredNames(IEnumerable<StoredBackup> backups) =>
+        backups.SelectMany(static backup => GetStoredNames(backup.Manifest));
+
+    private static IEnumerable<string> GetStoredNames(BackupManifest manifest) =>
+        manifest.Tables.SelectMany(static table => table.Files).Select(static file => file.Stored);
 
     /// <summary>Returns the time by the clock that dates the stored files, which can differ from this machine's.</summary>
     private async Task<DateTimeOffset> ReadStorageClockAsync(CancellationToken token)

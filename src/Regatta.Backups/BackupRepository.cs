@@ -10,7 +10,8 @@ public sealed record StoredBackup(string Id, BackupManifest Manifest);
 
 /// <param name="UploadedBytes">Bytes uploaded; files that the storage already had do not count.</param>
 /// <param name="RepairedFiles">The paths of stored files that were damaged, and were uploaded again.</param>
-public sealed record CreatedBackup(StoredBackup Backup, long UploadedBytes, IReadOnlyList<string> RepairedFiles);
+/// <param name="Loss">Set if the storage deletes files that backups need. The backup is stored, but must be reported as failed.</param>
+public sealed record CreatedBackup(StoredBackup Backup, long UploadedBytes, IReadOnlyList<string> RepairedFiles, string? Loss);
 
 /// <param name="KeptBackupWarnings">One message for each old backup that was kept because newer ones are damaged.</param>
 public sealed record BackupPruneResult(int DeletedBackupCount, long FreedBytes, IReadOnlyList<string> KeptBackupWarnings);
@@ -70,7 +71,12 @@ public sealed partial class BackupRepository(IBackupStorage storage, TimeProvide
                 await storage.WriteAsync($"{ManifestsFolder}/{manifestName}", stream => stream.WriteAsync(json, token).AsTask(), token);
             await storage.DeleteAsync($"{PendingManifestsFolder}/{manifestName}", token);
             if (hasAllFiles)
-                return new CreatedBackup(new StoredBackup(id, manifest), upload.UploadedBytes, upload.RepairedFiles);
+            {
+                StoredBackup created = new(id, manifest);
+                string? loss = await FindLossAsync(created, manifestName, past.FirstOrDefault(), upload, token);
+                return new CreatedBackup(created, upload.UploadedBytes, upload.RepairedFiles, loss);
+            }
+
             if (isSafeFromPruning)
                 throw new BackupException("the backup's files were deleted while it ran; check the storage's clock, and start it again");
             if (hasTimedOut)

@@ -22,8 +22,9 @@ public static class BackupStorageFactory
             && rest.Split('/')[0].AsSpan().ContainsAny(':', '@'))
             return "cannot have a user name or password; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead";
         bool lacksBucket = location == S3Scheme || location.StartsWith("s3:///", StringComparison.Ordinal);
-        bool hasOtherScheme =
-            location.Contains("://", StringComparison.Ordinal) && !location.StartsWith(S3Scheme, StringComparison.Ordinal);
+        // With a slash missing, s3:/bucket would be a local directory.
+        bool isUrl = location.Contains("://", StringComparison.Ordinal) || location.StartsWith("s3:", StringComparison.OrdinalIgnoreCase);
+        bool hasOtherScheme = isUrl && !location.StartsWith(S3Scheme, StringComparison.Ordinal);
         if (location.Length == 0 || lacksBucket || hasOtherScheme)
             return $"must be a directory or s3://BUCKET/PREFIX, not \"{location}\"";
         // The HTTP client resolves such parts, so s3://a/../b would write to the bucket b.
@@ -40,7 +41,7 @@ public static class BackupStorageFactory
         if (!location.StartsWith(S3Scheme, StringComparison.Ordinal))
             return new DirectoryBackupStorage(location, time);
         if (location[S3Scheme.Length..].Split('/', 2) is [var bucket, var prefix])
-            return new S3BackupStorage(bucket, prefix.Trim('/'), S3BackupStorage.CreateClient, time);
-        return new S3BackupStorage(location[S3Scheme.Length..], "", S3BackupStorage.CreateClient, time);
+            return new S3BackupStorage(bucket, prefix.Trim('/'), S3Environment.CreateClient, time);
+        return new S3BackupStorage(location[S3Scheme.Length..], "", S3Environment.CreateClient, time);
     }
 }

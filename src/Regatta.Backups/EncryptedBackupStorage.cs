@@ -44,6 +44,9 @@ internal sealed class EncryptedBackupStorage(IBackupStorage storage, BackupEncry
     public Task DeleteAsync(string name, CancellationToken cancellationToken) =>
         storage.DeleteAsync(GetStoredName(name), cancellationToken);
 
+    public Task<DateTimeOffset?> FindExpiryAsync(string name, CancellationToken cancellationToken) =>
+        storage.FindExpiryAsync(GetStoredName(name), cancellationToken);
+
     public void Dispose() => storage.Dispose();
 
     private string GetStoredName(string name) =>

@@ -22,6 +22,10 @@ public interface IBackupStorage : IDisposable
     /// <exception cref="IOException">The storage cannot be reached, or is full.</exception>
     Task WriteAsync(string name, Func<Stream, Task> write, CancellationToken cancellationToken);
 
+    /// <summary>Returns when the storage will delete an existing file by a rule of its own, or null if it announces nothing.</summary>
+    /// <exception cref="IOException">The storage cannot be reached.</exception>
+    Task<DateTimeOffset?> FindExpiryAsync(string name, CancellationToken cancellationToken) => Task.FromResult<DateTimeOffset?>(null);
+
     /// <summary>Deletes a file if it exists.</summary>
     /// <exception cref="IOException">The storage cannot be reached.</exception>
     Task DeleteAsync(string name, CancellationToken cancellationToken);

@@ -1,16 +1,12 @@
 using System.Diagnostics.CodeAnalysis;
+using System.Security.Cryptography;
 using Amazon.Runtime;
 using Amazon.S3;
 using Amazon.S3.Model;
-using Amazon.SecurityToken;
 
 namespace Regatta.Backups;
 
-/// <summary>
-/// Stores backups in a bucket of S3 or an S3-compatible store. Address and credentials are found as in all AWS tools: in
-/// <c>AWS_ENDPOINT_URL</c>, <c>AWS_REGION</c>, <c>AWS_ACCESS_KEY_ID</c>, <c>AWS_SECRET_ACCESS_KEY</c>, the files in <c>~/.aws</c>, or from
-/// the machine's role.
-/// </summary>
+/// <summary>Stores backups in a bucket of S3 or an S3-compatible store.</summary>
 /// <param name="prefix">The prefix of all object keys in the bucket; may be empty.</param>
 /// <param name="createClient">Is called on first use, because the client's constructor throws if no AWS region is configured.</param>
 internal sealed class S3BackupStorage(string bucket, string prefix, Func<S3Client> createClient, TimeProvider time) : IBackupStorage
@@ -71,37 +67,35 @@ internal sealed class S3BackupStorage(string bucket, string prefix, Func<S3Clien
         return CallAsync(key, token => _client.Value.DeleteObjectAsync(bucket, key, token), getProgress: static () => 0, cancellationToken);
     }
 
+    public async Task<DateTimeOffset?> FindExpiryAsync(string name, CancellationToken cancellationToken)
+    {
+        string key = GetObjectKey(name);
+        GetObjectMetadataResponse metadata = await CallAsync(
+            key, token => _client.Value.GetObjectMetadataAsync(bucket, key, token), getProgress: static () => 0, cancellationToken);
+        return metadata.Expiration?.ExpiryDate;
+    }
+
     public void Dispose()
     {
         if (_client.IsValueCreated)
             _client.Value.Dispose();
     }
 
-    // Keep these types from being trimmed: the AWS SDK loads them by name when it assumes a role.
-    [DynamicDependency(DynamicallyAccessedMemberTypes.PublicConstructors, typeof(AmazonSecurityTokenServiceClient))]
-    [DynamicDependency(DynamicallyAccessedMemberTypes.PublicConstructors, typeof(AmazonSecurityTokenServiceConfig))]
-    public static S3Client CreateClient()
-    {
-        // Pass a custom endpoint to the client explicitly, or the AWS SDK would replace it with the region's endpoint.
-        string? address = new AmazonS3Config().ServiceURL;
-        return address is null
-            ? new S3Client(new AmazonS3Config())
-            : new S3Client(new AmazonS3Config
-            {
-                ServiceURL = address,
-                AuthenticationRegion = FallbackRegionFactory.GetRegionEndpoint()?.SystemName,
-                // Put the bucket in the URL path, because S3-compatible stores rarely have a host name for each bucket.
-                ForcePathStyle = true,
-                // Omit optional checksums, because some S3-compatible stores save the AWS SDK's trailing checksum as part of the content.
-                RequestChecksumCalculation = RequestChecksumCalculation.WHEN_REQUIRED,
-                ResponseChecksumValidation = ResponseChecksumValidation.WHEN_REQUIRED,
-            });
-    }
-
     private static FileStream CreateTempFile() => new(
         // GetTempFileName creates a file that only this user can read.
         Path.GetTempFileName(), FileMode.Open, FileAccess.ReadWrite, FileShare.None,
         bufferSize: 1 << 16, FileOptions.DeleteOnClose | FileOptions.Asynchronous);
+
+    /// <summary>Adds the innermost cause. The outer message can be as empty as "see inner exception".</summary>
+    private static string Describe(Exception error)
+    {
+        string message = error.Message.Replace(", see inner exception", "", StringComparison.Ordinal).TrimEnd('.');
+        // The store's own answer needs no more.
+        if (error is AmazonServiceException { ErrorCode.Length: > 0 })
+            return message;
+        string cause = error.GetBaseException().Message.TrimEnd('.');
+        return message.Contains(cause, StringComparison.Ordinal) ? message : $"{message}: {cause}";
+    }
 
     private string GetObjectKey(string name) => prefix.Length == 0 ? name : $"{prefix}/{name}";
 
@@ -124,11 +118,15 @@ internal sealed class S3BackupStorage(string bucket, string prefix, Func<S3Clien
     }
 
     /// <returns>The size of the stored object, in bytes.</returns>
+    [SuppressMessage("Security", "CA5351", Justification = "S3 prescribes MD5 for this header. It guards only against accidents.")]
     private async Task<long> UploadAsync(string key, FileStream content, CancellationToken cancellationToken)
     {
         // Turn chunked signing off, because some S3-compatible stores save the chunk signatures as part of the content.
         PutObjectRequest request =
             new() { BucketName = bucket, Key = key, InputStream = content, AutoCloseStream = false, UseChunkEncoding = false };
+        // A bucket with Object Lock requires a checksum, and Content-MD5 is the one that all stores know.
+        request.MD5Digest = Convert.ToBase64String(await MD5.HashDataAsync(content, cancellationToken));
+        content.Position = 0;
         await _client.Value.PutObjectAsync(request, cancellationToken);
         GetObjectMetadataResponse metadata = await _client.Value.GetObjectMetadataAsync(bucket, key, cancellationToken);
         return metadata.ContentLength;
@@ -148,11 +146,11 @@ internal sealed class S3BackupStorage(string bucket, string prefix, Func<S3Clien
         }
         catch (Exception e) when (e is AmazonClientException or AmazonServiceException or HttpRequestException)
         {
-            throw new IOException($"s3://{bucket}: {e.Message}", e);
+            throw new IOException($"s3://{bucket}: {Describe(e)}", e);
         }
         catch (Exception e) when (e is TimeoutException or IOException)
         {
-            throw new IOException($"s3://{bucket}/{key}: {e.Message.TrimEnd('.')}; check the object store and the connection to it", e);
+            throw new IOException($"s3://{bucket}/{key}: {Describe(e)}; check the object store and the connection to it", e);
         }
     }
 }

@@ -56,7 +56,9 @@ let private slowTests =
       WebsiteTests.tests
       HostileClientTests.tests
       CertificateTests.tests
+      GoCertificateTests.tests
       BackupTests.tests
+      Tier.long MinioTests.tests
       Tier.long Packaging.InstallTests.tests
       Tier.long Packaging.ChartTests.tests
       Tier.long Packaging.MachineTests.tests

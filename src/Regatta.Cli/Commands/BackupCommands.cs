@@ -54,6 +54,8 @@ internal static class BackupCommands
                 run.Warn(
                     "the site is lagging or disconnected, so this backup may be missing recent "
                         + "writes", "see data_time, and `regatta status`");
+            if (result.Loss is { } loss)
+                throw new CommandException(ExitCode.Failed, loss);
         });
     }
 

@@ -20,7 +20,7 @@ internal sealed class BackupLocationOptions
     /// <summary>Formats the time up to which a backup contains all writes. Null if that time is unknown.</summary>
     public static string? FormatDataTime(StoredBackup backup)
     {
-        if (backup.Manifest.AsOf == DateTimeOffset.UnixEpoch)
+        if (!backup.Manifest.HasDataTime)
             return null;
         return ResultPrinter.FormatTime(backup.Manifest.AsOf);
     }

@@ -41,7 +41,13 @@ type private FakeStorage(scheduler: StepScheduler, time: TimeProvider) =
 
     member _.Files = files
 
+    /// As under a lifecycle rule: how long after its upload a file is announced to be deleted.
+    member val Lifetime: TimeSpan option = None with get, set
+
     interface IBackupStorage with
+        member storage.FindExpiryAsync(name, _) =
+            Task.FromResult(storage.Lifetime |> Option.map (fun lifetime -> snd files[name] + lifetime) |> Option.toNullable)
+
         member _.ListAsync(folder, _) =
             task {
                 do! scheduler.WaitForTurn()
@@ -145,6 +151,7 @@ let private runScenario seed =
 
         task {
             let! created = backups.CreateAsync(source, [||], Progress<BackupProgress>(), CancellationToken.None)
+            Expect.isNull created.Loss "pruning is no loss"
             createdBackups.Add created.Backup.Id |> ignore
         }
 
@@ -185,4 +192,27 @@ let private together =
         let backupCounts = [ for run in 1..runs -> runScenario (Seed.current + run) ] |> List.sum
         Expect.isGreaterThan backupCounts runs "backups that were made")
 
-let all = testList "places of backups" [ together ]
+let private lifecycle =
+    testCase "a backup reports shared files that the storage will soon delete, or has deleted" (fun () ->
+        let scheduler = StepScheduler(Random 1)
+        let time = FakeTimeProvider()
+        use storage = new FakeStorage(scheduler, time, Lifetime = Some(TimeSpan.FromDays 40.))
+        let backups = BackupRepository(storage, time)
+
+        let lossAfter (days: float) =
+            time.Advance(TimeSpan.FromDays days)
+            let creating = backups.CreateAsync(FakeSource(Random 1), [||], Progress<BackupProgress>(), CancellationToken.None)
+
+            while scheduler.HasWaiting do
+                scheduler.RunNext()
+
+            string creating.Result.Loss
+
+        Expect.equal [ lossAfter 0.; lossAfter 9. ] [ ""; "" ] "more than 30 days before the deletion"
+        Expect.stringContains (lossAfter 2.) "will delete files that it shares with earlier backups on 2000-02-10" "29 days before it"
+        storage.Lifetime <- None
+        storage.Files.Remove(storage.Files.Keys |> Seq.find _.StartsWith("files/")) |> ignore
+        Expect.stringContains (lossAfter 1.) "has lost files of earlier backups" "after a deletion"
+        Expect.equal (lossAfter 1.) "" "once the file is uploaded again")
+
+let all = testList "places of backups" [ together; lifecycle ]

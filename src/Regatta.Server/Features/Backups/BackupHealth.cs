@@ -17,7 +17,7 @@ internal sealed class BackupHealth(ServerOptions options, BackupScheduler? backu
         if (backups is null)
             yield break;
 
-        if (backups.LastError is { } failure)
+        if ((backups.LastError ?? backups.StorageLoss) is { } failure)
             yield return HealthFindings.Of(Kind.Backup, "the last scheduled backup failed", failure);
 
         if (backups.SkippedDamagedTables is [_, ..] missing)
@@ -54,7 +54,8 @@ internal sealed class BackupHealth(ServerOptions options, BackupScheduler? backu
         if (backups.NewestBackup is not { } newest)
             return;
 
-        report.BackupAgeMs = (ulong)ReadFreshnessGate.CeilingMs(backups.NewestBackupAge);
+        if (newest.Manifest.HasDataTime)
+            report.BackupAgeMs = (ulong)ReadFreshnessGate.CeilingMs(backups.NewestBackupAge);
         report.Details.Backups.NewestId = newest.Id;
         report.Details.Backups.NewestBytes = (ulong)newest.Manifest.Bytes;
     }

@@ -33,19 +33,22 @@ internal sealed partial class BackupScheduler(
     private readonly BackupOptions _options = server.Backup;
     private readonly long _startedAt = time.GetTimestamp();
 
-    // The timestamp at which this node began its last successful backup, and the tables that it left out.
-    private (long StartedAt, IReadOnlyList<string> Missing)? _lastLocalBackup;
+    // The timestamp at which this node began its last successful backup, and that backup.
+    private (long StartedAt, BackupManifest Manifest)? _lastLocalBackup;
     private volatile ObservedBackup? _newestBackup;
 
-    /// <summary>How old the data in the newest complete backup is. If there is no backup, this is the node's uptime. Thread-safe.</summary>
+    /// <summary>How old the data in the newest complete backup is. If that is unknown, this is the node's uptime. Thread-safe.</summary>
     public TimeSpan NewestBackupAge =>
-        _newestBackup is { } newest ? newest.AgeWhenObserved + time.GetElapsedTime(newest.ObservedAt) : Uptime;
+        _newestBackup is { Backup.Manifest.HasDataTime: true } newest ? newest.AgeWhenObserved + time.GetElapsedTime(newest.ObservedAt) : Uptime;
 
     /// <summary>The newest complete backup as of this node's last look at the storage, or null if none is known. Thread-safe.</summary>
     public StoredBackup? NewestBackup => _newestBackup?.Backup;
 
     /// <summary>Why the last attempt failed; null if it did not. Thread-safe.</summary>
     public string? LastError { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
+    /// <summary>The <see cref="CreatedBackup.Loss"/> of this node's backup, while that is the last one. Thread-safe.</summary>
+    public string? StorageLoss { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
     /// <summary>Why old backups were not pruned after this node's backup; null if they were. Thread-safe.</summary>
     public string? PruneError { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
@@ -55,6 +58,11 @@ internal sealed partial class BackupScheduler(
         = [];
 
     private TimeSpan Uptime => time.GetElapsedTime(_startedAt);
+
+    /// <summary>A follower node that has not reached the leader site since its start does not know how old its data is.</summary>
+    private bool IsLocalBackupUndated => _lastLocalBackup is { Manifest.HasDataTime: false };
+
+    private bool CanReplaceUndatedBackup => IsLocalBackupUndated && tables.IsFresherThan(_options.Interval);
 
     public string? DescribeCopyOf(string table)
     {
@@ -94,21 +102,24 @@ internal sealed partial class BackupScheduler(
             if (remaining > TimeSpan.Zero)
             {
                 LastError = null;
-                if (SkippedDamagedTables is [])
+                if (SkippedDamagedTables is [] && !IsLocalBackupUndated)
                     return remaining < MaxCheckInterval ? remaining : MaxCheckInterval;
-                await WaitForRepairAsync(remaining, token);
+                await WaitForBetterDataAsync(remaining, token);
                 return TimeSpan.Zero;
             }
 
             long startedAt = time.GetTimestamp();
             CreatedBackup created = await backups.CreateAsync(tables, [], new Progress<BackupProgress>(), token);
             SkippedDamagedTables = created.Backup.Manifest.MissingTables;
-            _lastLocalBackup = (startedAt, SkippedDamagedTables);
+            _lastLocalBackup = (startedAt, created.Backup.Manifest);
             LogCreated(created.Backup.Id, _options.Storage, created.UploadedBytes);
             foreach (string table in SkippedDamagedTables)
                 LogIncomplete(created.Backup.Id, table);
             foreach (string file in created.RepairedFiles)
                 LogRepaired(file, _options.Storage);
+            StorageLoss = created.Loss;
+            if (created.Loss is { } loss)
+                LogFailed(_options.Storage, loss);
             PruneError = await PruneAsync(backups, token);
             if (PruneError is { } problem)
                 LogNotPruned(_options.Storage, problem);
@@ -125,11 +136,18 @@ internal sealed partial class BackupScheduler(
         }
     }
 
-    /// <summary>Waits until this node can supply a table that the last backup lacks, but no longer than the given time.</summary>
-    private async Task WaitForRepairAsync(TimeSpan remaining, CancellationToken token)
+    /// <summary>
+    /// Waits until this node can supply a table that the last backup lacks, or current data in place of its undated backup. Waits no
+    /// longer than the given time.
+    /// </summary>
+    private async Task WaitForBetterDataAsync(TimeSpan remaining, CancellationToken token)
     {
-        for (; remaining > TimeSpan.Zero && SkippedDamagedTables.All(tables.IsDamaged); remaining -= MinRetryDelay)
-            await Task.Delay(MinRetryDelay, time, token);
+        do
+        {
+            await Task.Delay(remaining < MinRetryDelay ? remaining : MinRetryDelay, time, token);
+            remaining -= MinRetryDelay;
+        }
+        while (remaining > TimeSpan.Zero && SkippedDamagedTables.All(tables.IsDamaged) && !CanReplaceUndatedBackup);
     }
 
     /// <returns>Why old backups remain, or null.</returns>
@@ -160,7 +178,9 @@ internal sealed partial class BackupScheduler(
             (_, complete) = await backups.FindLatestScheduledAsync(catalogue.HistoryId, epoch, optionalTables: [], token);
         SkippedDamagedTables = last?.Manifest.MissingTables ?? [];
         if (last?.Manifest.Node != tables.NodeName)
-            PruneError = null;
+            (PruneError, StorageLoss) = (null, null);
+        if (CanReplaceUndatedBackup)
+            _lastLocalBackup = null;
         DateTimeOffset now = time.GetUtcNow();
         TimeSpan? localRemaining = RemainingAfterLocalBackup(damaged);
         bool isMisdated = last?.Manifest.Created > now + stagger;
@@ -179,7 +199,7 @@ internal sealed partial class BackupScheduler(
     /// <returns>Null if this node has made no backup, or can now supply a table that its last one lacks.</returns>
     private TimeSpan? RemainingAfterLocalBackup(string[] damaged)
     {
-        if (_lastLocalBackup is not { } local || local.Missing.Except(damaged).Any())
+        if (_lastLocalBackup is not { } local || local.Manifest.MissingTables.Except(damaged).Any())
             return null;
         return _options.Interval - time.GetElapsedTime(local.StartedAt);
     }
@@ -194,7 +214,8 @@ internal sealed partial class BackupScheduler(
     {
         bool isFresh = tables.IsFresherThan(_options.Interval);
         BackupManifest reference = isFresh ? newest : last;
-        if (reference.Node == tables.NodeName)
+        bool isReplaceable = isFresh && !reference.HasDataTime;
+        if (reference.Node == tables.NodeName && !isReplaceable)
             return reference.Created;
         if (isFresh)
             return reference.AsOf + turn;

@@ -35,9 +35,10 @@ type private Store() =
 
     member _.Storage = storage
     member _.Clock = clock
+    member val Headers: ResizeArray<string> = ResizeArray()
 
     /// Reads the headers of the next request, and sends this text. The connection stays open.
-    member _.Answer(text: string) =
+    member store.Answer(text: string) =
         task {
             let! connection = listener.AcceptTcpClientAsync().WaitAsync minute
             use request = new StreamReader(connection.GetStream(), leaveOpen = true)
@@ -45,6 +46,7 @@ type private Store() =
 
             while isHeader do
                 let! line = request.ReadLineAsync()
+                store.Headers.Add(string line)
                 isHeader <- not (String.IsNullOrEmpty line)
 
             do! connection.GetStream().WriteAsync(ReadOnlyMemory(Encoding.ASCII.GetBytes text))
@@ -149,9 +151,42 @@ let private foreignETag (etag: string) =
             Expect.equal (reader.ReadToEnd()) "1234" "the content"
         })
 
+let private checksum =
+    testCaseTask "an upload has the MD5 of its content, which a bucket with Object Lock requires" (fun () ->
+        task {
+            use store = new Store()
+            let upload = store.Storage.WriteAsync("a", (fun file -> file.WriteAsync("abc"B, 0, 3)), never)
+            use! _connection = store.Answer ""
+            Expect.contains store.Headers "Content-MD5: kAFQmDzST7DWlj99KOF/cg==" "the headers"
+            do! advanceUntilEnd store.Clock upload
+        })
+
+let private expiry =
+    testCaseTask "the date on which a lifecycle rule deletes a file is read from x-amz-expiration" (fun () ->
+        task {
+            let announced = "x-amz-expiration: expiry-date=\"Sun, 23 Dec 2029 00:00:00 GMT\", rule-id=\"old\"\r\n"
+
+            for header, expected in [ announced, Some(DateTimeOffset(2029, 12, 23, 0, 0, 0, TimeSpan.Zero)); "", None ] do
+                use store = new Store()
+                let asking = store.Storage.FindExpiryAsync("a", never)
+                do! store.AnswerAndClose $"HTTP/1.1 200 OK\r\n{header}Content-Length: 0\r\n\r\n"
+                let! found = asking.WaitAsync minute
+                Expect.equal (Option.ofNullable found) expected "the date"
+        })
+
+let private innerCause =
+    testCaseTask "an error has its innermost cause" (fun () ->
+        task {
+            let cause = Security.Authentication.AuthenticationException "UntrustedRoot"
+            let failure = Http.HttpRequestException("The SSL connection could not be established, see inner exception.", cause)
+            use storage = new S3BackupStorage("bucket", "", Func<S3Client>(fun () -> raise failure), TimeProvider.System)
+            let! error = errorOf (storage.ListAsync("a", never))
+            Expect.equal error "s3://bucket: The SSL connection could not be established: UntrustedRoot" "the error"
+        })
+
 let tests =
     testList
         "object store"
         (List.map stalled requests
          @ List.map foreignETag [ "0123456789abcdef0123456789abcdef"; "opaque" ]
-         @ [ slow; brokenTwice; brokenThrice ])
+         @ [ slow; brokenTwice; brokenThrice; checksum; expiry; innerCause ])

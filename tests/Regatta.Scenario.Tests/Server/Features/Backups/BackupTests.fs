@@ -577,6 +577,19 @@ let private longKeys =
                 do! node.Run $"kv get -t copy {key}" |> expectOutput "long"
         })
 
+let private lostFiles =
+    onlySimulated "status reports a failed backup if the storage has deleted files of earlier ones" (fun fleet ->
+        task {
+            let location = fleet.Path "backups"
+            let! node = fleet.Leader [ "--backup.storage"; location; "--backup.interval"; "20s" ]
+            do! fleet.WaitForLog "was made in"
+            Directory.GetFiles(Path.Combine(location, "files")) |> Array.iter File.Delete
+            do! untilPrints "the last scheduled backup failed" (fun () -> node.Run "status")
+            Expect.stringContains node.Log "the storage has lost files of earlier backups" "the log"
+        })
+
 let tests =
-    let withNodes = [ choice; deposed; stale; partial; halfWay; slowReader; rules; encrypted; atTableLimit; longKeys ]
+    let withNodes =
+        [ choice; deposed; stale; partial; halfWay; slowReader; rules; encrypted; atTableLimit; longKeys; lostFiles ]
+
     testList "backups" ([ tampered; pruning; wrongClock; damagedManifest ] @ List.map Tier.medium withNodes)

@@ -39,6 +39,27 @@ let private schedule =
                     do! node.Run "status" |> succeeds
         })
 
+let private undated =
+    onlySimulated "a backup from before a follower site has reached its leader site has no age, and is soon replaced" (fun fleet ->
+        task {
+            let location = fleet.Path "backups"
+            let! leader = fleet.Leader()
+            let! shop = fleet.Follower(leader, named "shop")
+            let! revision = leader.Put("a", "1")
+            do! shop.WaitForRevision revision
+            do! shop.Stop()
+            do! leader.Stop()
+            do! shop.Start [ "--backup.storage"; location ]
+            do! fleet.WaitForLog "was made in"
+            let! metrics = shop.Metrics()
+            Expect.isMatch metrics @"regatta_backup_age_seconds\S* \d{1,2}(\.\d+)?\s" "the age, which is the node's uptime"
+            do! leader.Start()
+            do! leader.Run "status --wait 20s" |> succeeds
+            do! sleep 60_000.
+            let! listed = rows location
+            Expect.equal [ for row in listed -> row[6].StartsWith "20" ] [ false; true ] "which backups have a data time"
+        })
+
 let private unfinished =
     testCase "pruning with a clock that is years ahead spares the files of a backup in progress" (fun () ->
         use scratch = new TempDirectory()
@@ -126,4 +147,4 @@ let private release =
         })
 
 let tests =
-    testList "wrong clocks" [ unfinished; slowReplies; yield! List.map Tier.medium [ schedule; reported; invitation; release ] ]
+    testList "wrong clocks" [ unfinished; slowReplies; yield! List.map Tier.medium [ schedule; undated; reported; invitation; release ] ]
