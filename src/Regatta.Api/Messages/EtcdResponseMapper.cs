@@ -9,8 +9,10 @@ namespace Regatta.Api.Messages;
 /// <summary>The reverse mappings serve calls forwarded to the leader site. Keys and values are not copied.</summary>
 internal static class EtcdResponseMapper
 {
-    /// <summary>The etcd version that this API reports. Clients such as Kubernetes use it to decide which features to enable.</summary>
-    public const string ReportedEtcdVersion = "3.5.21";
+    /// <summary>
+    /// The etcd version that this API reports. Kubernetes uses it to decide which features to enable, and kubeadm refuses an older one.
+    /// </summary>
+    public const string ReportedEtcdVersion = "3.5.24";
 
     public static RangeResponse ToRangeResponse(RangePage page, ResponseHeader header)
     {

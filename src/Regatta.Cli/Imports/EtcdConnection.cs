@@ -23,8 +23,8 @@ internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest?
             ConnectTimeout = options.ConnectTimeout,
             PingDelay = TimeSpan.FromSeconds(30),
             PingTimeout = TimeSpan.FromSeconds(20),
-            // No size limit, because etcd sends up to 1,000 revisions in one message.
-            MaxReceiveBytes = null,
+            // Watches ask for fragments, and a page of keys that is larger is read again in smaller pages.
+            MaxReceiveBytes = 128 << 20,
             StreamWindowBytes = 4 << 20,
             Clock = options.Clock,
             Certificates = options.Certificates is { } files

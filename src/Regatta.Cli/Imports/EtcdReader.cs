@@ -69,10 +69,10 @@ internal sealed class EtcdReader(EtcdConnection etcd)
             {
                 page = await RangeAsync(request, token);
             }
-            catch (EtcdException e) when (e.Status == StatusCode.ResourceExhausted && request.Limit > InitialPageKeys)
+            catch (EtcdException e) when (e.Status == StatusCode.ResourceExhausted && request.Limit > 1)
             {
                 // The page was too large because its values are much bigger than earlier ones. Retry with fewer keys.
-                request.Limit = InitialPageKeys;
+                request.Limit = Math.Clamp(request.Limit / 10, 1, InitialPageKeys);
                 continue;
             }
 
@@ -95,8 +95,8 @@ internal sealed class EtcdReader(EtcdConnection etcd)
         List<Event> batch = [];
         (long lastRevision, long bytes) = (after, 0);
         // Start one revision early. If a watch starts exactly at the compaction revision, older etcd versions silently omit that revision's
-        // deletions.
-        WatchCreateRequest request = new() { Key = ZeroKey, RangeEnd = ZeroKey, StartRevision = after, PrevKv = prevKv };
+        // deletions. Without fragments, etcd would send up to 1,000 revisions of any size in one message.
+        WatchCreateRequest request = new() { Key = ZeroKey, RangeEnd = ZeroKey, StartRevision = after, PrevKv = prevKv, Fragment = true };
         await foreach ((WatchResponse response, bool hasNext) in WatchAsync(request, token))
         {
             foreach (Event change in response.Events.Where(change => change.Kv.ModRevision > after && change.Kv.ModRevision <= until))
@@ -114,12 +114,14 @@ internal sealed class EtcdReader(EtcdConnection etcd)
                 (lastRevision, bytes) = (revision, bytes + change.CalculateSize());
             }
 
-            bool isDone = response.Events.Any(change => change.Kv.ModRevision >= until);
+            // A fragment can end inside a revision. Any other response ends with a whole one.
+            long completeRevision = response.Events is [.., var last] ? last.Kv.ModRevision - (response.Fragment ? 1 : 0) : 0;
+            bool isDone = completeRevision >= until;
             if (isDone && lastRevision < until)
                 throw new EtcdHistoryLostException($"etcd skipped revision {lastRevision + 1}");
-            // etcd never splits a revision across watch responses, so it is safe to end the batch here. If the next response has already
-            // arrived, keep filling the batch instead, so that the import needs fewer commits.
-            if (batch.Count > 0 && (isDone || !hasNext))
+            // If the next response has already arrived, keep filling the batch, so that the import needs fewer commits.
+            bool isPause = !hasNext && !response.Fragment;
+            if (batch.Count > 0 && (isDone || isPause))
             {
                 yield return batch;
                 (batch, bytes) = ([], 0);

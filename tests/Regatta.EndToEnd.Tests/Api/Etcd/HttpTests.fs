@@ -113,7 +113,7 @@ let private endpoints =
     SharedSites.test "the version, health checks and metrics are served at both sites" (fun sites ->
         task {
             for ports in [ sites.Leader.Head; sites.Follower ] do
-                Expect.equal (get ports "/version") (200, """{"etcdserver":"3.5.21","etcdcluster":"3.5.0"}""") "/version"
+                Expect.equal (get ports "/version") (200, """{"etcdserver":"3.5.24","etcdcluster":"3.5.0"}""") "/version"
                 Expect.equal (get ports "/health") (200, """{"health":"true","reason":""}""") "/health"
                 Expect.equal [ get ports "/livez"; get ports "/readyz" ] [ 200, "ok\n"; 200, "ok\n" ] "/livez and /readyz"
                 Expect.stringContains (snd (get ports "/metrics")) "regatta_" "/metrics"

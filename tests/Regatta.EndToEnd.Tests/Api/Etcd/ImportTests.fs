@@ -638,8 +638,27 @@ let private longKeys =
                 Expect.stringContains stream.ResponseStream.Current.CancelReason "limits.max-watches" $"watch {opened} is refused"
             }))
 
+let private largeValues =
+    test "150 MB of history is imported, also revisions that etcd splits into fragments" 1 (fun fixture ->
+        task {
+            for round in 1..150 do
+                let txn = TxnRequest()
+
+                txn.Success.AddRange
+                    [ for key in 1..3 -> RequestOp(RequestPut = putOf $"k{key}" (String(char (32 + round % 90), 340_000))) ]
+
+                fixture.Etcd.Kv.Txn(txn, options ()) |> ignore
+
+            fixture.RunOk "migrate start default --once" |> ignore
+            expectCopy fixture.Target fixture.Etcd
+
+            for revision in 2L..10L..151L do
+                let past (client: EtcdClient) = client.Kv.Range(RangeRequest(Key = zero, RangeEnd = zero, Revision = revision), options ())
+                expectSame (past fixture.Target).Kvs (past fixture.Etcd).Kvs $"revision {revision}"
+        })
+
 let tests =
     testList
         "import"
         [ yield! List.map Tier.medium [ move 2000 1; mistakes; expiry; longKeys ]
-          yield! List.map Tier.long [ move 100_000 3; interruptions; compactions; busy; promotion; lostEtcd; security ] ]
+          yield! List.map Tier.long [ move 100_000 3; largeValues; interruptions; compactions; busy; promotion; lostEtcd; security ] ]
