@@ -22,7 +22,7 @@ internal static class OAuthCalls
         if (reply.HttpResponse is not { } response)
         {
             token.ThrowIfCancellationRequested();
-            throw new IssuerException(reply.Error!, reply.Exception);
+            throw new IssuerException(reply.Error!, reply.Exception) { IsTransient = true };
         }
 
         if (reply.Json is { ValueKind: not JsonValueKind.Object })

@@ -83,7 +83,19 @@ internal sealed class OAuthDeviceFlow(OidcIssuerClient client, CommandContext co
         {
             await Task.Delay(interval, context.Clock, cancellationToken);
             DeviceTokenRequest request = new() { Address = signIn.TokenEndpoint, DeviceCode = code.DeviceCode!, Parameters = pkce };
-            TokenResponse reply = await signIn.SendAsync(client.RequestDeviceTokenAsync, request, cancellationToken);
+            TokenResponse reply;
+            try
+            {
+                reply = await signIn.SendAsync(client.RequestDeviceTokenAsync, request, cancellationToken);
+            }
+            catch (IssuerException e) when (e.IsTransient && context.Clock.GetUtcNow() + (2 * interval) < expiresAt)
+            {
+                // RFC 8628, section 3.5: poll less often, and go on.
+                interval *= 2;
+                context.StandardError.WriteLine($"still waiting: {e.Message}");
+                continue;
+            }
+
             if (reply.GetOAuthError() == "expired_token")
                 break;
             if (reply.GetOAuthError() == "slow_down")

@@ -22,11 +22,11 @@ type Brand =
 
 let private interval = 77
 
-/// Skips the pauses between polls, also after one `slow_down`.
+/// Skips the pauses between polls, also after one `slow_down` or two failures.
 let noDelayClock =
     { new TimeProvider() with
         member _.CreateTimer(callback, state, due, period) =
-            let isPause = List.contains due.TotalSeconds [ float interval; float interval + 5. ]
+            let isPause = List.contains due.TotalSeconds (List.map float [ interval; interval + 5; 2 * interval; 4 * interval ])
             TimeProvider.System.CreateTimer(callback, state, (if isPause then TimeSpan.Zero else due), period) }
 
 type Provider(brand: Brand) as this =
@@ -53,6 +53,7 @@ type Provider(brand: Brand) as this =
         polls <- polls + 1
 
         match this.User with
+        | _ when polls <= this.FailedPolls.Length -> this.FailedPolls[polls - 1], []
         | _ when polls = 1 -> error (if brand = Google then 428 else 400) "authorization_pending"
         | _ when polls = 2 && brand = Google -> error 403 "slow_down"
         | _ when brand = Keycloak && Base64UrlEncoder.Encode(SHA256.HashData(Bytes.ofText verifier)) <> challenge ->
@@ -85,8 +86,12 @@ type Provider(brand: Brand) as this =
         task {
             if http.Request.HasFormContentType then do! http.Request.ReadFormAsync() :> Task
             let status, fields = respond (string http.Request.Path) (fun name -> string http.Request.Form[name])
-            http.Response.StatusCode <- status
-            do! http.Response.WriteAsync(JsonSerializer.Serialize(dict fields))
+
+            if status = 0 then
+                http.Abort()
+            else
+                http.Response.StatusCode <- status
+                do! http.Response.WriteAsync(JsonSerializer.Serialize(dict fields))
         }
 
     let app =
@@ -96,6 +101,9 @@ type Provider(brand: Brand) as this =
 
     /// Who confirms the next code. None declines it.
     member val User: string option = Some "ann" with get, set
+
+    /// The HTTP statuses of the first polls. 0 closes the connection.
+    member val FailedPolls: int list = [] with get, set
 
     member val Revoked: List<string> = List()
     member _.Url: string = Seq.head app.Urls

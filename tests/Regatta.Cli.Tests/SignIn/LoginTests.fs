@@ -58,6 +58,17 @@ let private signInTest brand options =
             Expect.equal (List.ofSeq provider.Revoked) (if brand = Entra then [] else [ "ann" ]) "the revoked tokens"
         })
 
+let private failedPolls =
+    withProvider Entra "goes on after polls that get no answer or a gateway's error, but not after a refusal" (fun fleet provider ->
+        task {
+            let! node = fleet.Leader(oidcOptions provider)
+            provider.FailedPolls <- [ 404 ]
+            do! runAt fleet node "login" |> expectExit ExitCode.Failed "HTTP status 404"
+            provider.FailedPolls <- [ 0; 502 ]
+            do! runAt fleet node "login" |> expectExit 0 "still waiting"
+            do! runAt fleet node whoAmI |> expectIdentity "'oidc:ann'"
+        })
+
 let private otherServer =
     withProvider Entra "a server that names the same issuer gets only the token of an account that confirmed it" (fun fleet provider ->
         task {
@@ -112,7 +123,7 @@ let private programs =
             )
 
             let! node = fleet.Leader(oidcOptions people @ [ "--config"; config ])
-            let job = "repo:acme/shop:ref:refs/heads/main"
+            let job = "repo:acme@41/shop@97:ref:refs/heads/main"
 
             let by (issuer: Provider) (name: string) (line: string) =
                 let token = issuer.Sign [ "sub", name; "repository_id", "74" ]
@@ -195,6 +206,7 @@ let tests =
         [ signInTest Keycloak [ "--access.oidc-scopes"; "email" ]
           signInTest Google [ "--access.oidc-public-secret"; "published" ]
           signInTest Entra []
+          failedPolls
           otherServer
           sameAccount
           withoutTls

@@ -141,7 +141,7 @@ type private Repository(fleet: Fleet, issuer: Issuer) =
     member _.Job(name: string, event: string, ?subject: string) =
         let environment =
             [ $"""ACTIONS_ID_TOKEN_REQUEST_URL={if subject.IsSome then issuer.Url else ""}"""
-              "ACTIONS_ID_TOKEN_REQUEST_TOKEN=repo:acme/shop:" + defaultArg subject "" ]
+              "ACTIONS_ID_TOKEN_REQUEST_TOKEN=repo:acme@41/shop@97:" + defaultArg subject "" ]
 
         runJob (fleet.Path "shop") (fleet.Path name) vars environment event
 

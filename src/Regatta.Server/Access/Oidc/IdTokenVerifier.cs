@@ -156,7 +156,12 @@ internal sealed class IdTokenVerifier(OidcOptions options, IssuerKeyCache keys, 
         {
             if (!IsIdToken(token))
                 return Caller.Refused("the token is not an ID token; send the issuer's id_token");
-            if (ClaimValues(token, "azp").Except(_clientIds).Any())
+            // Anyone can create a service account and choose its tokens' audience. So it counts only at a named issuer, whose users need
+            // a rule of their own.
+            bool isServiceAccount = IsOfGoogleServiceAccount(token);
+            if (isServiceAccount && options.Name.Length == 0)
+                return Caller.Refused("the token is of a Google service account; name Google in access.oidc-issuers to accept those");
+            if (!isServiceAccount && ClaimValues(token, "azp").Except(_clientIds).Any())
                 return _wrongAudienceRefusal;
             return ReadIdentity(token);
         }

@@ -50,7 +50,10 @@ public sealed class OidcIssuerClient(HttpMessageHandler handler) : HttpMessageIn
     }
 
     public static IssuerException UnexpectedStatusError(string url, HttpStatusCode status) =>
-        new($"the identity provider at {url} answered with HTTP status {(int)status}");
+        new($"the identity provider at {url} answered with HTTP status {(int)status}")
+        {
+            IsTransient = status is HttpStatusCode.TooManyRequests or >= HttpStatusCode.InternalServerError,
+        };
 
     /// <exception cref="IssuerException">The URL is not safe for keys and tokens.</exception>
     public static string RequireSecure(string? url)

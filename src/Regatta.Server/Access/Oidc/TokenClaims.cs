@@ -24,6 +24,10 @@ internal static class TokenClaims
         return values.Where(static value => value.Length > 0);
     }
 
+    /// <summary>A service account is its own authorized party, which Google names by its id or by its address.</summary>
+    public static bool IsOfGoogleServiceAccount(JsonWebToken token) => GoogleIssuerUrls.Contains(token.Issuer)
+        && ClaimValues(token, "azp").Intersect([.. ClaimValues(token, "sub"), .. ClaimValues(token, "email")]).Any();
+
     /// <summary>Returns why an email address cannot name the user, or null if it can. Many issuers let users enter any address.</summary>
     public static string? ValidateEmail(JsonWebToken token, string address)
     {
@@ -37,8 +41,9 @@ internal static class TokenClaims
         }
 
         // A private Google account with a company's address stays verified after its owner has left the company.
-        if (GoogleIssuerUrls.Contains(token.Issuer) && !ClaimValues(token, "hd").Any()
-            && !address.EndsWith("@gmail.com", StringComparison.Ordinal))
+        bool isManagedByGoogle = ClaimValues(token, "hd").Any() || address.EndsWith("@gmail.com", StringComparison.Ordinal)
+            || (IsOfGoogleServiceAccount(token) && address.EndsWith(".gserviceaccount.com", StringComparison.Ordinal));
+        if (GoogleIssuerUrls.Contains(token.Issuer) && !isManagedByGoogle)
             return "Google does not manage your email address: sign in with a Google Workspace or Gmail account";
         return null;
     }

@@ -227,6 +227,22 @@ let tests =
                   Expect.isTrue (tokens.Verify(fixture.Sign(claims.Add("email", "a@gmail.com"))).IsAuthenticated) "Gmail"
                   refuses tokens "does not manage" (fixture.Sign claims))
 
+          case "a Google service account is accepted only at a named issuer, and only as its own authorized party" (fun fixture ->
+              let google, address, key = "https://accounts.google.com", "ci@shop.iam.gserviceaccount.com", newKey "k"
+              fixture.Metadata <- metadata google $"{url}/keys"
+              let people, _ = fixture.Start google
+              let programs = fixture.StartNamed [ "gcp", google, key; "other", url, key ]
+              let account = alice.Add("iss", google).Add("sub", "1040").Add("email", address).Add("email_verified", true)
+
+              for party in [ "1040"; address ] do
+                  let claims = account.Add("azp", party)
+                  Expect.equal (programs.Verify(sign (signer key) claims)).Name "oidc.gcp:1040" party
+                  Expect.isNull (TokenClaims.ValidateEmail(JsonWebToken(fixture.Sign claims), address)) "the address as a name"
+                  refuses people "name Google in access.oidc-issuers" (fixture.Sign claims)
+                  refuses programs "for a client other than" (sign (signer key) (claims.Add("iss", url)))
+
+              refuses programs "for a client other than" (sign (signer key) (account.Add("azp", "mail"))))
+
           case "each issuer has its own names, groups and keys, even if two have the same URL" (fun fixture ->
               let east, west, ci = newKey "k", newKey "k", newKey "k"
               let tokens = fixture.StartNamed [ "east", url, east; "west", url, west; "ci", "https://ci.example", ci ]
