@@ -7,7 +7,7 @@ cluster=$1 region=$2
 
 # Stands in for a cloud and for ExternalDNS: gives each load balancer an address, which kube-proxy then serves, and publishes its name.
 load_balancers() {
-  local fields='{.spec.type} {.metadata.name} {.spec.clusterIP} {.metadata.annotations.external-dns\.alpha\.kubernetes\.io/hostname}'
+  local fields='{.spec.type} {.metadata.name} {.spec.clusterIP} {.metadata.annotations.external-dns\.kubernetes\.io/hostname}'
   kubectl get services --watch -o jsonpath="$fields"'{"\n"}' | while read -r type name internal host; do
     public=198.18.$region.${internal##*.}
     if [ "$type" = LoadBalancer ] && ! grep -qFx "$public $host" "$cluster/../hosts"; then

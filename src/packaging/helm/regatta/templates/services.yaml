@@ -40,7 +40,8 @@ kind: Service
 metadata:
   name: {{ include "regatta.name" $ }}-external-{{ $index }}
   labels: {{- include "regatta.labels" $ | nindent 4 }}
-  {{- $record := dict "external-dns.alpha.kubernetes.io/hostname" $host }}
+  {{- /* ExternalDNS reads the first prefix from version 0.22 on, and the second before. */}}
+  {{- $record := dict "external-dns.kubernetes.io/hostname" $host "external-dns.alpha.kubernetes.io/hostname" $host }}
   annotations: {{- include "regatta.overlay" (list $record $external.annotations) | nindent 4 }}
 spec:
   {{- include "regatta.serviceType" $external | nindent 2 }}
