@@ -28,7 +28,7 @@ let private names =
         Needs.unix "names with a colon or a backslash"
 
         let names =
-            @".htpasswd .well-known/a .gitignore a%20b.txt feature%2Ffoo.conf mnt-my\x2ddisk.mount 100%cache.txt %41 %2Eenv a:b"
+            @".htpasswd .well-known/a .gitattributes a%20b.txt feature%2Ffoo.conf mnt-my\x2ddisk.mount 100%cache.txt %41 %2Eenv a:b"
 
         let files = List.sort [ for name in names.Split ' ' -> name, name ]
         shell.Write [ for name, text in files -> $"in/{name}", text ]

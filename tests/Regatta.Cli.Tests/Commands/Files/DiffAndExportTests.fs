@@ -57,7 +57,7 @@ let private roundTrip =
 
         List.iter shell.Do [ "export --dir ~/up/up/exported"; "sync ~/up/up/synced --once"; "table create copy" ]
         Expect.equal (shell.Output(0, "diff ~/up/up/exported --prune")) "" "the export"
-        shell.ExpectFailure(ExitCode.Usage, "diff ~/up/up/synced", "synced/..data")
+        shell.Do "diff ~/up/up/synced --prune"
         shell.Do "diff ~/up/up/synced/..data --prune"
         Expect.equal (shell.Files "up/up/synced") (shell.Files "up/up/exported") "the synced files"
         Expect.hasLength (shell.Files "up/up/exported") hostileNames.Length "one file per key"
