@@ -18,6 +18,7 @@ namespace Regatta.Api.Http;
 internal sealed class ConnectRpcProtocol : IJsonGatewayProtocol
 {
     private const string StreamContentType = "application/connect+json";
+    private const string TrailerPrefix = "trailer-";
     private const int FrameHeaderBytes = 5;
     private const byte EndStreamFlag = 2;
 
@@ -59,14 +60,19 @@ internal sealed class ConnectRpcProtocol : IJsonGatewayProtocol
     public async Task SendResponseAsync(HttpContext http, IMessage reply, Metadata trailers)
     {
         foreach (Metadata.Entry trailer in trailers)
-            http.Response.Headers.Append("trailer-" + trailer.Key, FormatTrailer(trailer));
+            http.Response.Headers.Append(TrailerPrefix + trailer.Key, FormatTrailer(trailer));
         await using ChunkedJsonReply json = new(reply, JsonFormatter.Default, isCompact: false);
         await json.SendResponseAsync(http);
     }
 
-    public Task SendErrorAsync(HttpContext http, RpcException error) =>
-        HttpBodies.WriteAsync(
+    public Task SendErrorAsync(HttpContext http, RpcException error)
+    {
+        string? outcome = error.Trailers.GetValue(WriteOutcomes.MetadataName);
+        if (outcome is not null && !http.Response.HasStarted)
+            http.Response.Headers[TrailerPrefix + WriteOutcomes.MetadataName] = outcome;
+        return HttpBodies.WriteAsync(
             http, HttpBodies.ToHttpStatus(error.StatusCode), HttpBodies.JsonContentType, ErrorToJson(error).ToJsonString());
+    }
 
     public async Task SendStreamReplyAsync(HttpContext http, IMessage reply, CancellationToken cancellationToken)
     {
