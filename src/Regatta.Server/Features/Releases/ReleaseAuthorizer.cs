@@ -1,3 +1,4 @@
+using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
@@ -55,9 +56,18 @@ internal sealed class ReleaseAuthorizer(Authorizer access)
         redacted.Plan.Webhook?.Url = UrlCredentials.RedactToOrigin(redacted.Plan.Webhook.Url);
         if (CanReadValues(call, status.Table))
             return redacted;
+        bool CanRead(ByteString key) =>
+            access.Allows(call, new RequiredAccess(AccessRights.Read, status.Table, KeyRange.Single(key.Memory)));
         redacted.Hotfixes.Clear();
-        redacted.Hotfixes.AddRange(status.Hotfixes.Where(fix =>
-            access.Allows(call, new RequiredAccess(AccessRights.Read, status.Table, KeyRange.Single(fix.Key.Memory)))));
+        redacted.Hotfixes.AddRange(status.Hotfixes.Where(fix => CanRead(fix.Key)));
+        foreach (ReleaseEvent entry in redacted.Log)
+        {
+            ByteString[] readable = [.. entry.Keys.Where(CanRead)];
+            entry.Keys.Clear();
+            entry.Keys.AddRange(readable);
+            entry.MoreKeys = 0;
+        }
+
         IEnumerable<IList<string>> remarks = redacted.Releases.SelectMany(static item => new[] { item.Overridden, item.Warnings });
         foreach (IList<string> texts in remarks.Where(static texts => texts.Count > 0))
         {

@@ -98,9 +98,11 @@ internal sealed partial class ReleaseStateMachine
     /// <param name="draftRevision">The revision at which the same change was written to the draft.</param>
     public void ApplyHotfix(IEnumerable<Hotfix> keys, long draftRevision)
     {
-        foreach (Hotfix key in keys)
+        Hotfix[] hotfixes = [.. keys];
+        foreach (Hotfix key in hotfixes)
             PutHotfix(new Hotfix(key) { Id = Decision.Mark, DraftRevision = draftRevision, IsLifted = false });
         AppendEvent(EventKind.Hotfixed);
+        HotfixEventKeys.Record(Decision, [.. hotfixes.Select(static fix => fix.Key)]);
     }
 
     /// <summary>The keys keep their current values, but later releases can change them again.</summary>
@@ -116,6 +118,7 @@ internal sealed partial class ReleaseStateMachine
         foreach (Hotfix? fix in hotfixes)
             fix!.IsLifted = true;
         AppendEvent(EventKind.Lifted);
+        HotfixEventKeys.Record(Decision, [.. hotfixes.Select(static fix => fix!.Key)]);
     }
 
     /// <summary>Call this before writing a hotfix to the draft.</summary>
@@ -236,6 +239,7 @@ internal sealed partial class ReleaseStateMachine
         WebhookQueue.Append(Decision, entry);
         if (Decision.Log.Count > MaxHistoryEntries)
             Decision.Log.RemoveAt(0);
+        RemoveAll(Decision.EventKeys, keys => keys.Sequence < Decision.Log[0].Sequence);
     }
 
     /// <summary>

@@ -10,7 +10,7 @@ namespace Regatta.Server.Features.Releases.Steps;
 /// </summary>
 internal static class ReleaseTimeline
 {
-    /// <summary>Lists a ring's pass once, and an approval under the ring that it opens. Oldest first.</summary>
+    /// <summary>Lists a ring's pass once, an approval under the ring that it opens, and a hotfix with its keys. Oldest first.</summary>
     public static IEnumerable<ReleaseEvent> GetEvents(Decision decision)
     {
         (long Release, string Ring)? lastPass = null;
@@ -23,7 +23,12 @@ internal static class ReleaseTimeline
             // The ring bakes again afterwards, so its next pass is a new one.
             if (entry.Kind is EventKind.Paused or EventKind.Interrupted)
                 lastPass = null;
-            yield return entry.Kind == EventKind.Approved ? new ReleaseEvent(entry) { Ring = FindOpenedRing(decision, entry) } : entry;
+            yield return entry.Kind switch
+            {
+                EventKind.Approved => new ReleaseEvent(entry) { Ring = FindOpenedRing(decision, entry) },
+                EventKind.Hotfixed or EventKind.Lifted => HotfixEventKeys.Describe(decision, entry),
+                _ => entry,
+            };
         }
     }
 

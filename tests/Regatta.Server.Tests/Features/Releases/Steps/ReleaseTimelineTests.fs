@@ -34,6 +34,15 @@ let tests =
               "Passed canary, Approved europe, Passed europe"
           lists "does not repeat a promotion as a pass" "Promoted europe, Approved europe, Passed europe" "Promoted europe, Approved world"
           lists "lists an approval before the first ring under that ring" "Started, Approved" "Started, Approved canary"
+          lists "lists a hotfix under no ring" "Started canary, Hotfixed canary, Lifted canary" "Started canary, Hotfixed, Lifted"
+          testCase "lists the keys of a hotfix up to 1 KiB, and counts the others" (fun () ->
+              let decision = Peer.Decision(Plan = V1Ext.ReleasePlan())
+              let keys = [| for letter in "abc" -> Google.Protobuf.ByteString.CopyFromUtf8(System.String(letter, 512)) |]
+              WebhookQueue.Append(decision, V1Ext.ReleaseEvent(Kind = V1Ext.ReleaseEvent.Types.Kind.Hotfixed))
+              HotfixEventKeys.Record(decision, keys)
+              let listed = Seq.exactlyOne (ReleaseTimeline.GetEvents decision)
+              Expect.equal (Array.ofSeq listed.Keys, listed.MoreKeys) (keys[..1], 1u) "the keys"
+              Expect.isEmpty decision.Log[0].Keys "the stored event, which an older node would not redact")
           keeps "keeps a person's promotion of a ring that has passed" "Passed canary, Promoted canary"
           keeps "keeps the pass of the next release" "Started canary, Passed canary, Aborted canary, Started canary, Passed canary"
           keeps "keeps the pass of a second bake" "Passed canary, Paused canary, Passed canary, Interrupted, Passed canary"
