@@ -153,10 +153,14 @@ internal sealed class GrpcJsonGateway(
     private async Task AdmitAsync(JsonCallContext call)
     {
         await port.RefreshSigningKeysAsync(call);
-        if (!requiresAuth || call.Method == AnonymousSignInMethod)
+        if (!requiresAuth)
             return;
-        if (HttpAuthenticationCheck.CheckAuthenticated(access.GetCaller(new IncomingGrpcCall(port, call))) is { } error)
-            throw error.ToRpcException();
+        ServerError? refusal = HttpAuthenticationCheck.CheckAuthenticated(access.GetCaller(new IncomingGrpcCall(port, call)));
+        if (refusal is null)
+            return;
+        if (call.Method != AnonymousSignInMethod)
+            throw refusal.ToRpcException();
+        call.MayOnlySignIn = true;
     }
 
     /// <summary>Empty input is treated as <c>{}</c>.</summary>

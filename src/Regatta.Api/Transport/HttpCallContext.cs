@@ -9,6 +9,9 @@ namespace Regatta.Api.Transport;
 /// <param name="deadline">The call's deadline, or <see cref="DateTime.MaxValue"/> to use the node's default timeout.</param>
 internal abstract class HttpCallContext(HttpContext http, string method, DateTime deadline) : ServerCallContext
 {
+    /// <summary>Whether the port has admitted an unidentified caller only to tell it how to sign in.</summary>
+    public bool MayOnlySignIn { get; set; }
+
     protected HttpContext Http => http;
 
     protected override string MethodCore => method;

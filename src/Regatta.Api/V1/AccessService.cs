@@ -6,12 +6,14 @@ using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Membership.Joining;
 using Regatta.Server.Operations.Admin;
+using Regatta.Server.Options;
 using AccessRule = Regatta.Server.Access.AccessRule;
 using WireRule = Regatta.Protocol.V1Ext.AccessRule;
 
 namespace Regatta.Api.V1;
 
-internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInviter inviter, Authorizer access, RenewableStreams streams)
+internal sealed class AccessService(
+    AccessAdmin admin, SiteAdmin sites, SiteInviter inviter, Authorizer access, RenewableStreams streams, ServerOptions options)
     : Access.AccessBase
 {
     public override Task<AccessChanged> Grant(WireRule request, ServerCallContext context) =>
@@ -57,8 +59,16 @@ internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInvi
             _ => throw ServerError.Invalid("set either who or id, not both").ToException(),
         });
 
-    public override Task<SignInInfo> GetSignIn(GetSignInRequest request, ServerCallContext context) =>
-        Task.FromResult(access.GetSignInInfo(IncomingGrpcCall.Of(context)));
+    public override Task<SignInInfo> GetSignIn(GetSignInRequest request, ServerCallContext context)
+    {
+        IncomingGrpcCall call = IncomingGrpcCall.Of(context);
+        SignInInfo info = access.GetSignInInfo(call);
+        if (context is HttpCallContext { MayOnlySignIn: true } || !access.AllowsListing(call))
+            return Task.FromResult(info);
+        info.Rights = new CallerRights { Rules = { access.GetCallerRules(call).Select(ToWire) } };
+        info.MaxValueBytes = (ulong)options.MaxValueBytes;
+        return Task.FromResult(info);
+    }
 
     public override async Task<RenewStreamResponse> RenewStream(RenewStreamRequest request, ServerCallContext context)
     {

@@ -34,6 +34,15 @@ internal sealed partial class Authorizer(AccessPolicyCache policies, AuditLog? a
     /// <summary>Returns the settings that a client needs to sign in, and the caller's current identity. Requires no rights.</summary>
     public Protocol.V1Ext.SignInInfo GetSignInInfo(Call call) => policies.GetSignInInfo(GetCaller(call));
 
+    /// <summary>Returns the rules that apply to the caller. While there are no rules, everybody counts as an administrator.</summary>
+    public IEnumerable<AccessRule> GetCallerRules(Call call)
+    {
+        AccessPolicy policy = policies.Policy;
+        if (policy.IsUnrestricted)
+            return [new AccessRule(AccessRule.Everybody, AccessRule.AllTables, ByteString.Empty, AccessRights.Admin)];
+        return policy.RulesFor(GetCaller(call));
+    }
+
     /// <summary>Checks a user name and password, for etcd's clients. The password must be one of that user's tokens.</summary>
     /// <exception cref="ServerException">The password is wrong. The refusal is recorded in the audit log.</exception>
     public void Authenticate(Call call, string name, string password)
