@@ -32,24 +32,15 @@ interface UnsavedEdit {
   baseRevision?: Int64
 }
 
+/** Its content loads and refreshes itself while it is in the document: see loader.js. */
 interface Pane {
   content: Content[]
-  refresh?(signal: AbortSignal): unknown
   isDirty?(): boolean
   unsavedEdit?(): UnsavedEdit | undefined
-  close?(): void
 }
 
 interface Page extends Pane {
-  /** Milliseconds between refreshes. */
-  interval: number
-  refresh(signal: AbortSignal): Promise<unknown>
   navigate?(route: Route, editToResume?: UnsavedEdit): void
-}
-
-interface DiffView {
-  node: HTMLElement
-  close(): void
 }
 
 interface PendingWrite {

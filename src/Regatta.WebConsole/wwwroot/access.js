@@ -1,9 +1,10 @@
 // Who has which rights.
 
 import { call } from './api.js'
-import { printable } from './bytes.js'
+import { loader } from './loader.js'
+import { keyName, visibleText } from './names.js'
 import { badge, element, notice, searchBox, section, setText, table } from './page.js'
-import { count, exactTime } from './text.js'
+import { count } from './text.js'
 
 /** @type {(keyof v1ext.AccessRule)[]} */
 const rights = ['admin', 'read', 'write', 'release', 'hotfix', 'reject', 'follow', 'forward', 'promote']
@@ -13,8 +14,8 @@ const rightsOf = rule => rights.filter(right => rule[right])
 
 /** @param {v1ext.AccessRule} rule */
 const row = rule => [
-  rule.who === '*' ? '* (everyone)' : rule.who, rule.tables === '*' ? 'all tables' : element('code', {}, rule.tables),
-  rule.prefix ? element('code', {}, `${printable(atob(rule.prefix))}…`) : 'all keys',
+  rule.who === '*' ? '* (everyone)' : visibleText(rule.who), rule.tables === '*' ? 'all tables' : element('code', {}, rule.tables),
+  rule.prefix ? element('code', {}, `${keyName(atob(rule.prefix))}…`) : 'all keys',
   element('div', { class: 'bar' }, ...rightsOf(rule).map(right => badge(right === 'admin' ? 'late' : 'soft', right)))]
 
 /** @returns {Page} */
@@ -24,32 +25,27 @@ export function access() {
   const search = searchBox('Search rules', () => show())
   const rows = table('Access rules', [['Who'], ['Tables'], ['Keys'], ['Rights']], 'stacked')
   const owners = element('p')
-  /** @type {v1ext.AccessRule[]} */ let all
+  /** @type {v1ext.AccessRule[]} */ let all = []
 
   function show() {
-    const found = all?.filter(rule => [rule.who, rule.tables, ...rightsOf(rule)].some(text => text.includes(search.input.value.trim())))
-    rows.show(found ?? [], rule => JSON.stringify(rule), row)
+    const found = all.filter(rule => [rule.who, rule.tables, ...rightsOf(rule)].some(text => text.includes(search.input.value.trim())))
+    rows.show(found, rule => JSON.stringify(rule), row)
   }
 
-  // Asks only once, because each call is a line in the audit log.
-  /** @param {AbortSignal} signal */
-  async function refresh(signal) {
-    if (all) return
-    const { rules = [], tokens = [] } = await call('regatta.v1ext.Access/List', {}, signal)
+  /** @param {v1ext.ListAccessResponse} reply */
+  function showReply({ rules = [], tokens = [] }) {
     all = rules
-    setText(subtitle, `${count(rules.length, 'rule')} as of ${exactTime(Date.now())}. `
-      + 'A user also has the rights of their groups and of everyone.')
-    open.show(!rules.length && 'There are no access rules, so anyone who can connect has full access. Add one with regatta access grant.')
+    setText(subtitle, `${count(rules.length, 'rule')}. A user also has the rights of their groups and of everyone.`)
+    open.show(!rules.length && 'There are no access rules, so anyone who can connect has full access. Add one with `regatta access grant`.')
     rows.node.hidden = search.node.hidden = !rules.length
-    setText(owners,
-      tokens.length ? `Regatta has issued tokens to ${new Intl.ListFormat('en').format(tokens)}.` : 'Regatta has issued no tokens.')
+    const names = new Intl.ListFormat('en').format(tokens.map(visibleText))
+    setText(owners, tokens.length ? `Regatta has issued tokens to ${names}.` : 'Regatta has issued no tokens.')
     show()
   }
 
-  return {
-    content: [element('div', { class: 'title bar' }, element('div', {}, element('h1', {}, 'Access'), subtitle), search.node),
-      open.node, rows.node, section('Tokens', owners)],
-    refresh,
-    interval: 3000,
-  }
+  // It does not poll, because each call is a line in the audit log.
+  const page = loader({ fetch: signal => call('regatta.v1ext.Access/List', {}, { signal }), show: showReply },
+    element('div', { class: 'title bar' }, element('div', {}, element('h1', {}, 'Access'), subtitle), search.node),
+    open.node, rows.node, section('Tokens', owners))
+  return { content: [page.node] }
 }

@@ -1,15 +1,11 @@
 // Calls of the node's API, by the Connect protocol with JSON. Numbers of 64 bits are strings there, and bytes are in base64.
 
+import { ApiError, noAnswer } from './errors.js'
 import { currentToken } from './session.js'
 
-export class ApiError extends Error {
-  /** @param {{ code: string, message: string, details?: { debug: { reason: string } }[] }} error */
-  constructor({ code, message, details }) {
-    super(message)
-    this.code = code
-    this.reason = details?.[0].debug.reason
-  }
-}
+/** @typedef {{ signal?: AbortSignal, timeout?: number, headers?: Record<string, string> }} CallOptions The timeout is in milliseconds. */
+
+const defaultTimeout = 10_000
 
 /**
  * The headers that describe a write, like a commit message.
@@ -24,15 +20,12 @@ export const longCall = { headers: { 'connect-timeout-ms': '60000' }, timeout: 6
  * @template {keyof UnaryMethods} Method
  * @param {Method} method
  * @param {UnaryMethods[Method]['request']} request
- * @param {AbortSignal} [signal]
- * @param {Record<string, string>} [headers]
+ * @param {CallOptions} options
  * @returns {Promise<UnaryMethods[Method]['response']>}
  */
-export async function call(method, request = {}, signal, headers) {
-  const reply = await post(method, 'application/json', JSON.stringify(request), signal, headers)
-  const body = await reply.json()
-  if (!reply.ok) throw new ApiError(body)
-  return body
+export async function call(method, request = {}, options = {}) {
+  const reply = await post(method, 'application/json', JSON.stringify(request), options)
+  return reply.json().catch(failWithNoAnswer)
 }
 
 /**
@@ -40,20 +33,19 @@ export async function call(method, request = {}, signal, headers) {
  * @template {keyof StreamMethods} Method
  * @param {Method} method
  * @param {StreamMethods[Method]['request']} request
- * @param {AbortSignal} signal
+ * @param {CallOptions} options
  * @returns {AsyncGenerator<StreamMethods[Method]['response']>}
  */
-export async function* stream(method, request, signal) {
+export async function* stream(method, request, options) {
   const json = new TextEncoder().encode(JSON.stringify(request))
   const frame = new Uint8Array(5 + json.length)
   new DataView(frame.buffer).setUint32(1, json.length)
   frame.set(json, 5)
-  const reply = await post(method, 'application/connect+json', frame, signal)
-  if (!reply.ok) throw new ApiError(await reply.json())
+  const reply = await post(method, 'application/connect+json', frame, options)
   let rest = new Uint8Array()
   for (const reader = reply.body.getReader(); ;) {
-    const { value, done } = await reader.read()
-    if (done) throw new ApiError({ code: 'unavailable', message: 'The connection to this node broke.' })
+    const { value, done } = await reader.read().catch(failWithNoAnswer)
+    if (done) throw noAnswer()
     rest = concat(rest, value)
     for (let length; rest.length >= 5 && rest.length >= 5 + (length = new DataView(rest.buffer, rest.byteOffset).getUint32(1));
       rest = rest.subarray(5 + length)) {
@@ -66,22 +58,33 @@ export async function* stream(method, request, signal) {
 }
 
 /**
+ * Returns only a successful reply.
  * @param {string} method
  * @param {string} type
  * @param {BodyInit} body
- * @param {AbortSignal} signal
- * @param {Record<string, string>} [extraHeaders]
+ * @param {CallOptions} options
  */
-async function post(method, type, body, signal, extraHeaders) {
+async function post(method, type, body, { signal, timeout = defaultTimeout, headers: extraHeaders }) {
   const token = await currentToken()
   // An open tab is no proof for a release, and a closed one is no lost reader.
   const headers = { 'content-type': type, 'regatta-observer': 'true', ...(token && { authorization: `Bearer ${token}` }), ...extraHeaders }
-  try {
-    return await fetch(method, { method: 'POST', body, signal, headers })
-  } catch (error) {
-    if (error.name === 'AbortError') throw error
-    throw new ApiError({ code: 'unavailable', message: 'This node is not responding. Try again, or open the console of another node.' })
-  }
+  const limits = [signal, timeout < Infinity && AbortSignal.timeout(timeout)].filter(Boolean)
+  const reply = await fetch(method, { method: 'POST', body, signal: AbortSignal.any(limits), headers }).catch(failWithNoAnswer)
+  if (!reply.ok) throw await errorOf(reply)
+  return reply
+}
+
+/** @param {Response} reply The node's error, or that of a proxy. */
+async function errorOf(reply) {
+  const error = await reply.json().catch(() => {})
+  if (typeof error?.code === 'string' && error.message) return new ApiError(error, reply.headers.get('trailer-regatta-write-outcome'))
+  if (reply.status === 413) return new ApiError({ code: 'resource_exhausted', message: 'The value is too large for a proxy on the way.' })
+  return new ApiError({ code: 'unknown', message: `The answer was HTTP status ${reply.status}, probably from a proxy.` })
+}
+
+/** @returns {never} */
+function failWithNoAnswer() {
+  throw noAnswer()
 }
 
 /** @param {Uint8Array} a @param {Uint8Array} b */

@@ -1,10 +1,14 @@
 // Scheduled backups: how recent they are at each site, and where the nodes of this site store them.
 
 import { checkHealth, formatFinding, hasFinding, hiddenDetails } from './health.js'
-import { badge, element, notice, section, setText, table, twoLines } from './page.js'
+import { loader } from './loader.js'
+import { badge, command, element, notice, section, setText, table, twoLines } from './page.js'
 import { count, duration, size } from './text.js'
 
+/** @typedef {{ site: v1ext.SiteReport, state: ReturnType<typeof backupStatus> }} SiteBackups */
+
 const colors = ['bad', 'late', 'good', 'soft']
+const maxNamedSites = 3
 
 /**
  * @param {v1ext.SiteReport} site
@@ -19,7 +23,25 @@ function backupStatus(site) {
     : ['soft', 'Not scheduled']
 }
 
-/** @param {{ site: v1ext.SiteReport, state: ReturnType<typeof backupStatus> }} row */
+/**
+ * The worst state of any site.
+ * @param {SiteBackups[]} rows The worst come first.
+ */
+function summarize(rows) {
+  const [, label] = rows[0].state
+  const sites = rows.filter(row => row.state[1] === label).map(row => row.site)
+  const names = sites.length > maxNamedSites ? count(sites.length, 'site') : new Intl.ListFormat('en').format(sites.map(site => site.name))
+  switch (label) {
+    case 'Failing': return `Backups are failing at ${names}`
+    case 'Unknown': return `The state of backups at ${names} is unknown`
+    case 'No backup yet': return `There is no backup yet at ${names}`
+    case 'Not scheduled': return 'No site schedules backups'
+  }
+  const oldest = Math.max(...sites.map(site => Number(site.backupAgeMs)))
+  return `Backups are on schedule, with data from at most ${duration(oldest)} ago`
+}
+
+/** @param {SiteBackups} row */
 const siteRow = ({ site, state: [color, label, reason] }) => [site.name, twoLines(badge(color, label), reason),
   site.backupAgeMs ? `${duration(Number(site.backupAgeMs))} old` : label === 'Unknown' ? 'unknown' : 'none']
 
@@ -37,24 +59,19 @@ export function backups() {
   const hidden = notice('soft')
   const siteTable = table('Backups by site', [['Site'], ['Status'], ['Newest data']], 'stacked')
   const nodeTable = table('Backups by node', [['Node'], ['Storage'], ['Schedule'], ['Last backup seen']], 'stacked')
-  /** @param {AbortSignal} signal */
-  const refresh = async signal => {
-    const { sites, nodes } = await checkHealth(signal)
-    const ages = sites.filter(site => site.backupAgeMs).map(site => Number(site.backupAgeMs))
-    setText(headline, ages.length ? `The newest backup has data from ${duration(Math.min(...ages))} ago` : 'No scheduled backup is known')
+  /** @param {Awaited<ReturnType<typeof checkHealth>>} health */
+  const show = ({ sites, nodes }) => {
     const statuses = sites.map(site => ({ site, state: backupStatus(site) }))
       .sort((a, b) => colors.indexOf(a.state[0]) - colors.indexOf(b.state[0]))
+    setText(headline, summarize(statuses))
     siteTable.show(statuses, row => row.site.id, siteRow)
     nodeTable.show(nodes, node => node.nodeId, nodeRow)
     hidden.show(hiddenDetails(nodes))
   }
-  return {
-    content: [headline,
-      element('p', { class: 'soft' }, 'Nodes make backups if ', element('code', {}, 'backup.storage'),
-        ' is set. To see older and manual backups, run ',
-        element('code', {}, 'regatta backup list STORAGE'), '.'),
-      siteTable.node, section('At this site', hidden.node, nodeTable.node)],
-    refresh,
-    interval: 3000,
-  }
+  const page = loader({ fetch: checkHealth, show, interval: 3000 },
+    headline,
+    element('p', { class: 'soft' }, 'Nodes make backups if ', element('code', {}, 'backup.storage'),
+      ' is set. To see older and manual backups, run ', command('regatta backup list STORAGE'), '.'),
+    siteTable.node, section('At this site', hidden.node, nodeTable.node))
+  return { content: [page.node] }
 }

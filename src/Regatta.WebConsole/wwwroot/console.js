@@ -1,35 +1,39 @@
-// Chooses the page by the address, and keeps it fresh. A page belongs to one identity with one set of rights, and ends with them.
+// Chooses the page by the address. A page belongs to one identity with one set of rights, and ends with them.
 
 import { access } from './access.js'
 import { call } from './api.js'
 import { backups } from './backups.js'
-import { printable } from './bytes.js'
-import { refreshHeader, showTitle, showUser } from './header.js'
+import { showTitle, showUser } from './header.js'
 import { describeChange, fetchIdentity, hasSameRights } from './identity.js'
 import { keys } from './keys.js'
+import { onAccessError } from './loader.js'
 import { log } from './log.js'
+import { keyName } from './names.js'
 import { nodes } from './nodes.js'
-import { button, element, modal, notice, setText } from './page.js'
+import { button, command, confirmDiscard, element, modal, notice, setText } from './page.js'
 import { releases } from './releases.js'
+import { useIdentity } from './rights.js'
 import { currentRoute } from './routes.js'
 import { beginSignIn, finishSignIn, hasToken, signOut, useToken } from './session.js'
 import { sites } from './sites.js'
+import { stalenessNotice } from './staleness.js'
 import { tables } from './tables.js'
 import { timeline } from './timeline.js'
 
 const failedSignIn = await finishSignIn().catch(error => error)
 const main = document.querySelector('main')
 const account = document.getElementById('account')
-const problem = notice('bad')
 const identityChange = notice('late')
-const refreshTimeout = 10_000
+const pageArea = element('div')
 const identityInterval = 2000
-/** @type {Page} */ const blankPage = { content: [], refresh: async () => {}, interval: refreshTimeout }
+/** @type {Page} */ const blankPage = { content: [] }
 let page = blankPage
 /** @type {string} */ let pageName
-/** @type {AbortController} */ let polling
 /** @type {import('./identity.js').Identity} */ let identity
 let identityChecks = 0
+
+// Several parts of a page can be refused. The user is asked to sign in only once.
+let hasAskedToSignIn = false
 
 // An edit whose page was discarded. It stays out of sight until its author is back. Without an author, it was made before signing in.
 /** @type {{ author: string, edit: UnsavedEdit }} */ let unsaved
@@ -56,19 +60,21 @@ function pageFor({ section, table }) {
 function show() {
   const route = currentRoute()
   const [title, create] = pageFor(route)
-  if (pageName !== `${route.section}/${route.table}`) {
-    pageName = `${route.section}/${route.table}`
-    if (page !== blankPage) main.focus({ preventScroll: true })
-    page.close?.()
-    page = create(route.table)
-    main.replaceChildren(identityChange.node, problem.node, ...page.content)
-  }
+  const name = `${route.section}/${route.table}`
+  const isNewPage = name !== pageName
+  hasAskedToSignIn = !!document.getElementById('token')
+  if (page === blankPage) main.replaceChildren(identityChange.node, stalenessNotice(), pageArea)
+  else if (isNewPage) main.focus({ preventScroll: true })
+  if (isNewPage) page = create(route.table)
+  pageName = name
+  // A page starts to load when it enters the document, so it must know its route before.
   page.navigate?.(route, takeUnsavedEdit())
-  showTitle(printable(route.path), title)
+  if (isNewPage) pageArea.replaceChildren(...page.content)
+  showTitle(keyName(route.path), title)
+  setText(account, offersSignOut() ? 'Sign out' : 'Sign in')
   const current = route.table ? '#/tables' : `#/${route.section}`
   for (const link of document.querySelectorAll('nav a'))
     link.setAttribute('aria-current', link.getAttribute('href') === current ? 'page' : 'false')
-  poll()
 }
 
 function takeUnsavedEdit() {
@@ -82,8 +88,6 @@ function takeUnsavedEdit() {
 function discardPage() {
   const edit = page.unsavedEdit?.()
   if (edit) unsaved = { author: identity?.name ?? '', edit }
-  polling?.abort()
-  page.close?.()
   page = blankPage
   pageName = undefined
   for (const dialog of document.querySelectorAll('dialog')) {
@@ -91,7 +95,7 @@ function discardPage() {
     dialog.close()
     dialog.remove()
   }
-  problem.show()
+  pageArea.replaceChildren()
   main.replaceChildren()
   showUser('')
 }
@@ -107,6 +111,7 @@ async function checkIdentity() {
     identityChange.show(identity && describeChange(identity, next))
     showUser(next.name)
   }
+  if (hasChanged || next?.rules) useIdentity(next)
   if (next) identity = next
   if (page === blankPage) show()
 }
@@ -119,23 +124,12 @@ async function watchIdentity() {
   }
 }
 
-async function poll() {
-  polling?.abort()
-  const { signal } = polling = new AbortController()
-  setText(account, offersSignOut() ? 'Sign out' : 'Sign in')
-  while (!signal.aborted && !document.hidden) {
-    const error = await page.refresh(AbortSignal.any([signal, AbortSignal.timeout(refreshTimeout)])).then(() => {}, failure => failure)
-    if (signal.aborted) return
-    problem.show(error?.code === 'unauthenticated' ? 'Sign in to see this page.' : error?.message)
-    if (error?.code !== 'unauthenticated') refreshHeader()
-    // What the page shows may no longer be true. Unsaved edits must stay within reach, though.
-    main.classList.toggle('failed', !!error && !page.isDirty?.())
-    if (error?.code === 'unauthenticated' || error?.code === 'permission_denied') checkIdentity()
-    if (error?.code === 'unauthenticated') return signIn(hasToken() && error.message)
-    // Each refused call is a line in the audit log.
-    if (error?.code === 'permission_denied') return
-    await new Promise(resolve => setTimeout(resolve, page.interval))
-  }
+/** @param {import('./errors.js').ApiError} error */
+function handleAccessError(error) {
+  checkIdentity()
+  if (error.code !== 'unauthenticated' || hasAskedToSignIn) return
+  hasAskedToSignIn = true
+  signIn(hasToken() && error.message)
 }
 
 /** @param {string | false} [reason] */
@@ -161,25 +155,22 @@ function signIn(reason) {
   }, error => errorNotice.show(error.message))
   errorNotice.show(reason)
   const dialog = modal('Sign in', submit, errorNotice.node, provider,
-    element('p', { class: 'soft' }, 'An administrator can create a token with ',
-      element('code', {}, 'regatta access token create NAME'), '.'),
+    element('p', { class: 'soft' }, 'An administrator can create a token with ', command('regatta access token create NAME'), '.'),
     element('label', {}, 'Token', token),
     element('div', { class: 'bar end' }, button('Cancel', () => dialog.close()), element('button', { class: 'primary' }, 'Continue')))
 }
 
 account.addEventListener('click', () => offersSignOut() ? signOut() : signIn())
 addEventListener('hashchange', event => {
-  if (isDirty() && !confirm('Discard your unsaved changes?')) return history.pushState(null, '', event.oldURL)
+  if (isDirty() && !confirmDiscard()) return history.pushState(null, '', event.oldURL)
   unsaved = undefined
   identityChange.show()
   document.querySelector('dialog')?.close()
   show()
 })
 addEventListener('beforeunload', event => isDirty() && event.preventDefault())
-document.addEventListener('visibilitychange', () => {
-  checkIdentity()
-  poll()
-})
+document.addEventListener('visibilitychange', checkIdentity)
+onAccessError(handleAccessError)
 addEventListener('keydown', event => {
   const target = (event.ctrlKey || event.metaKey) && document.getElementById({ k: 'filter', s: 'save' }[event.key])
   if (!target || event.defaultPrevented) return

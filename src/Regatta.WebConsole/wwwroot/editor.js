@@ -1,16 +1,18 @@
 // The editor and the diff view. This module pulls in CodeMirror, so others import it only when they need it.
 
 import { element } from './page.js'
-import { jsonProblems, jsoncProblems, yamlProblems } from './syntax.js'
+import { scope } from './scope.js'
+import { checkSyntax } from './syntax-check.js'
 import * as cm from './vendor/codemirror.js'
-/** @import { Extension } from '@codemirror/state' */
+/** @import { Diagnostic } from '@codemirror/lint' */
+/** @import { Extension, Text } from '@codemirror/state' */
 
-/** @type {Record<string, { support: () => Extension, check: typeof jsonProblems }>} */
+/** @type {Record<string, { support: () => Extension, check?: 'jsonProblems' | 'jsoncProblems' | 'yamlProblems' }>} */
 const languages = {
-  JSON: { support: cm.json, check: jsonProblems },
-  JSONC: { support: cm.json, check: jsoncProblems },
-  YAML: { support: cm.yaml, check: yamlProblems },
-  Text: { support: () => [], check: () => [] },
+  JSON: { support: cm.json, check: 'jsonProblems' },
+  JSONC: { support: cm.json, check: 'jsoncProblems' },
+  YAML: { support: cm.yaml, check: 'yamlProblems' },
+  Text: { support: () => [] },
 }
 
 /** @param {Color} color @param {number} percent */
@@ -60,7 +62,7 @@ function mount(label, doc, extensions) {
   const root = node.attachShadow({ mode: 'open' })
   const attributes = cm.EditorView.contentAttributes.of({ 'aria-label': label, tabindex: '0' })
   const view = new cm.EditorView({ root, parent: root, doc, extensions: [common, attributes, extensions] })
-  return { node, view, close: () => view.destroy() }
+  return { node, view }
 }
 
 /**
@@ -71,16 +73,39 @@ function mount(label, doc, extensions) {
  */
 export function editor(text, language, { readOnly, hasBom, onChange, onCheck }) {
   const syntax = new cm.Compartment()
-  /** @param {ReturnType<typeof jsonProblems>} problems @returns {string | undefined} */
-  const describe = ([first]) => first && `Invalid ${language} in line ${view.state.doc.lineAt(first.from).number}: ${first.message}`
-  /** @returns {ReturnType<typeof jsonProblems>} */
-  const check = () => languages[language].check(view.state.doc.toString(), hasBom)
-  const checked = () => [languages[language].support(), cm.linter(() => {
-    const problems = check()
-    onCheck(describe(problems))
-    return problems
-  }, { delay: 250 })]
-  const { node, view, close } = mount('Value', text, [
+  /** @type {{ doc: Text, language: string, problems: Promise<Diagnostic[] | undefined> }} */ let lastCheck
+  let isClosed = false
+
+  const isChecked = () => lastCheck?.doc === view.state.doc && lastCheck.language === language
+
+  /** The problems of the latest text. Only one check runs at a time, so typing in a large value builds up no queue. */
+  async function check() {
+    while (true) {
+      const awaited = lastCheck
+      const problems = await awaited?.problems
+      if (awaited !== lastCheck) continue
+      if (isChecked()) return problems
+      const { doc } = view.state
+      const name = languages[language].check
+      lastCheck = { doc, language, problems: name ? checkSyntax(name, doc.toString(), hasBom) : Promise.resolve([]) }
+    }
+  }
+
+  /** @param {Diagnostic[] | undefined} problems @returns {string | undefined} */
+  function describe(problems) {
+    if (!problems) return `The ${language} could not be checked.`
+    const [first] = problems
+    return first && `Invalid ${language} in line ${view.state.doc.lineAt(first.from).number}: ${first.message}`
+  }
+
+  async function lint() {
+    const problems = await check()
+    if (!isClosed) onCheck(describe(problems))
+    return problems ?? []
+  }
+
+  const checked = () => [languages[language].support(), cm.linter(() => lint(), { delay: 250 })]
+  const { node, view } = mount('Value', text, [
     text.includes('\r') ? preserveCr : [],
     syntax.of(checked()),
     cm.EditorState.readOnly.of(readOnly),
@@ -92,9 +117,12 @@ export function editor(text, language, { readOnly, hasBom, onChange, onCheck }) 
   ])
   return {
     node,
-    close,
+    close() {
+      isClosed = true
+      view.destroy()
+    },
     text: () => view.state.doc.toString(),
-    problem: () => describe(check()),
+    problem: () => check().then(describe),
     /** @param {string} insert */
     replace: insert => view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert } }),
     /** @param {string} name */
@@ -106,9 +134,16 @@ export function editor(text, language, { readOnly, hasBom, onChange, onCheck }) 
 }
 
 /** @param {string} before @param {string} after */
-export const diff = (before, after) => mount('Difference', after, [
-  preserveCr,
-  cm.EditorState.readOnly.of(true),
-  before ? [] : nothingDeleted,
-  cm.unifiedMergeView({ original: cm.Text.of(before.split('\n')), mergeControls: false, collapseUnchanged: {} }),
-])
+export function diff(before, after) {
+  const holder = scope(signal => {
+    const { node, view } = mount('Difference', after, [
+      preserveCr,
+      cm.EditorState.readOnly.of(true),
+      before ? [] : nothingDeleted,
+      cm.unifiedMergeView({ original: cm.Text.of(before.split('\n')), mergeControls: false, collapseUnchanged: {} }),
+    ])
+    holder.replaceChildren(node)
+    signal.addEventListener('abort', () => view.destroy())
+  })
+  return holder
+}

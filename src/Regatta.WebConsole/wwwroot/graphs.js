@@ -1,6 +1,7 @@
 // Graphs of the last hour, from the samples that the node keeps.
 
 import { call } from './api.js'
+import { loader } from './loader.js'
 import { element, setText, svg } from './page.js'
 import { duration, size } from './text.js'
 
@@ -109,13 +110,9 @@ function graph({ title, format, values }) {
 
 export function graphs() {
   const all = kinds.map(graph)
-  let due = 0
-  /** @param {AbortSignal} signal */
-  async function refresh(signal) {
-    if (performance.now() < due) return
-    const { samples = [] } = await call('regatta.v1ext.Site/RecentMetrics', {}, signal)
-    due = performance.now() + sampleInterval / 2
-    all.forEach(chart => chart.show(samples))
-  }
-  return { node: element('div', { class: 'graphs' }, ...all.map(chart => chart.node)), refresh }
+  return loader({
+    fetch: signal => call('regatta.v1ext.Site/RecentMetrics', {}, { signal }),
+    show: ({ samples = [] }) => all.forEach(chart => chart.show(samples)),
+    interval: sampleInterval / 2,
+  }, element('div', { class: 'graphs' }, ...all.map(chart => chart.node))).node
 }

@@ -1,11 +1,9 @@
 // Names the site in the header and in the tab's title, and the user in the header.
 // The address stands in for the site until the node has answered.
 
-import { call } from './api.js'
 import { setText } from './page.js'
 
 /** @type {string} */ let site
-/** @type {boolean} */ let isFetching
 /** @type {string[]} */ let titles = []
 
 /** @param {...string} parts */
@@ -25,11 +23,8 @@ export function showUser(name) {
   showTitle(...titles)
 }
 
-/** Call it after each refresh. */
-export async function refreshHeader() {
-  if (site || isFetching) return
-  isFetching = true
-  site = await call('regatta.v1.Cluster/MemberList', {}, AbortSignal.timeout(10_000)).then(reply => reply.cluster, () => '')
-  isFetching = false
+/** @param {string} name */
+export function showSite(name) {
+  site = name
   showTitle(...titles)
 }

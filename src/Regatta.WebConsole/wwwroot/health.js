@@ -1,19 +1,20 @@
 // The server's health check, and its findings.
 
 import { call } from './api.js'
+import { sentence } from './text.js'
 
 /** @param {Pick<Site, 'findings'>} site @param {...v1ext.HealthFinding.Kind} kinds */
 export const hasFinding = (site, ...kinds) => site.findings.some(finding => kinds.includes(finding.kind))
 
 /** @param {v1ext.HealthFinding} finding */
-export const formatFinding = ({ message }) => `${message.replace(/^./, first => first.toUpperCase()).replace(/\.$/, '')}.`
+export const formatFinding = ({ message }) => sentence(message)
 
 /**
  * This site comes first. A node without details has `missing`, which says why.
  * @param {AbortSignal} signal
  */
 export async function checkHealth(signal) {
-  const { sites, nodes, checkedNodes, tables = [] } = await call('regatta.v1ext.Site/Health', {}, signal)
+  const { sites, nodes, checkedNodes, tables = [] } = await call('regatta.v1ext.Site/Health', {}, { signal })
   return {
     sites: sites.map(site => ({ ...site, findings: site.findings ?? [] })),
     nodes: nodes.map(node => {

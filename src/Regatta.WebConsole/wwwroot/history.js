@@ -1,63 +1,56 @@
 // The changes of a key, each with its difference and a way back to it.
 
-import { button, element } from './page.js'
-import { diffView } from './review.js'
+import { diffView } from './diff.js'
+import { loader } from './loader.js'
+import { button, command, element, list } from './page.js'
 import { rollout } from './rollout.js'
 import { time } from './text.js'
 
+/** @typedef {{ change: KeyChange, previous?: KeyChange, isLatest: boolean }} HistoryEntry */
+
 const maxChanges = 100
 
-/** @param {TableClient} table @param {Bytes} key @param {false | ((change: KeyChange) => void)} onRevert */
+/**
+ * It does not poll, because the node may have to search the changelog. Reload it when the key changes.
+ * @param {TableClient} table
+ * @param {Bytes} key
+ * @param {false | ((change: KeyChange) => void)} onRevert
+ */
 export function keyHistory(table, key, onRevert) {
-  const node = element('div')
-  /** @type {ReturnType<typeof entry>[]} */ let entries = []
-  /** @type {AbortController} */ let loading
+  const entries = element('ol', { class: 'history', 'aria-label': 'History' })
+  const none = element('p', { class: 'empty' }, "The table's changelog has no changes of this key. Look for older values in a backup.")
+  const older = element('p', { class: 'empty' }, 'For older changes, run ', command('regatta kv history'), '.')
 
-  /** @param {KeyChange} change @param {KeyChange | undefined} previous @param {boolean} isLatest */
-  function entry(change, previous, isLatest) {
+  /** @param {HistoryEntry} entry */
+  function row({ change, previous, isLatest }) {
     const { revision, record, message, author, timeMs } = change
     const action = !record ? 'Deleted' : record.version === '1' ? 'Created' : 'Changed'
-    const metadata = [author, timeMs && time(timeMs)]
-    const sites = rollout(table)
-    const details = element('details', { open: isLatest }, element('summary', {},
-      element('strong', {}, `Revision ${revision}`), element('span', { class: 'grow' }, message ? `${action}: ${message}` : action),
-      element('span', { class: 'soft small' }, metadata.filter(Boolean).join(' · '))))
-    /** @type {DiffView} */ let view
-    details.addEventListener('toggle', async () => {
-      view = await diffView(previous?.record?.value, record?.value)
-      details.append(
-        element('p', { class: 'soft', hidden: !!previous || action === 'Created' }, 'The previous value is no longer in the history.'),
-        view.node,
-        element('div', { class: 'bar apart' }, sites.node,
-          isLatest || !record || !onRevert ? '' : button('Revert to this revision', () => onRevert(change))))
-      sites.refresh(revision)
-    }, { once: true })
-    /** @param {AbortSignal} signal */
-    const refresh = signal => details.open && sites.refresh(revision, signal)
-    return { node: element('li', {}, details), refresh, close: () => view?.close() }
-  }
-
-  function close() {
-    loading?.abort()
-    entries.splice(0).forEach(item => item.close())
-  }
-
-  async function load() {
-    close()
-    const { signal } = loading = new AbortController()
-    node.replaceChildren(element('p', { class: 'empty' }, 'Loading…'))
-    try {
-      const changes = await table.history(key, maxChanges + 1, signal)
-      entries = changes.slice(0, maxChanges).map((change, index) => entry(change, changes[index + 1], index === 0))
-      node.replaceChildren(element('ol', { class: 'history', 'aria-label': 'History' }, ...entries.map(item => item.node)),
-        element('p', { class: 'empty', hidden: changes.length > 0 }, 'The history has no changes of this key.'),
-        element('p', { class: 'empty', hidden: changes.length <= maxChanges }, 'For older changes, run regatta kv history.'))
-    } catch (error) {
-      if (!signal.aborted) node.replaceChildren(element('p', { class: 'notice bad', role: 'alert' }, error.message))
+    const revert = button('Revert to this revision', () => onRevert && onRevert(change))
+    const body = element('div')
+    const details = element('details', { open: isLatest, ontoggle: () => body.replaceChildren(...details.open ? opened() : []) },
+      element('summary', {},
+        element('strong', {}, `Revision ${revision}`), element('span', { class: 'grow' }, message ? `${action}: ${message}` : action),
+        element('span', { class: 'soft small' }, [author, timeMs && time(timeMs)].filter(Boolean).join(' · '))),
+      body)
+    const opened = () => [
+      element('p', { class: 'soft', hidden: !!previous || action === 'Created' }, 'The previous value is no longer in the history.'),
+      diffView(previous?.record?.value, record?.value),
+      element('div', { class: 'bar apart' }, rollout(table, revision), revert)]
+    /** @param {HistoryEntry} entry */
+    const update = entry => {
+      revert.hidden = entry.isLatest || !record || !onRevert
     }
+    return { node: element('li', {}, details), update }
   }
 
-  /** @param {AbortSignal} signal */
-  const refresh = signal => Promise.all(entries.map(item => item.refresh(signal)))
-  return { node, load, close, refresh }
+  /** @param {KeyChange[]} changes */
+  function show(changes) {
+    const shown = changes.slice(0, maxChanges).map((change, index) => ({ change, previous: changes[index + 1], isLatest: index === 0 }))
+    // A table that was created again reuses revisions.
+    list(entries, shown, ({ change }) => `${change.revision} ${change.timeMs}`, row)
+    none.hidden = changes.length > 0
+    older.hidden = changes.length <= maxChanges
+  }
+
+  return loader({ fetch: signal => table.history(key, maxChanges + 1, signal), show }, entries, none, older)
 }

@@ -2,11 +2,21 @@
 
 import { call } from './api.js'
 
-/** @typedef {{ name: string, problem: string, rightsTag?: string }} Identity */
+/**
+ * @typedef {object} Identity
+ * @property {string} name
+ * @property {string} problem
+ * @property {string} [rightsTag]
+ * @property {v1ext.AccessRule[]} [rules] Absent if the node does not say.
+ * @property {number} [maxValueBytes]
+ */
+
+/** @param {v1ext.SignInInfo} info @returns {Identity} */
+const identityOf = ({ name = '', problem = '', rightsTag, rights, maxValueBytes }) =>
+  ({ name, problem, rightsTag, rules: rights && (rights.rules ?? []), maxValueBytes: maxValueBytes && Number(maxValueBytes) })
 
 /** @returns {Promise<Identity | undefined>} Undefined if the node does not answer. */
-export const fetchIdentity = () => call('regatta.v1ext.Access/GetSignIn', {}, AbortSignal.timeout(10_000))
-  .then(({ name = '', problem = '', rightsTag }) => ({ name, problem, rightsTag }), /** @returns {undefined} */ () => undefined)
+export const fetchIdentity = () => call('regatta.v1ext.Access/GetSignIn').then(identityOf, /** @returns {undefined} */ () => undefined)
 
 /**
  * Whether a page that was built for one identity may stay for the other.

@@ -1,23 +1,38 @@
-// The panes for one key: an existing key with its value and history, and a new key.
+// The pane for a key: its value, its history, and the user's edit of it.
 
-import { decode, encode, printable } from './bytes.js'
+import { diffView } from './diff.js'
 import { keyHistory } from './history.js'
-import { button, element, notice, setText } from './page.js'
+import { loader } from './loader.js'
+import { merge } from './merge.js'
+import { keyName } from './names.js'
+import { otherChange } from './other-change.js'
+import { button, confirmDiscard, element, notice, setText } from './page.js'
 import { leasedKeyMessage, review } from './review.js'
+import { mayEdit } from './rights.js'
 import { rollout } from './rollout.js'
 import { linkTo } from './routes.js'
 import { draftOf } from './staging.js'
 import { size } from './text.js'
-import { valueField } from './value.js'
+import { saveButton, valueField } from './value.js'
 
-/** @param {() => void} onclick */
-const saveButton = onclick => element('button', { id: 'save', class: 'primary', title: 'Ctrl+S', onclick }, 'Review and save')
+/** @param {KeyRecord | null} record @param {boolean} canEdit */
+function describe(record, canEdit) {
+  if (!record) return `This key does not exist.${canEdit ? ' Enter a value to create it, or restore it from its history.' : ''}`
+  const lease = record.lease ? ` · lease ${BigInt(record.lease).toString(16)}` : ''
+  return `Revision ${record.modRevision} · version ${record.version} · ${size(record.value.length)}${lease}`
+}
 
-/** @param {KeyRecord | null} record */
-const describe = record => record
-  ? `Revision ${record.modRevision} · version ${record.version} · ${size(record.value.length)}`
-    + (record.lease ? ` · lease ${BigInt(record.lease).toString(16)}` : '')
-  : 'This key does not exist. Enter a value to create it, or restore it from its history.'
+/**
+ * The link to where the user can edit a key that they cannot edit here, or the reason why there is none.
+ * @param {TableClient} table
+ * @param {Bytes} key
+ * @param {boolean} isReleased
+ */
+function wayToEdit(table, key, isReleased) {
+  const draft = draftOf(table.name)
+  if (isReleased && mayEdit(draft, key)) return element('a', { class: 'button', href: linkTo(draft, 'key', key) }, 'Edit in the draft')
+  return element('span', { class: 'soft' }, 'You may only read this key.')
+}
 
 /**
  * @param {TableClient} table
@@ -27,24 +42,30 @@ const describe = record => record
  * @returns {Promise<Pane>}
  */
 export async function keyPane(table, key, isReleased, editToResume) {
+  const canEdit = !isReleased && mayEdit(table.name, key)
   const field = await valueField(() => key, () => setDirty(true))
-  const history = keyHistory(table, key, !isReleased && revert)
-  const sites = rollout(table)
+  const history = keyHistory(table, key, canEdit && revert)
+  const sites = element('div')
   const metadata = element('p', { class: 'soft' })
   const warningNotice = notice('late')
+  const conflict = element('div', { class: 'conflict' })
   const remove = button('Delete', () => change({ verb: 'Delete', base: latest, value: null }), 'bad')
-  const action = isReleased ? element('a', { class: 'button', href: linkTo(draftOf(table.name), 'key', key) }, 'Edit in the draft') : remove
-  const discard = button('Discard changes', () => edit(latest))
-  const save = saveButton(() => change({ verb: 'Save', base, value: field.bytes(), warning: field.problem() }))
-  const value = element('div', {}, sites.node, warningNotice.node, field.node,
-    element('div', { class: 'bar end', hidden: isReleased }, discard, save))
+  const discard = button('Discard changes', () => confirmDiscard() && edit(latest))
+  const save = saveButton(field, warning => change({ verb: 'Save', base, value: field.bytes(), warning }))
+  const valueTab = element('div', {}, sites, warningNotice.node, conflict, field.node,
+    element('div', { class: 'bar end' }, discard, canEdit ? save : ''))
+  const historyTab = element('div')
   const tabs = [button('Value', () => select(0)), button('History', () => select(1))]
-  const body = element('div', { hidden: true }, element('div', { class: 'tabs' }, ...tabs), value, history.node)
+  const title = element('div', { class: 'title' },
+    element('div', {}, element('h2', { class: 'mono' }, keyName(key)), metadata), canEdit ? remove : wayToEdit(table, key, isReleased))
 
   // The record that the user's edits start from, and the newest one. They differ only while there are edits.
   /** @type {KeyRecord | null} */ let base
   /** @type {KeyRecord | null} */ let latest
   let isDirty = false
+
+  const current = loader({ fetch: signal => table.get(key, latest, signal), show: follow, interval: 1500, keepsContent: () => isDirty },
+    title, element('div', { class: 'tabs' }, ...tabs), valueTab, historyTab)
 
   /** @param {boolean} dirty */
   function setDirty(dirty) {
@@ -55,39 +76,61 @@ export async function keyPane(table, key, isReleased, editToResume) {
   /** @param {number} index */
   function select(index) {
     tabs.forEach((tab, at) => tab.setAttribute('aria-pressed', String(at === index)))
-    value.hidden = index !== 0
-    history.node.hidden = index !== 1
-    if (index === 1) history.load()
+    valueTab.hidden = index !== 0
+    historyTab.replaceChildren(index === 1 ? history.node : '')
+  }
+
+  /** @param {KeyRecord | null} record */
+  function startFrom(record) {
+    base = latest = record
+    setText(metadata, describe(record, canEdit))
+    remove.hidden = !record
+    sites.replaceChildren(record ? rollout(table, record.modRevision) : '')
   }
 
   /** @param {KeyRecord | null} record */
   function edit(record) {
-    base = latest = record
-    field.show(record?.value ?? '', isReleased || !!record?.lease)
+    startFrom(record)
+    field.show(record?.value ?? '', !canEdit || !!record?.lease)
     setDirty(false)
-    warningNotice.show(record?.lease && leasedKeyMessage)
-    setText(metadata, isReleased && !record ? 'This key does not exist.' : describe(record))
-    remove.hidden = sites.node.hidden = !record
-    body.hidden = false
+    warningNotice.show(canEdit && record?.lease && leasedKeyMessage)
+    conflict.replaceChildren()
   }
 
   function resumeEdit() {
-    field.show(editToResume.value)
+    field.show(editToResume.value, !canEdit)
     setDirty(true)
     if (editToResume.baseRevision !== latest?.modRevision) warnOfConflict()
     editToResume = undefined
   }
 
-  const warnOfConflict = () => warningNotice.show(`This key was ${latest ? 'changed' : 'deleted'} while you were editing it.`)
+  function warnOfConflict() {
+    warningNotice.show(`This key was ${latest ? 'changed' : 'deleted'} while you were editing it.`)
+    conflict.replaceChildren(otherChange(table, key, latest))
+  }
+
+  /** @param {KeyRecord} theirs */
+  function mergeWith(theirs) {
+    const merged = merge(base?.value ?? '', field.bytes(), theirs.value)
+    if (merged !== undefined) field.show(merged)
+    warningNotice.show(merged === undefined
+      ? 'The two changes overlap, so the editor has only yours. Add what you want to keep of this other change:'
+      : 'The editor now has your change together with this one:')
+    conflict.replaceChildren(otherChange(table, key, theirs), diffView(base?.value, theirs.value))
+    startFrom(theirs)
+  }
 
   /** @param {Omit<PendingWrite, 'key'>} request */
   async function change(request) {
-    const record = await review(table, { key, ...request })
-    if (record === undefined) return
-    edit(record)
+    const result = await review(table, { key, ...request })
+    if (!result) return
+    const { action, record } = result
+    if (action === 'merge') mergeWith(record)
+    else edit(record)
+    // A read that began before the write would bring the old value back.
+    current.reload()
     select(record ? 0 : 1)
     tabs[record ? 0 : 1].focus()
-    if (record) sites.refresh(record.modRevision)
   }
 
   /** @param {KeyChange} change */
@@ -96,56 +139,22 @@ export async function keyPane(table, key, isReleased, editToResume) {
     change({ verb: 'Revert', base: latest, value: record.value, revision, warning })
   }
 
-  /** @param {AbortSignal} signal */
-  async function refresh(signal) {
-    const known = latest
-    const record = await table.get(key, known, signal)
-    // If a save has finished during the read, its record is the newer one.
-    if (record !== known && latest === known) {
-      latest = record
-      if (isDirty) warnOfConflict()
-      else edit(record)
-    }
+  /** @param {KeyRecord | null} record */
+  function follow(record) {
+    if (record === latest) return
+    latest = record
+    // The user's own save arrives like this if its reply was lost.
+    const hasOwnEdit = isDirty && record?.value !== field.bytes()
+    if (hasOwnEdit) warnOfConflict()
+    else edit(record)
     if (editToResume) resumeEdit()
-    if (value.hidden) await history.refresh(signal)
-    else if (base) await sites.refresh(base.modRevision, signal)
+    history.reload()
   }
 
-  remove.hidden = true
   select(0)
   return {
-    content: [
-      element('div', { class: 'title' }, element('div', {}, element('h2', { class: 'mono' }, printable(key)), metadata), action), body],
-    refresh,
+    content: [current.node],
     isDirty: () => isDirty || !!editToResume,
     unsavedEdit: () => isDirty ? { value: field.bytes(), baseRevision: base?.modRevision } : editToResume,
-    close: () => [field, history].forEach(part => part.close()),
-  }
-}
-
-/** @param {TableClient} table @param {Bytes} folder @param {UnsavedEdit} [editToResume] @returns {Promise<Pane>} */
-export async function newKeyPane(table, folder, editToResume) {
-  const name = element('input',
-    { class: 'mono', required: true, autofocus: true, spellcheck: 'false', value: editToResume?.name ?? decode(folder) ?? '' })
-  let isDirty = !!editToResume
-  const field = await valueField(() => encode(name.value), () => isDirty = true)
-  name.addEventListener('change', field.guessLanguage)
-  name.selectionStart = name.value.length
-  field.show(editToResume?.value ?? '')
-
-  async function create() {
-    const key = encode(name.value)
-    if (!name.reportValidity()) return
-    if (!await review(table, { verb: 'Create', key, base: null, value: field.bytes(), warning: field.problem() })) return
-    isDirty = false
-    location.replace(linkTo(table.name, 'key', key))
-  }
-
-  return {
-    content: [element('h2', {}, 'New key'), element('label', {}, 'Name (use / for folders)', name), field.node,
-      element('div', { class: 'bar end' }, saveButton(create))],
-    isDirty: () => isDirty,
-    unsavedEdit: () => isDirty ? { name: name.value, value: field.bytes() } : undefined,
-    close: field.close,
   }
 }

@@ -1,10 +1,14 @@
 // A table's page: the list of keys, and next to it the pane that the address selects.
 
-import { folderOf, printable } from './bytes.js'
+import { folderOf } from './bytes.js'
 import { folderPane } from './folder.js'
-import { keyPane, newKeyPane } from './key.js'
+import { keyPane } from './key.js'
 import { listing } from './listing.js'
+import { loader } from './loader.js'
+import { keyName } from './names.js'
+import { newKeyPane } from './new-key.js'
 import { element } from './page.js'
+import { mayEditIn } from './rights.js'
 import { linkTo, linkToLog, linkToReleases } from './routes.js'
 import { draftOf, isStaged, tableOf } from './staging.js'
 import { openTable } from './store.js'
@@ -14,14 +18,14 @@ import { allTables } from './tables.js'
 function breadcrumbs(table, folder) {
   let path = ''
   return [element('a', { href: linkTo(table) }, table), ...(folder.match(/[^/]*\//g) ?? []).map(part =>
-    element('a', { href: linkTo(table, 'folder', path += part) }, printable(part.slice(0, -1) || part)))]
+    element('a', { href: linkTo(table, 'folder', path += part) }, keyName(part.slice(0, -1) || part)))]
 }
 
 /** @param {string} name @returns {Page} */
 export function keys(name) {
   const table = openTable(name)
   const headline = element('h1', { class: 'crumbs' })
-  const create = element('a', { class: 'button' }, 'New key')
+  const create = element('a', { class: 'button', hidden: true }, 'New key')
   const log = element('a', { class: 'button' }, 'Log')
   const entries = listing(table)
   const details = element('section', { class: 'card pane', 'aria-label': 'Details' })
@@ -30,55 +34,48 @@ export function keys(name) {
     name === draftOf(name) ? 'This is a draft. Readers see your changes once they are released. '
       : 'This table changes only through releases. ',
     element('a', { href: linkToReleases(tableOf(name)) }, 'View releases'))
-  /** @type {Promise<Pane>} */ let opening
   /** @type {Pane} */ let pane
   /** @type {UnsavedEdit} */ let editToResume
 
   // The table that takes the edits. If the user cannot list tables, the error of a refused save names the draft.
-  const editing = allTables(AbortSignal.timeout(3000)).catch(/** @returns {[]} */ () => []).then(tables => {
-    staging.hidden = !isStaged(name, new Set(tables.map(row => row.name)))
-    return staging.hidden ? table : openTable(draftOf(name))
-  })
+  const editing = allTables({ timeout: 3000 }).catch(/** @returns {[]} */ () => []).then(tables =>
+    isStaged(name, new Set(tables.map(row => row.name))) ? openTable(draftOf(name)) : table)
 
   /** @param {Route} route @param {UnsavedEdit} [edit] */
   function navigate({ view, path }, edit) {
-    editToResume = edit
     const key = view === 'key' && path ? path : undefined
-    const folder = key ? folderOf(key) : path
+    const folder = entries.open(key ? folderOf(key) : path, key)
     headline.replaceChildren(...breadcrumbs(name, folder))
     browser.classList.toggle('editing', !!key || view === 'new')
     log.href = linkToLog(name, folder)
-    entries.open(folder, key)
-    pane?.close()
+    editToResume = edit
     pane = undefined
-    details.replaceChildren()
-    opening = editing.then(target => {
-      create.href = linkTo(target.name, 'new', folder)
-      if (key) return keyPane(table, key, target.name !== name, edit)
-      return view === 'new' ? newKeyPane(target, folder, edit) : folderPane(table, folder)
-    })
-  }
+    const area = element('div', { class: 'pane-content' })
 
-  /** @param {AbortSignal} signal */
-  async function refreshPane(signal) {
-    const opened = await opening
-    signal.throwIfAborted()
-    if (!pane) {
+    async function fetch() {
+      const target = await editing
+      if (key) return { target, opened: await keyPane(table, key, target.name !== name, edit) }
+      return { target, opened: view === 'new' ? await newKeyPane(target, folder, edit) : folderPane(table, folder) }
+    }
+
+    /** @param {Awaited<ReturnType<typeof fetch>>} result */
+    function show({ target, opened }) {
+      staging.hidden = target === table
+      create.href = linkTo(target.name, 'new', folder)
+      create.hidden = !mayEditIn(target.name, folder)
       pane = opened
-      details.append(...pane.content)
-      /** @type {HTMLElement} */ const first = details.querySelector('[autofocus]')
+      area.replaceChildren(...pane.content)
+      /** @type {HTMLElement} */ const first = area.querySelector('[autofocus]')
       first?.focus()
     }
-    await pane.refresh?.(signal)
+
+    details.replaceChildren(loader({ fetch, show, isTimeless: true }, area).node)
   }
 
   return {
     content: [element('div', { class: 'title bar' }, headline, element('div', { class: 'bar' }, log, create)), staging, browser],
     navigate,
-    refresh: signal => Promise.all([entries.refresh(signal), refreshPane(signal)]),
-    interval: 1500,
     isDirty: () => pane ? pane.isDirty?.() : !!editToResume,
     unsavedEdit: () => pane ? pane.unsavedEdit?.() : editToResume,
-    close: () => [entries, pane].forEach(part => part?.close()),
   }
 }

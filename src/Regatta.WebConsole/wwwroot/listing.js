@@ -1,161 +1,105 @@
 // The list of a folder's keys and subfolders, or of the keys below it that match a search.
 
-import { encode, prefixEnd, printable } from './bytes.js'
+import { loader } from './loader.js'
+import { keyName } from './names.js'
 import { button, element, icon, list, searchBox, setText } from './page.js'
 import { linkTo } from './routes.js'
+import { newScan, scanPage, typedPath } from './scan.js'
 import { count } from './text.js'
+/** @import { Entry, Scan } from './scan.js' */
 
-/** @typedef {{ view: 'folder' | 'key', path: Bytes }} Entry */
+/** @typedef {Scan & { revision?: Int64 | 0 }} Listed */
 
-/**
- * @typedef {object} Cursor A place in a scan of the keys with a prefix.
- * @property {Bytes} prefix
- * @property {Bytes} from
- * @property {(key: Bytes) => boolean} [matches] Set for a search, which also lists the keys in subfolders.
- * @property {Cursor} [rest] The scan that follows this one.
- */
+const deniedMessage = 'You may not list this folder. To open one that you may read, type its path, such as team-a/, and press Enter.'
 
-const pageSize = 200
-const maxRequests = 50
-
-/**
- * A search first reads the keys that begin with the text, which is quick in a table of any size. Then it scans the folder for keys that
- * contain the text. The text may be a whole key, or start after the folder's path.
- * @param {Bytes} folder
- * @param {string} text
- * @returns {Cursor}
- */
-function firstCursor(folder, text) {
-  if (!text) return { prefix: folder, from: folder }
-  const typed = encode(text)
-  const prefix = typed.startsWith(folder) ? typed : folder + typed
-  const query = text.toLowerCase()
-  /** @param {Bytes} key */
-  const matchesElsewhere = key => !key.startsWith(prefix) && printable(key).toLowerCase().includes(query)
-  return { prefix, from: prefix, matches: () => true, rest: { prefix: folder, from: folder, matches: matchesElsewhere } }
-}
-
-/**
- * Reads one page of entries. A folder's list skips over the content of subfolders, so their size does not matter.
- * @param {TableClient} table
- * @param {Cursor} cursor
- * @param {AbortSignal} signal
- * @returns {Promise<{ entries: Entry[], next?: Cursor }>} The entries, and where the next page starts, if there is one.
- */
-async function scan(table, cursor, signal) {
-  const { prefix, matches } = cursor
-  let { from } = cursor
-  /** @type {Entry[]} */ const entries = []
-  for (let request = 0; request < maxRequests; request++) {
-    const { keys, more } = await table.keys(prefix, from, matches ? 2000 : pageSize, signal)
-    for (const key of keys) {
-      if (key < from) continue
-      if (entries.length === pageSize) return { entries, next: { ...cursor, from: key } }
-      const subfolder = matches ? '' : key.slice(0, key.indexOf('/', prefix.length) + 1)
-      if (!matches || matches(key)) entries.push({ view: subfolder ? 'folder' : 'key', path: subfolder || key })
-      // Not key + '\0', which may exceed the limit on the length of keys.
-      from = subfolder ? prefixEnd(subfolder) : key
-    }
-    if (!more) return { entries }
-    // The next request returns this key again.
-    if (entries.at(-1)?.path === from) entries.pop()
-  }
-  return { entries, next: { ...cursor, from } }
-}
-
-/** @param {number} found @param {Cursor} cursor @param {boolean} hasMore */
-function summarize(found, { matches }, hasMore) {
-  if (matches && hasMore && !found) return 'No key begins with this text. Load more to keep looking for it inside names.'
-  return (matches ? count(found, 'match', 'matches') : count(found, 'item')) + (hasMore ? ' so far' : '')
+/** @param {Scan} scan @param {boolean} isSearch */
+function summarize({ entries, cursor, keysSeen, isRunning, isRestDenied }, isSearch) {
+  if (!isSearch) return count(entries.length, 'item') + (cursor ? ' so far' : '')
+  const matches = count(entries.length, 'match', 'matches')
+  if (isRestDenied) return `${matches}. You may not search the rest of this folder.`
+  if (!cursor) return matches
+  const progress = `${matches} so far, in ${count(keysSeen, 'key')}.`
+  if (isRunning) return `${progress} Searching…`
+  return entries.length ? progress : `${progress} Press Enter to search on.`
 }
 
 /** @param {TableClient} table */
 export function listing(table) {
-  const search = searchBox('Search keys', () => load(), openTyped)
+  const search = searchBox('Search keys', restart, openTyped)
   const items = element('ul', { class: 'keys', 'aria-label': 'Keys' })
   const summary = element('span', { class: 'soft small', role: 'status' })
-  const more = button('Load more', () => load(next), 'quiet')
-  /** @type {Entry[]} */ let entries = []
+  const more = button('Load more', loadMore, 'quiet')
+  const stop = button('Stop', () => opensFirstMatch = false, 'quiet')
+  const missingKey = element('a', { class: 'small' }, 'Open this name, to create or restore it')
   /** @type {Bytes} */ let folder
   /** @type {Bytes} */ let selected
-  /** @type {Cursor} */ let next
-  /** @type {AbortController} */ let loading
-  /** @type {Int64 | 0} */ let revision
   let isFirstPage = true
-  let isDenied = false
+  let opensFirstMatch = false
+
+  const results = loader({
+    fetch,
+    show,
+    // Searches and further pages cost too much to follow the table.
+    interval: () => isFirstPage && !search.input.value ? 1500 : undefined,
+    explain: error => error.code === 'permission_denied' && deniedMessage,
+  }, items, element('div', { class: 'bar apart total' }, summary, more, stop, missingKey))
+
+  /** @param {AbortSignal} signal @param {Listed} [previous] @returns {AsyncGenerator<Listed>} */
+  async function* fetch(signal, previous) {
+    isFirstPage = true
+    const pages = scanPage(table, newScan(folder, search.input.value), () => opensFirstMatch, signal)
+    if (search.input.value) return yield* pages
+    const { revision = 0 } = await table.keys(folder, folder, 1, signal)
+    if (revision === previous?.revision) return yield previous
+    // Only the whole page, so that the list does not shrink for a moment.
+    for await (const scan of pages) if (!scan.isRunning) yield { ...scan, revision }
+  }
+
+  function restart() {
+    opensFirstMatch = false
+    results.restart()
+  }
+
+  function loadMore() {
+    isFirstPage = false
+    results.extend((signal, previous) => scanPage(table, previous, () => opensFirstMatch, signal))
+  }
 
   /** @param {Entry} entry */
   function row({ view, path }) {
     const name = element('span')
     const link = element('a', { href: linkTo(table.name, view, path) }, icon(view), name)
     const update = () => {
-      setText(name, printable(path.slice(folder.length) || path))
+      setText(name, keyName(path.slice(folder.length) || path))
       link.setAttribute('aria-current', String(view === 'key' && path === selected))
     }
     return { node: element('li', {}, link), update }
   }
 
-  function show() {
+  /** @param {Listed} scan */
+  function show(scan) {
+    const { entries, cursor, isRunning } = scan
+    const text = search.input.value
     list(items, entries, entry => `${entry.view}/${entry.path}`, row)
-    more.hidden = next === undefined
+    setText(summary, summarize(scan, !!text))
+    more.hidden = !cursor || isRunning
+    stop.hidden = !isRunning || !opensFirstMatch || entries.length > 0
+    missingKey.hidden = !text || entries.length > 0 || isRunning
+    missingKey.href = linkTo(table.name, 'key', typedPath(folder, text))
+    if (opensFirstMatch && entries.length) location.assign(linkTo(table.name, 'key', entries[0].path))
+    if (entries.length || !isRunning) opensFirstMatch = false
   }
 
-  /** @param {Cursor} [cursor] */
-  async function load(cursor) {
-    loading?.abort()
-    const { signal } = loading = new AbortController()
-    isFirstPage = cursor === undefined
-    if (search.input.value) setText(summary, 'Searching…')
-    if (cursor) return read(cursor, entries, signal)
-    // The button would continue the previous search.
-    if (search.input.value) more.hidden = true
-    return read(firstCursor(folder, search.input.value), [], signal)
-  }
-
-  /**
-   * Shows one more page after the entries `before`. It returns as soon as there is something to show, while a search may go on.
-   * @param {Cursor} cursor
-   * @param {Entry[]} before
-   * @param {AbortSignal} signal
-   * @returns {Promise<void>}
-   */
-  async function read(cursor, before, signal) {
-    try {
-      const page = await scan(table, cursor, signal)
-      const found = [...before, ...page.entries]
-      const rest = page.next ? undefined : cursor.rest
-      if (rest && !found.length) return read(rest, found, signal)
-      entries = found
-      next = page.next
-      setText(summary, summarize(found.length, cursor, Boolean(next ?? rest)))
-      show()
-      if (rest) read(rest, found, signal)
-    } catch (error) {
-      if (signal.aborted) return
-      const hasOnlyPrefixRights = error.code === 'permission_denied' && cursor.matches && before.length > 0
-      if (hasOnlyPrefixRights) setText(summary, `${summarize(before.length, cursor, false)}. You may not search the rest of this folder.`)
-      else fail(error)
-    }
-  }
-
-  /** @param {import('./api.js').ApiError} error */
-  function fail(error) {
-    entries = []
-    next = revision = undefined
-    isDenied = error.code === 'permission_denied'
-    setText(summary, isDenied
-      ? 'You may not list this folder. To open one that you may read, type its path, such as team-a/, and press Enter.'
-      : error.message)
-    show()
-  }
-
-  /** Opens the first match. A path that ends with a slash, or matches nothing, is opened as typed. */
-  async function openTyped() {
-    const typed = search.input.value
-    const { prefix } = firstCursor(folder, typed)
-    if (typed.endsWith('/')) return location.assign(linkTo(table.name, 'folder', prefix))
-    await load()
-    if (typed) location.assign(linkTo(table.name, 'key', entries[0]?.path ?? prefix))
+  /** Opens the first match, however long it takes to find one. A path that ends with a slash is opened as a folder. */
+  function openTyped() {
+    const text = search.input.value
+    if (!text) return
+    if (text.endsWith('/')) return location.assign(linkTo(table.name, 'folder', typedPath(folder, text)))
+    opensFirstMatch = true
+    const scan = results.visibleData()
+    if (scan?.entries.length || scan?.isRunning) show(scan)
+    else if (scan?.cursor) loadMore()
+    else results.reload()
   }
 
   /** @param {KeyboardEvent} event */
@@ -164,52 +108,33 @@ export function listing(table) {
     if (!move) return
     event.preventDefault()
     const stops = [search.input, ...items.querySelectorAll('a')]
-    stops[stops.findIndex(stop => stop === event.target) + move]?.focus()
+    stops[stops.findIndex(candidate => candidate === event.target) + move]?.focus()
   }
 
+  const node = element('div', { class: 'card listing', tabindex: -1, onkeydown: step }, search.node, results.node)
   return {
-    node: element('div', { class: 'card listing', tabindex: -1, onkeydown: step },
-      search.node, items, element('div', { class: 'bar apart' }, summary, more)),
+    node,
 
     /**
-     * Shows a folder at the next refresh. The results of a search stay while the user opens one of them.
+     * Shows a folder. The results of a search stay while the user opens one of them.
      * @param {Bytes} path
      * @param {Bytes} [key]
+     * @returns The folder that the list shows or searches.
      */
     open(path, key) {
       selected = key
-      const isListed = entries.some(entry => entry.view === 'key' && entry.path === key)
-      if (!isListed) {
-        loading?.abort()
-        if (items.contains(document.activeElement)) items.parentElement.focus()
-        if (path !== folder || search.input.value) entries = []
-        folder = path
-        search.input.value = ''
-        next = revision = undefined
-        isFirstPage = true
-        isDenied = false
+      const scan = results.visibleData()
+      const isListed = scan?.entries.some(entry => entry.view === 'key' && entry.path === key)
+      const isSameList = scan && path === folder && !search.input.value
+      if (isListed || isSameList) {
+        show(scan)
+        return folder
       }
-      show()
+      if (items.contains(document.activeElement)) node.focus()
+      folder = path
+      search.input.value = ''
+      restart()
+      return folder
     },
-
-    /**
-     * Reloads the list if the table has changed. Searches and further pages cost too much for that.
-     * @param {AbortSignal} signal
-     */
-    async refresh(signal) {
-      // Each refused call is a line in the audit log.
-      if (search.input.value || !isFirstPage || isDenied) return
-      try {
-        const { revision: now = 0 } = await table.keys(folder, folder, 1, signal)
-        if (now === revision || !isFirstPage) return
-        revision = now
-        await load()
-      } catch (error) {
-        if (error.code !== 'permission_denied') throw error
-        fail(error)
-      }
-    },
-
-    close: () => loading?.abort(),
   }
 }

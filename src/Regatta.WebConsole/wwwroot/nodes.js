@@ -2,6 +2,7 @@
 
 import { call } from './api.js'
 import { checkHealth, formatFinding, hiddenDetails } from './health.js'
+import { loader } from './loader.js'
 import { badge, element, notice, setText, table, twoLines } from './page.js'
 import { withoutDraftsAndRings } from './staging.js'
 import { count, duration, size } from './text.js'
@@ -37,9 +38,9 @@ export function nodes() {
   const [problems, mixed, hidden] = [notice('bad'), notice('late'), notice('soft')]
   const rows = table('Nodes', [['Node'], ['Status'], ['Version'], ['Uptime'], ['Disk'], ['Leads'], ['Addresses']], 'stacked')
   /** @param {AbortSignal} signal */
-  const refresh = async signal => {
-    const [{ sites: [site], nodes: all, tables }, { members = [] }] =
-      await Promise.all([checkHealth(signal), call('regatta.v1.Cluster/MemberList', {}, signal)])
+  const fetch = signal => Promise.all([checkHealth(signal), call('regatta.v1.Cluster/MemberList', {}, { signal })])
+  /** @param {Awaited<ReturnType<typeof fetch>>} replies */
+  const show = ([{ sites: [site], nodes: all, tables }, { members = [] }]) => {
     const up = all.filter(node => node.hasResponded).length
     setText(headline, `${up} of ${count(all.length, 'node')} ${up === 1 ? 'is' : 'are'} up`)
     problems.show(site.findings.filter(finding => nodeFindingKinds.includes(finding.kind)).map(formatFinding).join(' '))
@@ -54,10 +55,8 @@ export function nodes() {
         twoLines(member?.clientURLs?.join(' ') ?? '', address && `peers: ${address}`)]
     })
   }
-  return {
-    content: [headline, element('p', { class: 'soft' }, 'The nodes of this site, as seen by the one that serves this page.'),
-      problems.node, mixed.node, hidden.node, rows.node],
-    refresh,
-    interval: 2000,
-  }
+  const page = loader({ fetch, show, interval: 2000 },
+    headline, element('p', { class: 'soft' }, 'The nodes of this site, as seen by the one that serves this page.'),
+    problems.node, mixed.node, hidden.node, rows.node)
+  return { content: [page.node] }
 }

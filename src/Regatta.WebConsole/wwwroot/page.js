@@ -40,6 +40,15 @@ export function checkbox(text, properties) {
  */
 export const wrappingKey = key => key.split(/(?<=[/:_.])/).flatMap((part, at) => at ? [element('wbr'), part] : [part])
 
+/**
+ * A command that wraps only between its words, not at the dashes of an option.
+ * @param {string} text
+ */
+export const command = text =>
+  element('code', { class: 'command' }, ...text.split(/( )/).map(word => word === ' ' ? word : element('span', {}, word)))
+
+export const confirmDiscard = () => confirm('Discard your unsaved changes?')
+
 /** @param {Color} color @param {string} text */
 export const badge = (color, text) => element('span', { class: `badge ${color}` }, text)
 
@@ -119,7 +128,7 @@ export function setText(target, text) {
 export function setMessage(target, text) {
   const parts = text.split(/`([^`]+)`/)
   if (target.textContent !== parts.join(''))
-    target.replaceChildren(...parts.map((part, index) => index % 2 ? element('code', {}, part) : part))
+    target.replaceChildren(...parts.map((part, index) => index % 2 ? command(part) : part))
 }
 
 /** @template T @typedef {{ node: Element, update: (item: T) => void }} ListItem */

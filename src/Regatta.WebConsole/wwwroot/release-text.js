@@ -1,6 +1,8 @@
 // How a release and its progress are put into words.
 
-import { duration, time } from './text.js'
+import { keyName } from './names.js'
+import { command, element } from './page.js'
+import { count, duration, time } from './text.js'
 
 const redacted = '(hidden: requires the right to read the whole table)'
 const maxSubject = 60
@@ -35,12 +37,12 @@ export function releaseName({ releases = [], log = [] }, id) {
 /**
  * @param {v1ext.ReleaseStatus} status
  * @param {v1ext.Release} release
- * @returns {[Color, string]} A color, and the end of a sentence about the release.
+ * @returns {[Color, string, string?]} A color, the end of a sentence about the release, and the command that continues it.
  */
 function progress({ table, phase, ring, plan, judgement, log = [], bakeMs = '0', isApproved }, release) {
   /** @param {string} verb */
-  const run = verb => `To continue, run: regatta release ${verb} ${table}`
-  if (ring && judgement?.isHeld) return ['late', `is held in ring ${ring}. ${run(release.rollbackTo ? 'rollback --now' : 'resume')}`]
+  const run = verb => `regatta release ${verb} ${table}`
+  if (ring && judgement?.isHeld) return ['late', `is held in ring ${ring}.`, run(release.rollbackTo ? 'rollback --now' : 'resume')]
   switch (phase) {
     case 'RELEASE_PHASE_BAKING': {
       if (judgement?.verdict !== 'RELEASE_VERDICT_PASS') return ['late', `is in ring ${ring}, waiting for evidence.`]
@@ -49,23 +51,55 @@ function progress({ table, phase, ring, plan, judgement, log = [], bakeMs = '0',
     }
     case 'RELEASE_PHASE_AWAITING_APPROVAL':
       return ['late', isApproved ? 'is approved, and waits for evidence.' : `needs approval to enter ring ${nextRing({ plan, ring })}.`]
-    case 'RELEASE_PHASE_PAUSED': return ['late', `is paused in ring ${ring}. ${run('resume')}`]
-    case 'RELEASE_PHASE_INTERRUPTED': return ['late', `was interrupted by a restore or a change of leader site. ${run('resume')}`]
+    case 'RELEASE_PHASE_PAUSED': return ['late', `is paused in ring ${ring}.`, run('resume')]
+    case 'RELEASE_PHASE_INTERRUPTED': return ['late', 'was interrupted by a restore or a change of leader site.', run('resume')]
   }
   const reason = log.findLast(entry => entry.kind === 'ABORTED' && entry.release === release.id)?.message
   return release.state === 'ABORTED' ? ['bad', `was aborted${reason ? `: ${reason}` : '.'}`] : ['good', 'is complete.']
 }
 
 /**
- * A sentence about the latest release.
  * @param {v1ext.ReleaseStatus} status
+ * @param {boolean} isStale
+ * @returns {{ color: Color, text: string, next?: string }}
  */
-export function releaseHeadline(status) {
+function describeLatest(status, isStale) {
   const release = latestRelease(status)
-  const [color, text] = progress(status, release)
-  return {
-    color: status.isStuck ? 'bad' : color,
-    text: `${release.rollbackTo ? 'Rollback' : 'Release'} ${releaseName(status, release.id)} ${status.isStuck ? 'is stuck: it ' : ''}`
-      + text,
+  const subject = `${release.rollbackTo ? 'Rollback' : 'Release'} ${releaseName(status, release.id)}`
+  if (isStale) return { color: 'soft', text: `${subject} is the last that this site knows. For its state, ask an up-to-date site.` }
+  const [color, text, next] = progress(status, release)
+  return status.isStuck ? { color: 'bad', text: `${subject} is stuck: it ${text}`, next } : { color, text: `${subject} ${text}`, next }
+}
+
+/**
+ * A sentence about the latest release.
+ * @param {...Content} lead What comes before it.
+ */
+export function releaseHeadline(...lead) {
+  let sentence = element('span')
+  const node = element('p', {}, ...lead, sentence)
+
+  /** @param {v1ext.ReleaseStatus} status @param {boolean} isStale */
+  function show(status, isStale) {
+    const { color, text, next } = describeLatest(status, isStale)
+    const updated = element('span', {}, text, ...next ? [' To continue, run: ', command(next)] : [])
+    node.className = `notice ${color}`
+    if (updated.isEqualNode(sentence)) return
+    sentence.replaceWith(updated)
+    sentence = updated
   }
+
+  return { node, show }
+}
+
+/** @param {v1ext.ReleaseEvent} event */
+export const isHotfixEvent = ({ kind }) => kind === 'HOTFIXED' || kind === 'LIFTED'
+
+/**
+ * Empty if the user may not read the keys, or the node has not recorded them.
+ * @param {v1ext.ReleaseEvent} event
+ */
+export function hotfixKeys({ keys = [], moreKeys }) {
+  const rest = moreKeys ? [count(moreKeys, keys.length ? 'more key' : 'key')] : []
+  return [...keys.map(key => keyName(atob(key))), ...rest].join(', ')
 }

@@ -1,6 +1,7 @@
 // Which sites have this revision?
 
 import { call } from './api.js'
+import { loader } from './loader.js'
 import { element, list, setText } from './page.js'
 import { count } from './text.js'
 
@@ -16,7 +17,7 @@ const maxChips = 12
  * @param {Int64} revision
  */
 export function recordSave(table, revision) {
-  const leaderId = call('regatta.v1ext.Site/Sites', {}).then(({ sites }) => sites.find(site => site.leads)?.id, () => {})
+  const leaderId = call('regatta.v1ext.Site/Sites').then(({ sites }) => sites.find(site => site.leads)?.id, () => {})
   lastSave = { table: table.name, revision, leaderId }
 }
 
@@ -31,41 +32,38 @@ function chip() {
   return { node, update }
 }
 
-/** @param {TableClient} table */
-export function rollout(table) {
+/** @param {TableClient} table @param {string | 0} revision 0: the latest one. */
+export function rollout(table, revision) {
   const summary = element('span', { role: 'status' })
   const chips = element('ul', { class: 'bar' })
-  /** @type {string | 0} */ let requestedRevision
+  const save = lastSave?.table === table.name && lastSave.revision === revision ? lastSave : undefined
+  const saved = save ? 'Saved. ' : ''
 
-  /** @param {string} text @param {v1ext.RevisionAtSite[]} sites */
-  function show(text, sites = []) {
-    const shown = sites.length > maxChips ? sites.filter(site => site.presence !== 'PRESENT') : sites
+  /** @param {AbortSignal} signal */
+  async function fetch(signal) {
+    const { sites: all, revision: found = 0 } = await table.sitesWith(revision, signal)
+    const sites = all.filter(site => site.presence !== 'EXCLUDED')
+    const leaderId = await save?.leaderId
+    const leader = sites.find(site => site.id === leaderId)
+    if (leader?.presence === 'ABSENT') Object.assign(leader, { presence: 'PRESENT', reason: '' })
+    return { sites, found }
+  }
+
+  /** @param {Awaited<ReturnType<typeof fetch>>} presence */
+  function show({ sites, found }) {
+    const lacking = sites.filter(site => site.presence !== 'PRESENT')
+    const text = `${saved}Revision ${found} is confirmed at ${sites.length - lacking.length} of ${count(sites.length, 'site')}`
+    const shown = sites.length > maxChips ? lacking : sites
     setText(summary, shown.length > maxChips ? `${text}. The first ${maxChips} of the others:` : text)
     list(chips, shown.slice(0, maxChips), site => site.id, chip)
   }
 
-  /**
-   * @param {string | 0} revision 0: the latest one.
-   * @param {AbortSignal} [signal]
-   */
-  async function refresh(revision, signal) {
-    const save = lastSave?.table === table.name && lastSave.revision === revision ? lastSave : undefined
-    const saved = save ? 'Saved. ' : ''
-    if (revision !== requestedRevision) show(`${saved}Checking sites…`)
-    requestedRevision = revision
-    try {
-      const { sites: all, revision: found = 0 } = await table.sitesWith(revision, signal)
-      const sites = all.filter(site => site.presence !== 'EXCLUDED')
-      const leaderId = await save?.leaderId
-      const leader = sites.find(site => site.id === leaderId)
-      if (leader?.presence === 'ABSENT') Object.assign(leader, { presence: 'PRESENT', reason: '' })
-      const present = sites.filter(site => site.presence === 'PRESENT').length
-      if (revision === requestedRevision)
-        show(`${saved}Revision ${found} is confirmed at ${present} of ${count(sites.length, 'site')}`, sites)
-    } catch (error) {
-      if (revision === requestedRevision) show(`${saved}Cannot check the sites: ${error.message}`)
-    }
-  }
-
-  return { node: element('div', { class: 'bar rollout' }, summary, chips), refresh }
+  const sites = loader({
+    fetch,
+    show,
+    interval: 1500,
+    loadingText: `${saved}Checking sites…`,
+    explain: error => `${saved}Cannot check the sites. ${error.message}`,
+  }, element('div', { class: 'bar apart' }, summary, chips))
+  return element('div', { class: 'rollout' }, sites.node)
 }

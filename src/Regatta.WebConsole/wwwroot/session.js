@@ -3,7 +3,7 @@
 
 /**
  * @typedef {{ id: string, secret?: string, endpoint: string }} Client
- * @typedef {{ token?: string, prompt?: string, client?: Client, refreshToken?: string, renewAt?: number, expiry?: number }} Session
+ * @typedef {{ token?: string, client?: Client, refreshToken?: string, renewAt?: number, expiry?: number, asksAgain?: boolean }} Session
  * @typedef {{ issuer?: string, client?: Client, state?: string, nonce?: string, verifier?: string, hash?: string }} Attempt
  * @typedef {{ session: Session, attempt: Attempt }} Stored
  */
@@ -36,7 +36,7 @@ export const hasToken = () => !!load('session').token
 
 export function signOut() {
   // Otherwise the issuer's cookie would sign the next person in as this one.
-  save('session', { prompt: 'login' })
+  save('session', { asksAgain: true })
   location.reload()
 }
 
@@ -49,6 +49,15 @@ export async function currentToken() {
 }
 
 /**
+ * The issuer's cookie picks the last account again. That is right only for a first sign-in, and after a token has expired.
+ * @param {Session} session
+ */
+function needsOtherAccount({ token, expiry = Infinity, asksAgain }) {
+  const hasUnexpiredToken = !!token && Date.now() < expiry
+  return asksAgain || hasUnexpiredToken
+}
+
+/**
  * Sends the browser to the issuer's page.
  * @param {v1ext.SignInInfo} info
  */
@@ -56,7 +65,7 @@ export async function beginSignIn({ issuer, clientId, browser }) {
   if (!browser) throw new Error(`This node does not know the sign-in page of ${issuer}. Use another node, or a token.`)
   if (!isSecureContext) throw new Error('Open the console with https:// to sign in.')
   const [state, nonce, verifier] = [random(), random(), random()]
-  const { prompt } = load('session')
+  const prompt = needsOtherAccount(load('session')) && 'login'
   const client = { id: browser.clientId || clientId, secret: browser.publicSecret, endpoint: browser.tokenEndpoint }
   save('attempt', { issuer, client, state, nonce, verifier, hash: location.hash })
   const url = new URL(browser.authorizationEndpoint)
@@ -78,7 +87,11 @@ export async function finishSignIn() {
   history.replaceState(null, '', redirectUri + hash)
   const wrongTabError = new Error('This sign-in was not started in this tab. Try again.')
   if (response.state !== state || (response.iss ?? issuer) !== issuer) throw wrongTabError
-  if (response.error) throw signInError(response)
+  if (response.error) {
+    // The issuer may have refused this account.
+    save('session', { ...load('session'), asksAgain: true })
+    throw signInError(response)
+  }
   const session = await requestToken(client,
     { grant_type: 'authorization_code', code: response.code, redirect_uri: redirectUri, code_verifier: verifier })
   if (claimsOf(session.token).nonce !== nonce) throw wrongTabError

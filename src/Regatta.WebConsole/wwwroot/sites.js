@@ -3,12 +3,15 @@
 import { call } from './api.js'
 import { graphs } from './graphs.js'
 import { formatFinding, hasFinding } from './health.js'
+import { loader } from './loader.js'
 import { button, element, list, searchBox, setMessage, setText } from './page.js'
 import { releaseHeadline } from './release-text.js'
 import { linkToReleases } from './routes.js'
 import { tableOf, withoutDraftsAndRings } from './staging.js'
+import { isStale } from './staleness.js'
 import { count, duration, size } from './text.js'
 import { countByHealth, inTreeOrder, linkRelays, pathFrom } from './tree.js'
+/** @import { ReleaseView } from './release-actions.js' */
 
 const pageSize = 12
 const overdueAfter = 5000
@@ -98,17 +101,20 @@ function lateTable() {
   return { node, update }
 }
 
-/** @param {v1ext.ReleaseStatus} status */
-function releaseInProgress({ table }) {
-  const sentence = element('span')
-  const node = element('p', {}, element('a', { href: linkToReleases(table) }, table), ': ', sentence)
-  /** @param {v1ext.ReleaseStatus} status */
-  const update = status => {
-    const { color, text } = releaseHeadline(status)
-    node.className = `notice ${color}`
-    setText(sentence, text)
-  }
-  return { node, update }
+/** @param {ReleaseView} view */
+function releaseInProgress({ status: { table } }) {
+  const { node, show } = releaseHeadline(element('a', { href: linkToReleases(table) }, table), ': ')
+  return { node, update: (/** @type {ReleaseView} */ view) => show(view.status, view.isStale) }
+}
+
+/**
+ * Without the endpoint, the command would go to whichever site the user's context names.
+ * @param {Site} site
+ */
+function outageAdvice({ endpoint = 'ADDRESS' }) {
+  const argument = /^[\w:/.-]+$/.test(endpoint) ? endpoint : `'${endpoint.replaceAll("'", '')}'`
+  return 'Reads still work here, but writes fail. If the leader site is lost for good, see what a promotion would do: '
+    + `\`regatta site promote --force --dry-run --endpoints ${argument}\``
 }
 
 /** @param {v1ext.HealthResponse.Verdict} verdict @param {SiteEntry[]} all */
@@ -131,13 +137,11 @@ const byName = new Intl.Collator('en', { numeric: true }).compare
 /** @returns {Page} */
 export function sites() {
   const headline = element('h1', { 'aria-live': 'polite' }, 'Sites')
-  const outage = element('p', { hidden: true }, 'Reads still work here, but writes fail. If the leader site is lost for good, run ',
-    element('code', {}, 'regatta site promote --force --dry-run'), ' with the --context or --endpoints of this site.')
+  const outage = element('p')
   const subtitle = element('p', { class: 'soft' })
   const inProgress = element('section', { 'aria-label': 'Releases in progress', hidden: true })
   const leader = element('ul', { class: 'leader', 'aria-label': 'Leader site' })
   const followers = element('ul', { class: 'followers', 'aria-label': 'Other sites' })
-  const lastHour = graphs()
   const search = searchBox('Filter by name, relay or state', () => showFollowers(pageSize))
   const rest = element('span', { role: 'status' })
   const showMore = button('Show more', () => showFollowers(maxVisible + 4 * pageSize))
@@ -161,10 +165,8 @@ export function sites() {
     footer.hidden = !left.length && (!text || matching.length > 0)
   }
 
-  /** @param {AbortSignal} signal */
-  const refresh = async signal => {
-    const [{ sites: reports, verdict, tables = [], releases = [] }] =
-      await Promise.all([call('regatta.v1ext.Site/Health', {}, signal), lastHour.refresh(signal)])
+  /** @param {v1ext.HealthResponse} health */
+  const show = ({ sites: reports, verdict, tables = [], releases = [] }) => {
     const known = reports.map(site =>
       ({ ...site, findings: site.findings ?? [], ageMs: site.ageMs === undefined ? undefined : Number(site.ageMs) }))
     /** @type {SiteEntry[]} */
@@ -172,19 +174,19 @@ export function sites() {
     linkRelays(all)
     all.sort((a, b) => weight(b) - weight(a) || byName(a.site.name, b.site.name))
     const leading = all.filter(entry => entry.site.leads).slice(0, 1)
-    outage.hidden = !hasFinding(known[0], 'LEADER_SITE_UNREACHABLE')
-    setText(headline, outage.hidden ? summarize(verdict, all) : `The leader site ${leading[0]?.site.name ?? ''} is down or unreachable`)
+    const isCutOff = hasFinding(known[0], 'LEADER_SITE_UNREACHABLE')
+    setMessage(outage, isCutOff ? outageAdvice(known[0]) : '')
+    setText(headline, isCutOff ? `The leader site ${leading[0]?.site.name ?? ''} is down or unreachable` : summarize(verdict, all))
     setText(subtitle, `${count(withoutDraftsAndRings(tables).length, 'table')}. Sites report every two seconds.`)
-    list(inProgress, releases, status => status.table, releaseInProgress)
+    const views = releases.map(status => ({ status, isStale: isStale(known[0], status.table) }))
+    list(inProgress, views, view => view.status.table, releaseInProgress)
     inProgress.hidden = !releases.length
     list(leader, leading, entry => entry.site.id, card)
     others = all.filter(entry => entry !== leading[0])
     showFollowers(maxVisible)
   }
-  return {
-    content: [headline, outage, subtitle, inProgress, search.node, element('div', { class: 'map' }, leader, followers, footer),
-      element('h2', {}, 'The last hour on this node'), lastHour.node],
-    refresh,
-    interval: 2000,
-  }
+  const page = loader({ fetch: signal => call('regatta.v1ext.Site/Health', {}, { signal }), show, interval: 2000 },
+    headline, outage, subtitle, inProgress, search.node, element('div', { class: 'map' }, leader, followers, footer),
+    element('h2', {}, 'The last hour on this node'), graphs())
+  return { content: [page.node] }
 }

@@ -1,18 +1,28 @@
 // One table, as the pages use it. Keys and values are byte strings (see bytes.js).
 
-import { call, stream, withMessage } from './api.js'
+import { call, longCall, stream, withMessage } from './api.js'
 import { encode, prefixEnd } from './bytes.js'
+import { ApiError } from './errors.js'
+
+const slowTimeout = 30_000
 
 /** @param {mvcc.v1.KeyValue} [kv] @returns {KeyRecord | null} */
 const recordOf = kv => kv ? { ...kv, key: atob(kv.key), value: atob(kv.value ?? '') } : null
 /** @param {Bytes} prefix */
 const range = (prefix, from = prefix) => ({ key: btoa(from || '\0'), rangeEnd: btoa(prefixEnd(prefix)) })
 
+/**
+ * The error of a read says nothing about the write that it belongs to.
+ * @param {'applied' | 'not-applied'} outcome
+ * @returns {(error: ApiError) => Promise<never>}
+ */
+const failWith = outcome => error => Promise.reject(Object.assign(error, { outcome }))
+
 /** @param {string} name */
 export function openTable(name) {
   const table = btoa(encode(name))
-  /** @param {Input<v1.RangeRequest>} request @param {AbortSignal} signal */
-  const read = (request, signal) => call('regatta.v1.KV/Range', { table, ...request }, signal)
+  /** @param {Input<v1.RangeRequest>} request @param {AbortSignal} [signal] */
+  const read = (request, signal) => call('regatta.v1.KV/Range', { table, ...request }, { signal })
   return {
     name,
 
@@ -51,7 +61,7 @@ export function openTable(name) {
         compare: [{ key, target: 'MOD', modRevision: base?.modRevision ?? 0 }],
         success: [change, { requestRange: { key } }],
         failure: [{ requestRange: { key } }],
-      }, AbortSignal.timeout(30_000), withMessage(message))
+      }, { timeout: slowTimeout, headers: withMessage(message) })
       return { succeeded, record: recordOf(responses.at(-1).responseRange.kvs?.[0]) }
     },
 
@@ -63,32 +73,34 @@ export function openTable(name) {
      * @param {string} message
      */
     async revert(name, base, revision, message) {
-      const [key, signal] = [btoa(name), AbortSignal.timeout(30_000)]
-      const { kvs, header } = await read({ key }, signal)
+      const key = btoa(name)
+      const { kvs, header } = await read({ key }).catch(failWith('not-applied'))
       if (kvs?.[0].modRevision !== base?.modRevision) return { succeeded: false, record: recordOf(kvs?.[0]) }
       /** @type {v1ext.PastState} */
       const request = { table, key, revision, plannedAt: header.revision }
-      const succeeded = await call('regatta.v1ext.History/Revert', request, signal, withMessage(message))
+      const succeeded = await call('regatta.v1ext.History/Revert', request, { timeout: slowTimeout, headers: withMessage(message) })
         .then(() => true, error => error.reason === 'CONDITION_FAILED' ? false : Promise.reject(error))
-      return { succeeded, record: recordOf((await read({ key, consistency: 'SITE' }, signal)).kvs?.[0]) }
+      const after = await read({ key, consistency: 'SITE' }).catch(failWith(succeeded ? 'applied' : 'not-applied'))
+      return { succeeded, record: recordOf(after.kvs?.[0]) }
     },
 
     /**
-     * The last `most` changes of a key, newest first.
+     * The last `limit` changes of a key, newest first.
      * @param {Bytes} key
      * @param {number} limit
      * @param {AbortSignal} signal
      */
     async history(key, limit, signal) {
       /** @type {v1ext.KeyChange[]} */ let last = []
-      for await (const { changes = [] } of stream('regatta.v1ext.History/Key', { table, key: btoa(key) }, signal)) {
+      for await (const { changes = [] } of stream('regatta.v1ext.History/Key', { table, key: btoa(key) }, { ...longCall, signal })) {
         last = [...last, ...changes].slice(-limit)
       }
       return last.reverse().map(({ kv, ...change }) => ({ ...change, record: recordOf(kv) }))
     },
 
     /** @param {Bytes} prefix @param {Int64 | undefined} before @param {number} limit @param {AbortSignal} signal */
-    log: (prefix, before, limit, signal) => call('regatta.v1ext.History/Log', { table, prefix: btoa(prefix), before, limit }, signal),
+    log: (prefix, before, limit, signal) =>
+      call('regatta.v1ext.History/Log', { table, prefix: btoa(prefix), before, limit }, { signal, timeout: slowTimeout }),
 
     /**
      * Batches of changes. The first one arrives when the watch has started.
@@ -96,13 +108,15 @@ export function openTable(name) {
      * @param {AbortSignal} signal
      */
     async* watch(prefix, signal) {
-      for await (const { events = [], end } of stream('regatta.v1.KV/Watch', { create: { watchId: 1, table, ...range(prefix) } }, signal)) {
-        if (end) throw new Error(end.reason)
+      const request = { create: { watchId: 1, table, ...range(prefix) } }
+      for await (const { events = [], end } of stream('regatta.v1.KV/Watch', request, { signal, timeout: Infinity })) {
+        if (end) throw new ApiError({ code: 'unavailable', message: end.reason })
         yield events.map(({ type, kv }) => ({ ...recordOf(kv), isDeleted: type === 'DELETE' }))
       }
+      throw new ApiError({ code: 'unavailable', message: 'The watch has ended.' })
     },
 
     /** @param {string | 0} revision @param {AbortSignal} [signal] */
-    sitesWith: (revision, signal) => call('regatta.v1ext.Site/RevisionSites', { table, revision }, signal),
+    sitesWith: (revision, signal) => call('regatta.v1ext.Site/RevisionSites', { table, revision }, { signal }),
   }
 }

@@ -66,19 +66,42 @@ export function yamlProblems(text) {
   const at = text.search(nonPrintable)
   if (at >= 0) return [problem(text, at, at + 1, 'control character')]
   for (;;) {
-    const documents = cm.parseAllDocuments(text, { prettyErrors: false })
-    const errors = documents.flatMap(parsed => parsed.errors)
+    const documents = cm.parseAllDocuments(text, { prettyErrors: false, uniqueKeys: false })
+    const errors = documents.flatMap(parsed => parsed.errors).map(({ pos: [from, to], message }) => problem(text, from, to, message))
     const joined = errors.length > 0 && withJoinedQuote(text, documents)
-    if (!joined) return errors.map(({ pos: [from, to], message }) => problem(text, from, to, message))
+    if (!joined) return [...errors, ...repeatedKeys(text, documents)].sort((a, b) => a.from - b.from)
     text = joined
   }
+}
+
+/**
+ * The parser's own check compares each key with all earlier keys of its map, which takes quadratic time.
+ * @param {string} text
+ * @param {import('yaml').Document[]} documents
+ */
+function repeatedKeys(text, documents) {
+  /** @type {Diagnostic[]} */ const problems = []
+  /** @param {unknown} _ @param {import('yaml').YAMLMap} map */
+  const Map = (_, { items }) => {
+    const seen = new Set()
+    for (const item of items) {
+      const key = /** @type {import('yaml').Scalar} */ (item.key)
+      // Only a scalar has a value.
+      if (key?.value === undefined) continue
+      if (seen.has(key.value)) problems.push(problem(text, key.range[0], key.range[1], 'Map keys must be unique'))
+      seen.add(key.value)
+    }
+  }
+  for (const parsed of documents) cm.visitYaml(parsed, { Map })
+  return problems
 }
 
 /**
  * Whether Helm, Jinja or ERB still have to turn the text into YAML.
  * @param {string} text
  */
-export const isTemplate = text => !nonPrintable.test(text) && templateTag.test(text.replace(blockScalar, '')) && yamlProblems(text).length > 0
+export const isTemplate = text =>
+  !nonPrintable.test(text) && templateTag.test(text.replace(blockScalar, '')) && yamlProblems(text).length > 0
 
 /**
  * Kubernetes accepts any indentation inside quotes. This joins the lines of the first value that the parser has cut short.

@@ -10,7 +10,13 @@ export function duration(milliseconds) {
   return seconds < 172800 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86400)} days`
 }
 
-/** @param {Int64} milliseconds */
+/**
+ * The server's messages start in lower case, and have no full stop. A name at the start, such as that of an option, keeps its case.
+ * @param {string} message
+ */
+export const sentence = message => message.replace(/^[a-z](?=[a-z]*[ :,])/, first => first.toUpperCase()).replace(/(?<![.?])$/, '.')
+
+/** @param {Int64 | number} milliseconds */
 export const time = milliseconds => new Date(Number(milliseconds)).toLocaleString([], { dateStyle: 'medium', timeStyle: 'short' })
 
 /** @param {Int64 | number} [milliseconds] */

@@ -1,8 +1,9 @@
 // Elections, promotions and releases, and how far back the node knows them.
 
 import { call } from './api.js'
+import { loader } from './loader.js'
 import { badge, element, notice, setText, table, twoLines } from './page.js'
-import { releaseName } from './release-text.js'
+import { hotfixKeys, isHotfixEvent, releaseName } from './release-text.js'
 import { linkToReleases } from './routes.js'
 import { count, exactTime } from './text.js'
 
@@ -25,13 +26,15 @@ const promotionCells = ({ site, isForced }) =>
     twoLines(`${site} became the leader site`, isForced ? 'Forced promotion' : 'Planned handover')]
 
 /** @param {string} name @param {v1ext.ReleaseEvent} event @param {v1ext.TimelineEvent[]} all */
-function releaseCells(name, { kind = 'PLANNED', release, rollbackTo, ring, author = 'automatic', message }, all) {
-  const log = all.filter(event => event.table === name).map(event => event.release)
+function releaseCells(name, event, all) {
+  const { kind = 'PLANNED', release, rollbackTo, ring, author = 'automatic', message } = event
+  const log = all.filter(other => other.table === name).map(other => other.release)
+  const keys = hotfixKeys(event)
   const where = ring ? ` ${kind === 'APPROVED' ? 'for' : 'in'} ring ${ring}` : ''
   const step = tableEventLabels[kind]
     ?? `${rollbackTo ? 'rollback' : 'release'} ${releaseName({ log }, release)} ${kind.toLowerCase()}${where}`
-  return [badge(releaseColors[kind] ?? 'good', 'Release'),
-    twoLines(element('span', {}, element('a', { href: linkToReleases(name) }, name), `: ${step}`),
+  return [badge(releaseColors[kind] ?? 'good', isHotfixEvent(event) ? 'Hotfix' : 'Release'),
+    twoLines(element('span', {}, element('a', { href: linkToReleases(name) }, name), `: ${step}${keys && ` (${keys})`}`),
       [author, message].filter(Boolean).join(' · '))]
 }
 
@@ -55,10 +58,8 @@ export function timeline() {
     empty.hidden = found.length > 0
   }
 
-  /** @param {AbortSignal} signal */
-  async function refresh(signal) {
-    const { events = [], nodeId, electionsSinceMs, lacksOlderPromotions, unreadTables } =
-      await call('regatta.v1ext.Site/Timeline', {}, signal)
+  /** @param {v1ext.TimelineResponse} reply */
+  function showReply({ events = [], nodeId, electionsSinceMs, lacksOlderPromotions, unreadTables }) {
     setText(coverage, `Elections: the new leaders that node ${nodeId} has seen at this site since ${exactTime(electionsSinceMs)}. `
       + 'Promotions and releases: those that have reached this node, up to 200 release steps and 100 per table. '
       + 'The audit log says who promoted a site.')
@@ -68,10 +69,8 @@ export function timeline() {
     show()
   }
 
-  return {
-    content: [element('div', { class: 'bar apart' }, element('h1', {}, 'Timeline'), element('label', { class: 'inline' }, 'Show', kind)),
-      coverage, gaps.node, rows.node, empty],
-    refresh,
-    interval: 3000,
-  }
+  const page = loader({ fetch: signal => call('regatta.v1ext.Site/Timeline', {}, { signal }), show: showReply, interval: 3000 },
+    element('div', { class: 'bar apart' }, element('h1', {}, 'Timeline'), element('label', { class: 'inline' }, 'Show', kind)),
+    coverage, gaps.node, rows.node, empty)
+  return { content: [page.node] }
 }

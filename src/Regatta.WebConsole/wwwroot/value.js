@@ -1,16 +1,26 @@
 // The field in which a user changes a value: the editor for text, a hex dump for binary data, and upload and download for both.
 
 import { editable, fromArray, hex, printable, toArray } from './bytes.js'
+import { tooLarge } from './errors.js'
 import { button, element, setText } from './page.js'
+import { maxValueBytes } from './rights.js'
+import { scope } from './scope.js'
+import { checkSyntax } from './syntax-check.js'
 
 const dumpBytes = 1024
 
-// Far above the node's default limit, which gives the exact error. This one keeps a wrong file from freezing the tab.
-const maxUploadBytes = 32 << 20
+/** No node accepts more. It counts only if the node has not named its own limit. */
+const highestValueLimit = 64 << 20
 
-/** @param {Bytes} key @param {string} text @param {(text: string) => boolean} isTemplate */
-function languageOf(key, text, isTemplate) {
-  if (/\.ya?ml$/i.test(key)) return isTemplate(text) ? 'Text' : 'YAML'
+/** @param {string} subject @param {number} bytes */
+function sizeProblem(subject, bytes) {
+  const limit = maxValueBytes() ?? highestValueLimit
+  return bytes > limit ? tooLarge(subject, bytes, 'value', limit) : ''
+}
+
+/** @param {Bytes} key @param {string} text */
+function languageOf(key, text) {
+  if (/\.ya?ml$/i.test(key)) return 'YAML'
   if (/\.jsonc$/i.test(key)) return 'JSONC'
   return /\.json$/i.test(key) || /^\s*(\{\s*["}]|\[\s*["{[\]\d])/.test(text) ? 'JSON' : 'Text'
 }
@@ -28,14 +38,15 @@ function hexDump(bytes) {
  */
 export async function valueField(keyOf, onChange) {
   const { editor } = await import('./editor.js')
-  const { indented, isTemplate } = await import('./syntax.js')
+  const { indented } = await import('./syntax.js')
   const syntax = element('select', { 'aria-label': 'Syntax', onchange: () => setLanguage(syntax.value) },
     ...['Text', 'JSON', 'JSONC', 'YAML'].map(name => element('option', {}, name)))
   const syntaxLabel = element('label', { class: 'inline' }, element('span', { class: 'wide' }, 'Syntax'), syntax)
-  const format = button('Format', () => text.problem() || text.replace(indented(text.text())), 'quiet')
+  const format = button('Format', async () => await text.problem() || text.replace(indented(text.text())), 'quiet')
   const file = element('input', { type: 'file', hidden: true, onchange: upload })
   const choose = button('Upload', () => file.click(), 'quiet')
   const area = element('div', { class: 'value' })
+  const oversize = element('p', { class: 'notice bad', role: 'alert' })
   const verdict = element('span', { role: 'status' })
   const encoding = element('span', { class: 'soft' })
   /** @type {Bytes} */ let original
@@ -50,21 +61,29 @@ export async function valueField(keyOf, onChange) {
     original = value
     source = editable(value)
     text = source && editor(source.text, 'Text', { readOnly, hasBom: source.hasBom, onChange, onCheck })
-    format.disabled = choose.disabled = readOnly
+    format.disabled = choose.hidden = readOnly
+    setText(oversize, '')
     area.replaceChildren(text?.node ?? hexDump(value))
     setText(encoding, source?.format ?? 'Binary data. Upload a file to replace it.')
     syntaxLabel.hidden = !text
     guessLanguage()
   }
 
-  const guessLanguage = () => setLanguage(text ? languageOf(keyOf(), text.text(), isTemplate) : 'Text')
+  async function guessLanguage() {
+    const guessedFor = text
+    setLanguage(text ? languageOf(keyOf(), text.text()) : 'Text')
+    if (syntax.value !== 'YAML') return
+    const isTemplate = await checkSyntax('isTemplate', text.text())
+    if (isTemplate && text === guessedFor && syntax.value === 'YAML') setLanguage('Text')
+  }
 
   /** @param {string} name */
   function setLanguage(name) {
     syntax.value = name
     format.hidden = !name.startsWith('JSON')
     text?.setLanguage(name)
-    onCheck(text?.problem())
+    verdict.className = 'soft'
+    setText(verdict, name === 'Text' ? '' : 'Checking…')
   }
 
   /** @param {string} [problem] */
@@ -73,10 +92,17 @@ export async function valueField(keyOf, onChange) {
     setText(verdict, problem ?? (syntax.value === 'Text' ? '' : `Valid ${syntax.value}`))
   }
 
+  /** Says so if the value is too large. */
+  function fits() {
+    setText(oversize, sizeProblem('The value', bytes().length))
+    return !oversize.textContent
+  }
+
   async function upload() {
     const [chosen] = file.files
     file.value = ''
-    if (chosen.size > maxUploadBytes) return onCheck(`${chosen.name} is too large for a value.`)
+    setText(oversize, sizeProblem(chosen.name, chosen.size))
+    if (oversize.textContent) return
     show(fromArray(new Uint8Array(await chosen.arrayBuffer())))
     onChange()
   }
@@ -87,10 +113,27 @@ export async function valueField(keyOf, onChange) {
     URL.revokeObjectURL(href)
   }
 
-  const node = element('div', {},
+  const node = scope(signal => signal.addEventListener('abort', () => text?.close()),
     element('div', { class: 'bar tools' }, syntaxLabel, format, element('span', { class: 'grow' }),
       choose, button('Download', download, 'quiet'), file),
-    area,
+    oversize, area,
     element('div', { class: 'bar small apart' }, verdict, encoding))
-  return { node, show, bytes, guessLanguage, problem: () => text?.problem(), close: () => text?.close() }
+  return { node, show, bytes, fits, guessLanguage, problem: async () => text?.problem() }
+}
+
+/**
+ * The button that Ctrl+S presses. It stops at a value that is too large.
+ * @param {Awaited<ReturnType<typeof valueField>>} field
+ * @param {(syntaxProblem?: string) => void} review
+ */
+export function saveButton(field, review) {
+  let isChecking = false
+  async function onclick() {
+    if (isChecking || !field.fits()) return
+    isChecking = true
+    const problem = await field.problem()
+    isChecking = false
+    if (field.node.isConnected) review(problem)
+  }
+  return element('button', { id: 'save', class: 'primary', title: 'Ctrl+S', onclick }, 'Review and save')
 }

@@ -13,27 +13,32 @@ let private install directory package =
     Machine.runOrFail "npm" [ "install"; "--silent"; "--no-fund"; "--no-audit"; "--prefix"; directory; "playwright-core@1.66.1"; package ]
     |> ignore
 
+let private needsBrowser () =
+    for program in [ "chromium"; "npm" ] do
+        Machine.needsCommand "the console in a browser" program
+
+/// Returns a function that takes steps of console.mjs in a new browser, at the console with the given URL.
+let private installSteps (directory: string) =
+    Directory.CreateDirectory directory |> ignore
+    install directory "axe-core@4.14.1"
+
+    for file in Directory.GetFiles(Path.Combine(Build.repository, "tests/Regatta.Cli.Tests/WebConsole"), "*.mjs") do
+        File.Copy(file, Path.Combine(directory, FileInfo(file).Name))
+
+    fun (steps: string list) (url: string) ->
+        let result = Machine.run (TimeSpan.FromMinutes 5.0) "node" ([ Path.Combine(directory, "console.mjs"); url + "/" ] @ steps)
+        Expect.equal result.Out "done\n" $"%A{steps}: %s{result.Error}"
+
 let all =
     testList
         "console"
         [ testCaseTask "browses, edits and reverts keys under the access rules, shows sites and releases, and is accessible" (fun () ->
-              Machine.needsCommand "the console in a browser" "chromium"
-              Machine.needsCommand "the console in a browser" "npm"
+              needsBrowser ()
 
               withFleet InProcess (fun fleet ->
                   task {
-                      let directory = Directory.CreateDirectory(fleet.Path "browser").FullName
-                      install directory "axe-core@4.14.1"
-
-                      let script = Path.Combine(directory, "console.mjs")
-
-                      for file in Directory.GetFiles(Path.Combine(Build.repository, "tests/Regatta.Cli.Tests/WebConsole"), "*.mjs") do
-                          File.Copy(file, Path.Combine(directory, FileInfo(file).Name))
-
-                      let uses steps (url: string) =
-                          let result = Machine.run (TimeSpan.FromMinutes 5.0) "node" ([ script; url + "/" ] @ steps)
-                          Expect.equal result.Out "done\n" $"%A{steps}: %s{result.Error}"
-
+                      let directory = fleet.Path "browser"
+                      let uses = installSteps directory
                       let! leader = fleet.Leader(named "north")
                       let! follower = fleet.Follower(leader, named "south")
                       uses [ "releases"; "fleet"; "lag" ] leader.Rest
@@ -66,6 +71,23 @@ let all =
                       uses [ "healthy" ] west[0].Rest
                       do! west[2].Stop()
                       uses [ "degraded" ] west[0].Rest
+                  }))
+
+          testCaseTask "tells the truth about lost replies, old data and a stale site, and offers only what can work" (fun () ->
+              needsBrowser ()
+
+              withFleet InProcess (fun fleet ->
+                  task {
+                      let uses = installSteps (fleet.Path "browser")
+                      let! leader = fleet.Leader(named "north" @ [ "--changelog.max-count"; "30" ])
+                      let! follower = fleet.Follower(leader, named "south")
+                      let edits = [ "lostReplies"; "oldData"; "oddNames"; "conflict"; "tooLarge"; "largeYaml"; "failedBackups" ]
+                      uses (edits @ [ "lostReleaseReplies"; "hotfix"; "unloadedChanges" ]) follower.Rest
+                      leader.Link.Close()
+                      do! succeeds (leader.Run "release abort flags")
+                      uses [ "staleSite"; "emergencyCommand" ] follower.Rest
+                      do! follower.Stop()
+                      uses [ "restoreOldKey"; "deepSearch"; "searchFolder"; "offeredButtons"; "olderNode" ] leader.Rest
                   }))
 
           testCase "people sign in with a real OpenID Connect provider, as docs/how-to/sign-in.md says" (fun () ->

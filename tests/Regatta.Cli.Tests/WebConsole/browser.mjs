@@ -1,4 +1,4 @@
-// The browser, and the shorthands of the steps in console.mjs and releases.mjs.
+// The browser, and the shorthands of the steps of console.mjs.
 import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { chromium } from 'playwright-core'
@@ -8,7 +8,8 @@ export const browser = await chromium.launch({ executablePath: '/usr/bin/chromiu
 export const page = await browser.newPage()
 page.setDefaultTimeout(60_000)
 export const errors = []
-page.on('console', message => message.type() === 'error' && !/status of 40[0139]/.test(message.text()) && errors.push(message.text()))
+const expectedError = /status of (40[0139]|429)|ERR_CONNECTION_RESET/
+page.on('console', message => message.type() === 'error' && !expectedError.test(message.text()) && errors.push(message.text()))
 page.on('pageerror', error => errors.push(error.stack))
 
 export const table = btoa('default')
@@ -33,6 +34,10 @@ export const link = name => page.getByRole('link', { name, exact: true })
 export const click = name => page.getByRole('button', { name, exact: true }).click()
 export const row = name => page.getByRole('row', { name }).first().waitFor()
 export const dialog = page.getByRole('dialog')
+export const shows = text => dialog.getByText(text).filter({ visible: true }).first().waitFor()
+export const closed = () => page.locator('dialog').waitFor({ state: 'detached' })
+export const count = text => page.getByText(text).filter({ visible: true }).count()
+export const offers = name => page.getByRole('button', { name, exact: true }).count()
 export const editor = page.getByRole('textbox', { name: 'Value' })
 export const listed = () => page.getByRole('list', { name: 'Keys' }).getByRole('link').allInnerTexts()
 
@@ -48,13 +53,23 @@ export async function append(text) {
 
 export async function confirm(name) {
   await dialog.getByRole('button', { name, exact: true }).click()
-  await page.locator('dialog').waitFor({ state: 'detached' })
+  await closed()
 }
 
 export async function save(verb = 'Save') {
   await click('Review and save')
   await confirm(verb)
 }
+
+/** Calls of this method do not reach the node. */
+export const drop = method => page.route(`**/${method}`, route => route.abort('connectionreset'))
+
+/** The node executes a write, but the connection breaks before the reply. From then on, a read method fails too. */
+export const loseReply = (write, read) => page.route(`**/${write}`, async route => {
+  await drop(read)
+  await route.fetch()
+  await route.abort('connectionreset')
+})
 
 const axe = await readFile(new URL('./node_modules/axe-core/axe.min.js', import.meta.url), 'utf8')
 

@@ -6,7 +6,11 @@ import {
   accessible, api, append, becomeRoot, browser, chosen, click, confirm, dialog, editor, errors, holds, link, listed, open, page, put,
   record, rootToken, row, save, see, table, url,
 } from './browser.mjs'
+import { editingSteps } from './editing.mjs'
+import { lostReplySteps } from './lost-replies.mjs'
 import { lostRightSteps } from './lost-rights.mjs'
+import { offerSteps } from './offers.mjs'
+import { oldDataSteps } from './old-data.mjs'
 import { releaseSteps } from './releases.mjs'
 
 const steps = {
@@ -114,7 +118,7 @@ const steps = {
     await page.keyboard.press('Control+s')
     await dialog.getByText('9007199254740993').waitFor()
     await page.keyboard.type('Tea for 3 €\n')
-    await see('Nothing was saved')
+    await see('The key was changed in revision')
     await dialog.getByText('theirs').waitFor()
     await holds('shop/tea.json', '"theirs"')
     await accessible('a conflict')
@@ -163,8 +167,7 @@ const steps = {
     await click('Review and save')
     await click('Save anyway')
     await dialog.getByRole('button', { name: 'Overwrite', disabled: true }).waitFor()
-    await confirm('Cancel')
-    await click('Discard changes')
+    await confirm('Discard mine')
     await see('This key has a lease')
     await append('x')
     assert.equal(await editor.innerText(), 'leased')
@@ -319,6 +322,10 @@ const steps = {
 
   ...releaseSteps,
   ...lostRightSteps,
+  ...lostReplySteps,
+  ...oldDataSteps,
+  ...editingSteps,
+  ...offerSteps,
 
   async rules() {
     await becomeRoot()
@@ -327,7 +334,8 @@ const steps = {
       await put(`${prefix}key`, '1')
     }
     await page.goto(`${url}#/tables/default`)
-    await page.getByLabel('Token').fill((await api('v1ext.Access/CreateToken', { who: 'alice' })).token)
+    const { token } = await api('v1ext.Access/CreateToken', { who: 'alice' })
+    await page.getByLabel('Token').fill(token)
     await confirm('Continue')
     await see('You may not list this folder')
     await page.getByRole('searchbox').fill('ours/')
@@ -343,13 +351,10 @@ const steps = {
     await page.locator('summary', { hasText: /100% für uns.*alice/ }).waitFor()
 
     await open('theirs/key')
-    await append('2')
-    await click('Review and save')
-    await click('Save')
-    await dialog.getByText('write these keys').waitFor()
-    await holds('theirs/key', '1')
-    await confirm('Cancel')
-    await click('Discard changes')
+    await see('You may only read this key')
+    const headers = { 'content-type': 'application/json', authorization: `Bearer ${token}` }
+    const body = JSON.stringify({ table, success: [{ requestPut: { key: btoa('theirs/key') } }] })
+    assert.equal((await fetch(`${url}regatta.v1.KV/Txn`, { method: 'POST', headers, body })).status, 403)
 
     await page.goto(`${url}#/log/default`)
     await see('You may not read all of these keys')
@@ -372,6 +377,23 @@ const steps = {
     await accessible('the rules')
   },
 
+  /** At a site that is cut off. */
+  async emergencyCommand() {
+    await page.goto(url)
+    const command = page.locator('code', { hasText: 'site promote' })
+    const { sites: [{ endpoint }] } = await api('v1ext.Site/Health', {})
+    assert.equal(await command.textContent(), `regatta site promote --force --dry-run --endpoints ${endpoint}`)
+    for (let width = 320; width <= 420; width += 10) {
+      await page.setViewportSize({ width, height: 800 })
+      const brokenWords = await command.evaluate(code => [...code.children].filter(word => {
+        const range = new Range()
+        range.selectNodeContents(word)
+        return range.getClientRects().length > 1
+      }).map(word => word.textContent))
+      assert.deepEqual(brokenWords, [], `at ${width} pixels`)
+    }
+  },
+
   async alone() {
     await open('menu/cake')
     await see('north: unknown (no recent report')
@@ -392,6 +414,7 @@ const steps = {
     })
     await site('south', 'Healthy')
     await page.route(sites, () => {})
+    await see('cannot tell whether this site is up to date')
     await see('This node is not responding.')
     assert.equal(await page.locator('h1').isVisible(), false, 'nothing of the last answer is shown')
   },

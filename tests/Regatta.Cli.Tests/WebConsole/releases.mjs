@@ -1,22 +1,23 @@
 // The steps of console.mjs that are about staged releases.
 import assert from 'node:assert/strict'
-import { accessible, api, append, click, confirm, dialog, link, page, put, row, save, see, url } from './browser.mjs'
+import {
+  accessible, api, append, click, confirm, count, dialog, drop, link, offers, page, put, row, save, see, shows, url,
+} from './browser.mjs'
 
-const release = (method, request, message) => api(`v1ext.Releases/${method}`, { table: 'flags', ...request }, message)
+export const release = (method, request, message) => api(`v1ext.Releases/${method}`, { table: 'flags', ...request }, message)
 const ring = name => page.getByRole('list', { name: 'Rings' }).getByRole('listitem').filter({ hasText: name })
-const draft = value => put('limit', value, { table: btoa('flags@draft') })
-const shows = text => dialog.getByText(text).filter({ visible: true }).first().waitFor()
+export const draft = value => put('limit', value, { table: btoa('flags@draft') })
 const tableLinks = () => page.getByRole('table').getByRole('link').allInnerTexts()
 const inProgress = page.getByRole('region', { name: 'Releases in progress' })
 
-async function stage(canary, plan) {
+export async function stage(canary, plan) {
   await api('v1.Tables/Create', { name: 'flags' })
   await put('limit', 'ten', { table: btoa('flags') })
   const rings = [{ name: 'canary', sites: [canary], bakeMs: 3_600_000 }, { name: 'world', approve: true }]
   await release('Init', { plan: { rings, thresholds: { minReaders: 0 }, ...plan } })
 }
 
-async function unstage() {
+export async function unstage() {
   await page.goto('about:blank')
   await release('Remove', { discardDraft: true })
   await api('v1.Tables/Delete', { name: 'flags' })
@@ -54,6 +55,10 @@ export const releaseSteps = {
     await see('No changes.')
     await click('Draft')
     await see('ten thousand')
+    await see(/^As of /)
+    await draft('ten thousand and one')
+    await page.locator('.pane').getByRole('button', { name: 'Reload' }).click()
+    await see('and one')
 
     const { release: first } = await release('Start', {}, 'More\n\nDetails')
     await ring('canary').getByText(new RegExp(`New release “More” .*id ${first}`)).waitFor()
@@ -70,7 +75,7 @@ export const releaseSteps = {
     const { release: second } = await release('Start', { insist: true }, 'Again')
     await see('New release “Again”')
     await click('Abort')
-    await see('nothing was changed')
+    await shows('Review again')
     await confirm('Cancel')
 
     await click('Abort release')
@@ -98,10 +103,11 @@ export const releaseSteps = {
     await click('Review and release')
     await shows('twenty')
     await draft('thirty')
-    await refused('Start', 'the draft has changed')
-    await click('Review and release')
-    await shows('thirty')
     await page.getByLabel('Message').fill('<b>Raise it')
+    await click('Start')
+    await shows(/^The draft has changed/)
+    await click('Review again')
+    await shows('thirty')
     await accessible('the start of a release')
     await confirm('Start')
 
@@ -148,24 +154,75 @@ export const releaseSteps = {
     await unstage()
   },
 
+  async hotfix() {
+    await stage('south', { hotfixKeys: [btoa('kill/')] })
+    await draft('twenty')
+    await release('Start', {}, 'Twenty')
+    const keys = ['kill/search', 'kill/cart'].map(key => ({ key: btoa(key), value: btoa('on') }))
+    const { log } = await release('Hotfix', { keys }, 'Outage')
+    assert.deepEqual([log.at(-1).release, log.at(-1).ring], [undefined, undefined], "the hotfix's release and ring")
+    await page.goto(`${url}#/releases/flags`)
+    await row(/^Hotfix kill\/search, kill\/cart all .* Outage/)
+    const active = page.getByRole('region', { name: 'Active hotfixes' })
+    await active.getByRole('row', { name: 'kill/cart on' }).waitFor()
+    await accessible('hotfixes')
+    await release('Hotfix', { keys: [{ key: btoa('kill/cart') }], lift: true })
+    await row('Hotfix lifted kill/cart all')
+    assert.deepEqual(await active.getByRole('link').allInnerTexts(), ['kill/search'])
+    await link('Timeline').click()
+    await row('Hotfix flags: hotfix applied (kill/search, kill/cart)')
+  },
+
+  /** After the step `hotfix`. It leaves the release waiting for approval. */
+  async unloadedChanges() {
+    await release('Promote')
+    await page.goto(`${url}#/releases/flags`)
+    await row('Sites canary Pass')
+    await drop('Diff')
+    await click('Review and approve')
+    await shows('This node is not responding')
+    assert.ok(await dialog.getByRole('button', { name: 'Approve' }).isDisabled())
+    await page.unrouteAll({ behavior: 'wait' })
+    await dialog.getByRole('button', { name: 'Reload' }).click()
+    await shows('twenty')
+    await dialog.getByRole('button', { name: 'Approve', disabled: false }).waitFor()
+    await confirm('Cancel')
+  },
+
+  /** After the step `unloadedChanges`, at a site that was cut off before the release was aborted. */
+  async staleSite() {
+    await page.goto(`${url}#/releases/flags`)
+    await see('It is cut off from the leader site')
+    await see('is the last that this site knows')
+    await ring('world').getByText('north: unknown').waitFor()
+    assert.equal(await count(/needs approval|not reporting|pending|Review and approve/), 0)
+    assert.equal(await page.locator('main :is(.badge, .notice):is(.good, .bad)').filter({ visible: true }).count(), 0, 'verdicts')
+    await accessible('the releases at a stale site')
+    await link('Sites').click()
+    await inProgress.getByText('is the last that this site knows').waitFor()
+    for (const path of ['nodes', 'tables', 'tables/default/key/shared', 'log/default', 'timeline', 'backups', 'access']) {
+      await page.goto(`${url}#/${path}`)
+      await page.getByRole('heading', { level: 1 }).waitFor()
+      assert.equal(await count('This site is stale, so its pages may lack the changes since'), 1, path)
+    }
+  },
+
   /** After the step `rules`. */
   async releaseRights() {
     await stage('east', { secondPerson: true, guards: { schemas: [{ schema: '{"type": "integer"}' }] } })
     await draft('"many"')
     await page.goto(`${url}#/releases/flags`)
     await signIn('carol', { read: true })
-    await click('Review and release')
-    await page.getByLabel('although it violates a guard').check()
-    await refused('Start', 'may not release')
+    await see('is complete')
+    assert.equal(await offers('Review and release'), 0, 'without the right')
 
     await signIn('carol', { read: true, release: true })
     await click('Review and release')
     await page.getByLabel('although it violates a guard').check()
     await page.getByLabel('Message').fill('Secret plans')
     await confirm('Start')
-    await click('Review and approve')
-    await shows('Guard overridden')
-    await refused('Approve', 'ask someone else')
+    await see('The plan requires a second person to approve it')
+    assert.equal(await offers('Review and approve'), 0, 'to the author')
 
     await link('Sites').click()
     await signIn('dave', { release: true })
@@ -175,6 +232,7 @@ export const releaseSteps = {
     // An approval for the first ring must not count for the second.
     await click('Review and approve')
     await shows('into ring canary')
+    await shows('Guard overridden')
     for (const step of ['Approve', 'Promote']) await release(step)
     await refused('Approve', 'since your review')
     await see('needs approval to enter ring world')

@@ -194,10 +194,18 @@ const steps = {
     assert.equal((await (await fetch(`${issuer}/token`, { method: 'POST', body })).json()).error, 'invalid_grant')
   },
 
-  async 'the console signs in at a node whose API requires client certificates'() {
+  async 'the console signs in at a node whose API requires client certificates, also after a wrong account'() {
     await us.node.kill()
     await startNode(us, `${follow} --tls.client-auth true --access.oidc-console-client-id web --access.oidc-console-public-secret published`)
+    // Not even a rule for everybody is shown to a stranger here.
+    await asRoot(us, "access grant '*' public read").succeeds()
+    await start('node', `curl -fs --cacert ca.crt --json {} ${us.rest}/regatta.v1ext.Access/GetSignIn`)
+      .succeeds(/^(?!.*"rights":).*issuer/s)
+    await asRoot(us, "access revoke '*' public").succeeds()
     const page = await open(`${us.rest}/#/tables/default`)
+    await click(page, 'Sign in with 127.0.0.1')
+    await enter(page, 'mallory')
+    await see(page, 'no access rule names you')
     await click(page, 'Sign in with 127.0.0.1')
     await enter(page, 'alice')
     await see(page, 'promoted')
