@@ -3,7 +3,7 @@ using System.Collections.Immutable;
 namespace Regatta.Core;
 
 /// <param name="Revision">The revision assigned to the command. For a read-only transaction, the revision that it read.</param>
-public abstract record CommandResult(long Revision);
+public closed record CommandResult(long Revision);
 
 /// <param name="Previous">The replaced record, if one existed and was requested.</param>
 public sealed record PutResult(long Revision, KeyRecord? Previous) : CommandResult(Revision);
@@ -49,10 +49,8 @@ public sealed record NotLeaderSiteResult(long Revision) : CommandResult(Revision
 /// </param>
 public sealed record ReplicatedResult(long Revision, bool IsApplied) : CommandResult(Revision);
 
-public abstract record TxnOpResult
+public closed record TxnOpResult
 {
-    private TxnOpResult() { }
-
     /// <summary>The result of a read: <see cref="TxnOp.Range"/> or <see cref="TxnOp.Select"/>.</summary>
     public sealed record Range(ImmutableArray<KeyRecord> Records, bool More, long Count) : TxnOpResult;
 

@@ -28,10 +28,8 @@ public interface IChangeReader
 /// </param>
 public readonly record struct StoredChange(long Revision, int Part, ReadOnlyMemory<byte> Record);
 
-public abstract record ChangelogRead
+public closed record ChangelogRead
 {
-    private ChangelogRead() { }
-
     /// <summary>
     /// One or more changelog records. Their revisions are consecutive, except across a history break or a staged release.
     /// </summary>

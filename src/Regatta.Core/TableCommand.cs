@@ -14,7 +14,7 @@ namespace Regatta.Core;
 /// <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/>, <see cref="CheckpointLeasesCommand"/> and
 /// <see cref="MarkRetiringCommand"/> create none. Neither does a command that is skipped because this is not the leader site.
 /// </remarks>
-public abstract record TableCommand
+public closed record TableCommand
 {
     /// <summary>Who issued this command, and when. Null if unknown.</summary>
     public CommandOrigin? Origin { get; init; }
@@ -189,10 +189,8 @@ public sealed record InstallCommand(Incarnation Incarnation, long Revision, Chai
     }
 }
 
-public abstract record TxnOp
+public closed record TxnOp
 {
-    private TxnOp() { }
-
     public sealed record Range(KeyRange Keys, long Limit, bool KeysOnly, bool CountOnly) : TxnOp;
 
     public sealed record Put(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, bool WantPrevious) : TxnOp

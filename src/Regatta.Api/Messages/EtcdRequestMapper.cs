@@ -99,7 +99,7 @@ internal static class EtcdRequestMapper
             RequestDeleteRange =
                 new() { Key = WireBytes.Wrap(keys.Start), RangeEnd = CommandProtoMapper.RangeEnd(keys), PrevKv = delete.WantPrevious },
         },
-        _ => new() { RequestTxn = ToRequest(((TxnOp.Txn)operation).Command) },
+        TxnOp.Txn txn => new() { RequestTxn = ToRequest(txn.Command) },
     };
 
     private static WireCompare ToRequest(Compare compare)

@@ -131,7 +131,6 @@ internal sealed class V1WatchStreamAdapter(
                 ErrorReason = V1Errors.ReasonOf(error.Kind),
             },
         },
-        _ => throw new ArgumentException($"No reply for {message.GetType().Name}.", nameof(message)),
     };
 
     private WireEvent ToFittingEvent(WatchEvent change) => V1ReplyLimit.Fit(ToWireEvent(change), _maxEventBytes);

@@ -1,7 +1,7 @@
 namespace Regatta.Cli.Settings;
 
 /// <param name="SourceLocation">Where the value is written, for error messages: the file, and the line if known.</param>
-internal abstract record ConfigElement(string SourceLocation)
+internal closed record ConfigElement(string SourceLocation)
 {
     /// <summary>The element's line number in the file, or 0 if it is unknown.</summary>
     public long Line { get; init; }

@@ -34,10 +34,8 @@ public sealed record ChangeRecord(ChainHash Chain, ImmutableArray<Change> Change
 /// One change that a command made: a put, a delete, a range delete, a change of the leader site or a history break. Its revision is
 /// that of its <c>ChangeRecord</c>.
 /// </summary>
-public abstract record Change
+public closed record Change
 {
-    private Change() { }
-
     /// <param name="CreateRevision">The key's create revision after the put; for a new key, the revision of this change.</param>
     /// <param name="Version">The key's version after the put.</param>
     /// <param name="PrevModRevision">Mod revision of the replaced record; 0 for a new key.</param>

@@ -8,10 +8,8 @@ namespace Regatta.Replication.Feed;
 /// One message in the stream of changes from the leader site to a follower site. Every message ends the stream, with two exceptions:
 /// <see cref="Commands"/>, and <see cref="CaughtUp"/> if the follower asked to wait for new revisions.
 /// </summary>
-public abstract record FeedItem
+public closed record FeedItem
 {
-    private FeedItem() { }
-
     /// <summary>
     /// Roughly how many bytes of changelog the leader site still has to send after this item. 0 if there are none, or if the size is
     /// unknown.

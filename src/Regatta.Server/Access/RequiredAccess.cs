@@ -47,7 +47,7 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
     {
         Query.Paged paged => [new RequiredAccess(AccessRights.Read, table, paged.Range.Keys)],
         Query.Sorted sorted => [new RequiredAccess(AccessRights.Read, table, sorted.EtcdRange.Keys)],
-        _ => For(table, ((Query.Transaction)query).Command),
+        Query.Transaction txn => For(table, txn.Command),
     };
 
     public static RequiredAccess[] Write(string table, KeyRange keys, bool alsoReads) =>

@@ -38,7 +38,7 @@ internal static class CommandForms
     {
         Query.Paged paged => paged.Range.Keys,
         Query.Sorted sorted => sorted.EtcdRange.Keys,
-        _ => ((Query.Transaction)query).Command.FirstKeys(),
+        Query.Transaction txn => txn.Command.FirstKeys(),
     };
 
     /// <summary>Returns the keys of a write, or of its first operation. Null if it names no keys.</summary>

@@ -3,10 +3,8 @@ using Regatta.Core;
 namespace Regatta.Server.Calls;
 
 /// <summary>A read request for one table, independent of the protocol. Immutable.</summary>
-internal abstract record Query
+internal closed record Query
 {
-    private Query() { }
-
     /// <summary>The revision to read at, or 0 for the newest.</summary>
     public abstract long Revision { get; }
 

@@ -6,7 +6,7 @@ using Regatta.Tables.Disks;
 namespace Regatta.Server.Health;
 
 /// <summary>Something that keeps this node from serving its tables, or soon will. <see cref="NodeReadiness"/> finds these.</summary>
-internal abstract record NodeProblem
+internal closed record NodeProblem
 {
     /// <summary>Whether the node is not ready because of this problem.</summary>
     public bool BlocksReadiness { get; init; } = true;

@@ -2,10 +2,8 @@ using Regatta.Core;
 
 namespace Regatta.Server.Leadership;
 
-internal abstract record RecoveryEvent
+internal closed record RecoveryEvent
 {
-    private RecoveryEvent() { }
-
     /// <summary>Repeated until the node may accept writes, or knows that its site follows another.</summary>
     public sealed record StartupChecked(StartupFacts Facts) : RecoveryEvent;
 

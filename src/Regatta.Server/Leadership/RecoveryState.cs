@@ -144,7 +144,6 @@ internal sealed record RecoveryState
         RecoveryEvent.PhaseCompleted(var needsVotes) => CompletePhase(needsVotes),
         RecoveryEvent.PhaseFailed(var error) => FailPhase(error),
         RecoveryEvent.NewerDataFound found => AddNewerData(found),
-        _ => throw new ArgumentOutOfRangeException(nameof(recoveryEvent)),
     };
 
     /// <summary>The sites for whose newer data the leader site holds writes. Only a new epoch ends that.</summary>

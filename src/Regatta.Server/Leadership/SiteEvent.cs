@@ -7,10 +7,8 @@ namespace Regatta.Server.Leadership;
 /// An event that drives the site's state machine (<see cref="SiteState.Step"/>). The first five event types below correspond to actions in
 /// the TLA+ model <c>tla/SiteEpochs.tla</c>.
 /// </summary>
-internal abstract record SiteEvent
+internal closed record SiteEvent
 {
-    private SiteEvent() { }
-
     /// <summary>The node has started. <c>AppliedEpoch</c> is the epoch stored in its catalogue.</summary>
     public sealed record Restart(SiteEpoch AppliedEpoch) : SiteEvent;
 

@@ -139,7 +139,6 @@ internal sealed record SiteState(Guid SiteId, bool IsFirstLeaderSite, SiteEpoch?
         SiteEvent.EpochFollowed follow => OnEpochFollowed(follow),
         SiteEvent.ReachabilityChanged(var isDirect) => WithUpstream(UpstreamChoice with { ForwardsViaRelay = !isDirect }, SiteEffects.None),
         SiteEvent.CycleChecked(var cycle) => WithUpstream(UpstreamChoice with { CycleWarning = cycle }, SiteEffects.None),
-        _ => throw new ArgumentOutOfRangeException(nameof(siteEvent)),
     };
 
     private (SiteState, SiteEffects) EnterEpoch(SiteEpoch applied)

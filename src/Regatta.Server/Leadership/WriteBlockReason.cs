@@ -3,10 +3,8 @@ using Regatta.Security;
 namespace Regatta.Server.Leadership;
 
 /// <summary>Why a node refuses a write. <see cref="RecoveryState"/> decides it.</summary>
-internal abstract record WriteBlockReason
+internal closed record WriteBlockReason
 {
-    private WriteBlockReason() { }
-
     public sealed record NotLeaderSite : WriteBlockReason;
 
     /// <param name="Sites">Empty until the node has chosen whom to ask.</param>

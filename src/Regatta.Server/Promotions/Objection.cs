@@ -1,7 +1,7 @@
 namespace Regatta.Server.Promotions;
 
 /// <summary>Another site objects to this site's lead.</summary>
-internal abstract record Objection
+internal closed record Objection
 {
     /// <summary>A node refuses this site, or follows a newer promotion.</summary>
     /// <param name="Address">The node's address for other sites.</param>

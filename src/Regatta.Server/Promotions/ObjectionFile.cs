@@ -42,7 +42,6 @@ internal sealed class ObjectionFile(NodeDirectory directory)
         Objection.Refuses(var address) => address,
         Objection.IsAhead(var address, var epoch) => address + EpochSeparator + epoch.ToString(CultureInfo.InvariantCulture),
         Objection.SiteIsAhead(var site, var epoch) => SitePrefix + site + EpochSeparator + epoch.ToString(CultureInfo.InvariantCulture),
-        _ => throw new ArgumentOutOfRangeException(nameof(objection)),
     };
 
     private static Objection Parse(string line)

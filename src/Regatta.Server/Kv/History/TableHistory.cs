@@ -17,7 +17,7 @@ using TableLogResponse = Regatta.Protocol.V1Ext.TableLogResponse;
 
 namespace Regatta.Server.Kv.History;
 
-internal abstract record DiffTarget
+internal closed record DiffTarget
 {
     /// <summary>Only the keys with this prefix count. Empty for the whole table.</summary>
     public ReadOnlyMemory<byte> Prefix { get; init; }

@@ -14,7 +14,7 @@ internal static class CountQueryClassifier
     {
         Query.Paged paged => paged.Range is { CountOnly: true, Keys.IsSingle: false },
         Query.Sorted sorted => sorted.EtcdRange.NeedsRangeCount(),
-        _ => ((Query.Transaction)query).Command.IsCount(),
+        Query.Transaction txn => txn.Command.IsCount(),
     };
 
     public static bool NeedsRangeCount(this EtcdRangeQuery selection) =>
@@ -28,7 +28,7 @@ internal static class CountQueryClassifier
     {
         Query.Sorted { EtcdRange: var read } => new Query.Sorted(new EtcdRangeQuery(KeyRange.Single(read.Keys.Start), CountOnly: true)),
         Query.Paged paged => ToBarrierQuery(paged.Range.Keys, paged.AtRevision),
-        _ => ToBarrierQuery(((Query.Transaction)query).Command.Operations.First().Keys(), revision: 0),
+        Query.Transaction txn => ToBarrierQuery(txn.Command.Operations.First().Keys(), revision: 0),
     };
 
     private static Query.Paged ToBarrierQuery(KeyRange keys, long revision) =>

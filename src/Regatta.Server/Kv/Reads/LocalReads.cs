@@ -246,7 +246,7 @@ internal sealed class LocalReads(
         _ when IsPointRead(query) => new ValueTask<ReadResult>(ReadPoint(table, query)),
         Query.Paged paged => ReadPageAsync(table, paged, deadline),
         Query.Transaction txn => ReadTxnAsync(table, txn.Command, deadline),
-        _ => sorted.ReadAsync(table, ((Query.Sorted)query).EtcdRange, deadline),
+        Query.Sorted read => sorted.ReadAsync(table, read.EtcdRange, deadline),
     };
 
     private async ValueTask<ReadResult> ReadPageAsync(ServedTable table, Query.Paged query, CallDeadline deadline)

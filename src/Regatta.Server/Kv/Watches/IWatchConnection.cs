@@ -15,7 +15,7 @@ internal interface IWatchConnection
     Task SendAsync(WatchMessage message, CancellationToken cancellationToken);
 }
 
-internal abstract record WatchCommand(long Id)
+internal closed record WatchCommand(long Id)
 {
     /// <param name="Start">Where the watch starts; revision 0 means the table's next revision.</param>
     /// <param name="WantsProgress">Whether to send a progress notification every few seconds.</param>
@@ -49,7 +49,7 @@ internal abstract record WatchCommand(long Id)
     public sealed record StreamProgress() : WatchCommand(0);
 }
 
-internal abstract record WatchMessage(long WatchId)
+internal closed record WatchMessage(long WatchId)
 {
     /// <summary>The first message of a watch, which confirms that it is open. Events start after the header's revision.</summary>
     /// <param name="Chain">The hash up to the header's revision. Null if it is unknown or the client may not see it.</param>

@@ -4,10 +4,8 @@ using Regatta.Server.Events;
 
 namespace Regatta.Server.Kv.Watches;
 
-internal abstract record WatchItem
+internal closed record WatchItem
 {
-    private WatchItem() { }
-
     /// <summary>With this batch, all events up to <c>Revision</c> have been sent, unless <c>IsRevisionComplete</c> is false.</summary>
     /// <param name="IsRevisionComplete">False if more events of <paramref name="Revision"/> follow in a later batch.</param>
     /// <param name="Chain">The running hash of the table's history up to the last fully sent revision, or null if unknown.</param>
@@ -42,10 +40,8 @@ internal abstract record WatchItem
     public sealed record Ended(WatchEndReason Reason) : WatchItem;
 }
 
-internal abstract record WatchEndReason
+internal closed record WatchEndReason
 {
-    private WatchEndReason() { }
-
     /// <param name="OldestRevision">The oldest revision that a watch can start at.</param>
     public sealed record Compacted(long OldestRevision) : WatchEndReason;
 
