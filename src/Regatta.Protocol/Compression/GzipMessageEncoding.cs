@@ -17,7 +17,7 @@ internal sealed class GzipMessageEncoding : ICompressionProvider
         return new CompressOnDisposeStream(stream, (message, target) => Encode(message, target, level));
     }
 
-    public Stream CreateDecompressionStream(Stream stream) => new DecompressingStream(EncodingName, new GzipDecoder(stream));
+    public Stream CreateDecompressionStream(Stream stream) => new DecompressingStream(EncodingName, new GzipDecompressor(stream));
 
     private static void Encode(ReadOnlySpan<byte> message, Stream target, CompressionLevel level)
     {

@@ -1,8 +1,7 @@
-using System.Buffers;
+using System.IO.Compression;
 using Google.Protobuf;
+using Regatta.Protocol.Compression;
 using Regatta.Protocol.Replication;
-using ZstdSharp;
-using ZstdSharp.Unsafe;
 
 namespace Regatta.Server.Replication.Feed;
 
@@ -30,20 +29,12 @@ internal static class LinkCompression
     {
         if (length > maxBytes)
             throw Invalid($"it has {length} bytes, and the limit is {maxBytes}");
-        try
-        {
-            if (Decompressor.GetDecompressedSize(frames.Span) != length)
-                throw Invalid($"its frames do not state a length of {length} bytes");
-            byte[] data = GC.AllocateUninitializedArray<byte>((int)length);
-            using Decompressor zstd = new();
-            if (zstd.Unwrap(frames.Span, data.AsSpan()) != length)
-                throw Invalid("it ends early");
-            return WireBytes.Wrap(data);
-        }
-        catch (ZstdException e)
-        {
-            throw Invalid(e.Message);
-        }
+        if (!ZstandardDecoder.TryGetMaxDecompressedLength(frames.Span, out long statedLength) || statedLength != length)
+            throw Invalid($"its frames do not state a length of {length} bytes");
+        byte[] data = GC.AllocateUninitializedArray<byte>((int)length);
+        if (!ZstandardDecoder.TryDecompress(frames.Span, data, out int written) || written != length)
+            throw Invalid("it is damaged, or ends early");
+        return WireBytes.Wrap(data);
     }
 
     /// <summary>
@@ -57,29 +48,20 @@ internal static class LinkCompression
 
     private static ByteString? TryCompressZstdFrames(ReadOnlySpan<byte> data)
     {
-        using Compressor zstd = new(ZstdLevel);
-        zstd.SetParameter(ZSTD_cParameter.ZSTD_c_checksumFlag, 1);
-        byte[] frame = ArrayPool<byte>.Shared.Rent(Compressor.GetCompressBound(Math.Min(data.Length, FrameBytes)));
-        try
+        using ZstdFrameEncoder encoder = new(ZstdLevel, Math.Min(data.Length, FrameBytes));
+        List<byte[]> frames = [];
+        int written = 0;
+        for (int read = 0; read < data.Length;)
         {
-            List<byte[]> frames = [];
-            int written = 0;
-            for (int read = 0; read < data.Length;)
-            {
-                ReadOnlySpan<byte> chunk = data.Slice(read, Math.Min(FrameBytes, data.Length - read));
-                int length = zstd.Wrap(chunk, frame.AsSpan());
-                (read, written) = (read + chunk.Length, written + length);
-                if (written > read - (read / 8))
-                    return null;
-                frames.Add(frame[..length]);
-            }
+            ReadOnlySpan<byte> chunk = data.Slice(read, Math.Min(FrameBytes, data.Length - read));
+            ReadOnlySpan<byte> frame = encoder.Encode(chunk);
+            (read, written) = (read + chunk.Length, written + frame.Length);
+            if (written > read - (read / 8))
+                return null;
+            frames.Add(frame.ToArray());
+        }
 
-            return WireBytes.Wrap(frames is [var only] ? only : Concat(frames, written));
-        }
-        finally
-        {
-            ArrayPool<byte>.Shared.Return(frame);
-        }
+        return WireBytes.Wrap(frames is [var only] ? only : Concat(frames, written));
     }
 
     private static byte[] Concat(List<byte[]> frames, int length)
