@@ -21,6 +21,6 @@ public static class ChildProcess
     public static void SendSigterm(Process child)
     {
         if (!OperatingSystem.IsWindows() && !child.HasExited)
-            _ = LibC.SendSignal(child.Id, LibC.SignalTerminate);
+            _ = child.Signal(PosixSignal.SIGTERM);
     }
 }

@@ -84,15 +84,19 @@ public static class FileSystem
             Directory.Move(source, target);
     }
 
-    public static void HardLink(string existing, string link)
-    {
-        if (!TryHardLink(existing, link))
-            throw SystemError.CreateException("link", $"{existing} as {link}");
-    }
-
     /// <returns>False if the link was not created, for example because the file system has no hard links.</returns>
-    public static bool TryHardLink(string existing, string link) =>
-        OperatingSystem.IsWindows() ? Kernel32.CreateHardLink(link, existing, 0) : LibC.Link(existing, link) == 0;
+    public static bool TryHardLink(string existing, string link)
+    {
+        try
+        {
+            File.CreateHardLink(link, existing);
+            return true;
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            return false;
+        }
+    }
 
     /// <summary>Whether a file is a pipe, a socket or a device. Only detected on Linux.</summary>
     public static bool IsSpecial(string file)

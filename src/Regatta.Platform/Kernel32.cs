@@ -24,10 +24,6 @@ internal static partial class Kernel32
         return GetFileInformationByHandleEx(file, FileIdInfo, info, info.Length) ? Convert.ToHexString(info) : null;
     }
 
-    [LibraryImport("kernel32", EntryPoint = "CreateHardLinkW", SetLastError = true, StringMarshalling = StringMarshalling.Utf16)]
-    [return: MarshalAs(UnmanagedType.Bool)]
-    internal static partial bool CreateHardLink(string added, string existing, nint reserved);
-
     [LibraryImport("kernel32")]
     internal static partial nint GetStdHandle(int stream);
 

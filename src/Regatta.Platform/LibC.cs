@@ -17,7 +17,6 @@ internal static partial class LibC
     internal const short PollWritable = 4;
     internal const int SignalHangup = 1;
     internal const int SignalBrokenPipe = 13;
-    internal const int SignalTerminate = 15;
     internal const nint DefaultSignalAction = 0;
 
     internal const int LinuxFadviseDontNeed = 4;
@@ -77,9 +76,6 @@ internal static partial class LibC
     [LibraryImport("libc", EntryPoint = "flock", SetLastError = true)]
     internal static partial int Lock(SafeFileHandle file, int operation);
 
-    [LibraryImport("libc", EntryPoint = "link", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
-    internal static partial int Link(string existing, string added);
-
     [LibraryImport("libc", EntryPoint = "rename", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
     internal static partial int Rename(string source, string target);
 
@@ -100,9 +96,6 @@ internal static partial class LibC
 
     [LibraryImport("libc", EntryPoint = "signal")]
     internal static partial nint SetSignalAction(int signal, nint action);
-
-    [LibraryImport("libc", EntryPoint = "kill")]
-    internal static partial int SendSignal(int processId, int signal);
 
     [LibraryImport("libc", EntryPoint = "_exit")]
     internal static partial void Exit(int code);

@@ -99,7 +99,7 @@ public static class DurableFile
     {
         Directory.CreateDirectory(target);
         foreach (string file in Directory.EnumerateFiles(source))
-            FileSystem.HardLink(file, Path.Combine(target, Path.GetFileName(file)));
+            File.CreateHardLink(Path.Combine(target, Path.GetFileName(file)), file);
     }
 
     /// <summary>Copies a directory recursively, without syncing the copy to disk.</summary>

@@ -1,4 +1,3 @@
-using Regatta.Platform;
 using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
@@ -28,7 +27,7 @@ internal static class DamagedSstFinder
         {
             Directory.CreateDirectory(linkDirectory);
             foreach (string file in Directory.EnumerateFiles(directory, "*.sst"))
-                FileSystem.HardLink(file, Path.Combine(linkDirectory, Path.GetFileName(file)));
+                File.CreateHardLink(Path.Combine(linkDirectory, Path.GetFileName(file)), file);
             rocksdb_repair_db(options, linkDirectory, out nint error);
             if (error != 0) RocksError.TakeMessage(error);
             if (!Directory.Exists(lostDirectory))
