@@ -36,26 +36,12 @@ internal sealed class DirectoryBackupStorage(string root, TimeProvider time) : I
     public async Task WriteAsync(string name, Func<Stream, Task> write, CancellationToken cancellationToken)
     {
         string path = GetPath(name);
-        string parent = Path.GetDirectoryName(path)!;
-        DurableFile.CreateDirectory(parent);
+        DurableFile.CreateDirectory(Path.GetDirectoryName(path)!);
         DeleteStalePartialFiles(Directory.CreateDirectory(_tempDirectory));
         string tempPath = Path.Combine(_tempDirectory, Guid.NewGuid().ToString("N"));
-        try
-        {
-            using (FileStream file = FileModes.CreateForGroup(tempPath))
-            {
-                await write(file);
-                await file.FlushAsync(cancellationToken);
-                DurableFile.Sync(file.SafeFileHandle, tempPath);
-            }
-
-            FileSystem.Replace(tempPath, path);
-            DurableFile.SyncDirectory(parent);
-        }
-        finally
-        {
-            File.Delete(tempPath);
-        }
+        using FileReplacement replacement = new(path, FileModes.CreateForGroup(tempPath));
+        await write(replacement.Stream);
+        replacement.Commit();
     }
 
     public Task DeleteAsync(string name, CancellationToken cancellationToken)

@@ -6,14 +6,13 @@ using Regatta.Storage.Files;
 namespace Regatta.Cli.Bulk;
 
 /// <summary>
-/// Replaces a file atomically and durably: writes a temporary file in the same directory, syncs it and renames it. Disposing without
-/// <see cref="Commit"/> deletes the temporary file. Devices and pipes are written directly. Only its owner can read a new file, and an
-/// existing one keeps its permissions.
+/// Writes the file that a user has named, by a <see cref="FileReplacement"/>. Devices and pipes are written directly. Only its owner can
+/// read a new file, and an existing one keeps its permissions.
 /// </summary>
 internal sealed class AtomicFileWriter : IDisposable
 {
     private readonly string _targetPath;
-    private readonly string? _tempPath;
+    private readonly FileReplacement? _replacement;
     private readonly FileStream _stream;
 
     private AtomicFileWriter(string path)
@@ -30,8 +29,8 @@ internal sealed class AtomicFileWriter : IDisposable
         _targetPath = new FileInfo(path) is { LinkTarget: not null } link
             ? link.ResolveLinkTarget(returnFinalTarget: true)!.FullName
             : Path.GetFullPath(path);
-        _tempPath = $"{_targetPath}.{Environment.ProcessId}.tmp";
-        _stream = FileModes.OpenPrivate(_tempPath, FileMode.Create, FileShare.Read);
+        _stream = FileModes.OpenPrivate($"{_targetPath}.{Environment.ProcessId}.tmp", FileMode.Create, FileShare.Read);
+        _replacement = new FileReplacement(_targetPath, _stream);
     }
 
     public Stream Stream => _stream;
@@ -55,21 +54,17 @@ internal sealed class AtomicFileWriter : IDisposable
     /// </exception>
     public void Commit()
     {
-        if (_tempPath is null)
+        if (_replacement is null)
             return;
         if (File.Exists(_targetPath))
-            FileModes.CopyPermissions(_targetPath, _tempPath);
-        DurableFile.Sync(_stream.SafeFileHandle, _tempPath);
-        _stream.Dispose();
-        FileSystem.Replace(_tempPath, _targetPath);
-        DurableFile.SyncDirectory(Path.GetDirectoryName(_targetPath)!);
+            FileModes.CopyPermissions(_targetPath, _stream.Name);
+        _replacement.Commit();
     }
 
     public void Dispose()
     {
+        _replacement?.Dispose();
         _stream.Dispose();
-        if (_tempPath is not null)
-            File.Delete(_tempPath);
     }
 
     private static FileStream? TryOpenDeviceOrPipe(string path)

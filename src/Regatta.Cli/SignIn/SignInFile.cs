@@ -55,14 +55,9 @@ internal sealed class SignInFile(CommandContext context)
     /// <summary>Replaces the file atomically. The caller holds the lock.</summary>
     public void Write(List<SavedSignIn> signIns)
     {
-        string tempPath = _path + ".tmp";
-        using (FileStream file = FileModes.OpenPrivate(tempPath, FileMode.Create, FileShare.None))
-        {
-            file.Write(JsonSerializer.SerializeToUtf8Bytes(signIns, SignInJson.Default.ListSavedSignIn));
-            DurableFile.Sync(file.SafeFileHandle, tempPath);
-        }
-
-        FileSystem.Replace(tempPath, _path);
+        using FileReplacement replacement = new(_path, FileModes.OpenPrivate(_path + ".tmp", FileMode.Create, FileShare.None));
+        replacement.Stream.Write(JsonSerializer.SerializeToUtf8Bytes(signIns, SignInJson.Default.ListSavedSignIn));
+        replacement.Commit();
     }
 }
 

@@ -46,17 +46,10 @@ internal static class DirectoryCopyDetector
     {
         string file = Path.Combine(root, FileName);
         string tempPath = file + ".tmp";
+        // A leftover can have come with a copy of the directory, and the marker needs a new identity.
         File.Delete(tempPath);
-        // Create the file first, so that it can store its own identity.
-        File.WriteAllBytes(tempPath, []);
-        using (var stream = new FileStream(tempPath, FileMode.Open, FileAccess.Write))
-        {
-            stream.Write(Encoding.ASCII.GetBytes((FileSystem.GetFileIdentity(tempPath) ?? "") + "\n"));
-            stream.Flush();
-            DurableFile.Sync(stream.SafeFileHandle, tempPath);
-        }
-
-        FileSystem.Replace(tempPath, file);
-        DurableFile.SyncDirectory(root);
+        using FileReplacement marker = new(file, new FileStream(tempPath, FileMode.CreateNew, FileAccess.Write, FileShare.Read));
+        marker.Stream.Write(Encoding.ASCII.GetBytes((FileSystem.GetFileIdentity(tempPath) ?? "") + "\n"));
+        marker.Commit();
     }
 }

@@ -58,16 +58,9 @@ public static class DurableFile
     /// <summary>Replaces a file atomically and durably. A crash during the call leaves either the old content or the new content.</summary>
     public static void Replace(string path, ReadOnlySpan<byte> content)
     {
-        string fullPath = Path.GetFullPath(path);
-        string tempPath = fullPath + ".tmp";
-        using (SafeFileHandle file = File.OpenHandle(tempPath, FileMode.Create, FileAccess.Write, FileShare.None))
-        {
-            RandomAccess.Write(file, content, 0);
-            Sync(file, tempPath);
-        }
-
-        FileSystem.Replace(tempPath, fullPath);
-        SyncDirectory(Parent(fullPath));
+        using FileReplacement replacement = FileReplacement.Begin(path);
+        replacement.Stream.Write(content);
+        replacement.Commit();
     }
 
     /// <summary>Creates a directory and any missing ancestors, syncing the parent of each. Does nothing if the directory exists.</summary>
