@@ -1,3 +1,5 @@
+using Regatta.Security.Connections;
+
 namespace Regatta.Client;
 
 /// <summary>
@@ -8,64 +10,36 @@ namespace Regatta.Client;
 /// <param name="maxBytes">Maximum bytes of keys and values.</param>
 internal sealed class InFlightLimiter(int maxPuts, long maxBytes)
 {
-    private readonly Lock _gate = new();
-    private TaskCompletionSource _capacityReleasedSignal = CreateSignal();
-    private int _putsInFlight;
-    private long _bytesInFlight;
+    private readonly ByteBudget _puts = new(maxPuts);
+    private readonly ByteBudget _bytes = new(maxBytes);
 
     /// <summary>Waits until there is room for a put of the given size, and then counts that put as in flight.</summary>
     public async Task AcquireAsync(long size, CancellationToken token)
     {
-        while (true)
+        // If puts complete quickly, there is always room, and no wait below would notice the cancellation.
+        token.ThrowIfCancellationRequested();
+        await _puts.ReserveAsync(1, token).ConfigureAwait(false);
+        try
         {
-            // Check for cancellation explicitly. If puts complete quickly, there is always room and the cancellable wait below never runs.
-            token.ThrowIfCancellationRequested();
-            if (TryAcquire(size, out Task released))
-                return;
-            await released.WaitAsync(token).ConfigureAwait(false);
+            await _bytes.ReserveAsync(size, token).ConfigureAwait(false);
+        }
+        catch (OperationCanceledException)
+        {
+            _puts.Release(1);
+            throw;
         }
     }
 
     public void Release(long size)
     {
-        TaskCompletionSource released;
-        lock (_gate)
-        {
-            _putsInFlight--;
-            _bytesInFlight -= size;
-            (released, _capacityReleasedSignal) = (_capacityReleasedSignal, CreateSignal());
-        }
-        released.SetResult();
+        _bytes.Release(size);
+        _puts.Release(1);
     }
 
     /// <summary>Completes when nothing is in flight.</summary>
     public async Task DrainAsync()
     {
-        while (!IsEmpty(out Task released))
-            await released.ConfigureAwait(false);
-    }
-
-    private static TaskCompletionSource CreateSignal() => new(TaskCreationOptions.RunContinuationsAsynchronously);
-
-    private bool TryAcquire(long size, out Task released)
-    {
-        lock (_gate)
-        {
-            released = _capacityReleasedSignal.Task;
-            if (_putsInFlight > 0 && (_putsInFlight == maxPuts || _bytesInFlight + size > maxBytes))
-                return false;
-            _putsInFlight++;
-            _bytesInFlight += size;
-            return true;
-        }
-    }
-
-    private bool IsEmpty(out Task released)
-    {
-        lock (_gate)
-        {
-            released = _capacityReleasedSignal.Task;
-            return _putsInFlight == 0;
-        }
+        await _puts.ReserveAsync(maxPuts, CancellationToken.None).ConfigureAwait(false);
+        _puts.Release(maxPuts);
     }
 }

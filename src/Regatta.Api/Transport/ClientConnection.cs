@@ -4,7 +4,7 @@ using Grpc.Core;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
 using Regatta.Api.Messages;
-using Regatta.RaftLog.Log;
+using Regatta.Security.Connections;
 using Regatta.Server;
 using Regatta.Server.Calls;
 

@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using Regatta.Raft.Loop;
+using Regatta.Security.Connections;
 using Regatta.Storage;
 using Regatta.Storage.Files;
 using Regatta.Storage.Rocks;
@@ -76,7 +77,7 @@ internal sealed class RaftLogStore : IDisposable
     /// Limits the total size of unsynced entries. Callers reserve bytes before they create a record, and the writer releases them after the
     /// sync.
     /// </summary>
-    public ByteBudget UnsyncedBytesBudget { get; }
+    internal ByteBudget UnsyncedBytesBudget { get; }
 
     /// <inheritdoc cref="RaftLogWriter.CurrentPassDuration"/>
     public TimeSpan CurrentPassDuration => _writer.CurrentPassDuration;

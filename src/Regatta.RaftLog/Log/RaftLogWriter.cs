@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using System.Diagnostics;
 using System.Runtime.InteropServices;
 using Regatta.Raft.Loop;
+using Regatta.Security.Connections;
 using Regatta.Storage.Rocks;
 
 namespace Regatta.RaftLog.Log;

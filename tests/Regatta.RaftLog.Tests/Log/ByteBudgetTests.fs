@@ -2,7 +2,7 @@ module Regatta.RaftLog.Tests.ByteBudgetTests
 
 open System.Threading
 open Expecto
-open Regatta.RaftLog.Log
+open Regatta.Security.Connections
 open Regatta.Testing.TaskFixtures
 open Regatta.RaftLog.Tests.Fixtures
 

@@ -1,5 +1,6 @@
 using Google.Protobuf;
 using Regatta.Protocol.Peer;
+using Regatta.Security.Connections;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
@@ -63,7 +64,7 @@ internal sealed class LessorClient(
         {
             LeaseTime = new() { Table = ByteString.CopyFromUtf8(table.Name), Ids = { ids }, Renews = renews },
         };
-        TimeSpan retryDelay = MinRetryDelay;
+        Backoff backoff = new(MinRetryDelay, MaxRetryDelay, Random.Shared);
         while (true)
         {
             ChangeWaiter waiter = new();
@@ -74,8 +75,7 @@ internal sealed class LessorClient(
             bool isPeer = leader != options.RaftNodeId && leader != 0;
             if (isPeer && await CallWhileLeaderAsync(table, leader, request, cancellationToken) is { LeaseTime: { } response })
                 return [.. response.LeftMs.Select(static ms => TimeSpan.FromMilliseconds(ms))];
-            await waiter.WaitAsync(leader == 0 ? ChangeWaiter.FallbackPollInterval : retryDelay, time, cancellationToken);
-            retryDelay = TimeSpan.FromTicks(Math.Min(2 * retryDelay.Ticks, MaxRetryDelay.Ticks));
+            await waiter.WaitAsync(leader == 0 ? ChangeWaiter.FallbackPollInterval : backoff.Next(), time, cancellationToken);
             cancellationToken.ThrowIfCancellationRequested();
             // Stop retrying if this site is no longer the leader site, because no node here could answer.
             gate.ThrowUnlessWritable(table);

@@ -1,5 +1,5 @@
 using System.Collections.Concurrent;
-using Regatta.RaftLog.Log;
+using Regatta.Security.Connections;
 
 namespace Regatta.Server.Replication.Feed;
 

@@ -1,10 +1,10 @@
-namespace Regatta.RaftLog.Log;
+namespace Regatta.Security.Connections;
 
 /// <summary>
 /// An asynchronous semaphore that counts bytes, to limit memory use. Requests are granted in order; one that is larger than the whole limit
 /// is granted when nothing else is in use. Thread-safe.
 /// </summary>
-public sealed class ByteBudget(long maxBytes)
+internal sealed class ByteBudget(long maxBytes)
 {
     private readonly Lock _gate = new();
     private readonly LinkedList<Waiter> _waiters = new();
@@ -61,8 +61,7 @@ public sealed class ByteBudget(long maxBytes)
 
     private async Task WaitAsync(Waiter waiter, CancellationToken cancellationToken)
     {
-        await using CancellationTokenRegistration registration = cancellationToken.UnsafeRegister(
-            _ => Cancel(waiter, cancellationToken), null);
+        using CancellationTokenRegistration registration = cancellationToken.UnsafeRegister(_ => Cancel(waiter, cancellationToken), null);
         await waiter.Completion.Task.ConfigureAwait(false);
     }
 
