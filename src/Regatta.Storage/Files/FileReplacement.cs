@@ -6,7 +6,7 @@ namespace Regatta.Storage.Files;
 /// Replaces a file atomically and durably: after a crash, it has its old content or all of the new one. Disposing without
 /// <see cref="Commit"/> deletes the temporary file. Not thread-safe.
 /// </summary>
-/// <param name="temporaryFile">A new file on the target's file system. The caller chooses its name and permissions.</param>
+/// <param name="temporaryFile">A new, unbuffered file on the target's file system. The caller chooses its name and permissions.</param>
 public sealed class FileReplacement(string path, FileStream temporaryFile) : IDisposable
 {
     private bool _isRenamed;
@@ -21,7 +21,6 @@ public sealed class FileReplacement(string path, FileStream temporaryFile) : IDi
     /// <exception cref="IOException">The new content is not known to be durable.</exception>
     public void Commit()
     {
-        temporaryFile.Flush();
         DurableFile.Sync(temporaryFile.SafeFileHandle, temporaryFile.Name);
         temporaryFile.Dispose();
         FileSystem.Replace(temporaryFile.Name, path);
@@ -32,7 +31,15 @@ public sealed class FileReplacement(string path, FileStream temporaryFile) : IDi
     public void Dispose()
     {
         temporaryFile.Dispose();
-        if (!_isRenamed)
+        if (_isRenamed)
+            return;
+        try
+        {
             File.Delete(temporaryFile.Name);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            // This must not hide the failure that prevented the commit: after a failed sync, the caller must stop.
+        }
     }
 }
