@@ -56,7 +56,7 @@ internal static class ApiServiceRegistration
         .AddSingleton<IRemoteSiteClient>(provider => new GrpcRemoteSites(
             provider.Get<SiteChannels>().Upstream, provider.Get<SiteChannels>().LeaderSite,
             provider.Get<NodeCertificates>().InterSiteCertificates, options,
-            provider.Get<TimeProvider>(), openChannel, address => provider.Get<EpochGossip>().IsLocalSiteAddress(address))
+            provider.Get<TimeProvider>(), openChannel, address => provider.Get<SiteNodeRegistry>().IsLocalSiteAddress(address))
         {
             Leadership = provider.Get<SiteLeadership>(),
         })

@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using System.Collections.Immutable;
-using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using Google.Protobuf;
 using Microsoft.Extensions.Logging;
@@ -12,7 +11,6 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Server.Peers;
-using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Server.Leadership;
 
@@ -21,14 +19,13 @@ namespace Regatta.Server.Leadership;
 /// was replaced, and how follower sites find the new one. Thread-safe.
 /// </summary>
 /// <remarks>
-/// The leader site stores all nodes' addresses in the catalogue, and <c>GossipScheduler</c> chooses which nodes to contact. If a node's
-/// site has the right to lead, the node signs and announces the epoch that its catalogue holds. Other nodes forward the last announcement
-/// that they accepted.
+/// <c>GossipScheduler</c> chooses which nodes of the <see cref="SiteNodeRegistry"/> to contact. If a node's site has the right to lead, the
+/// node signs and announces the epoch that its catalogue holds. Other nodes forward the last announcement that they accepted.
 /// </remarks>
 internal sealed partial class EpochGossip(
-    SiteLeadership leadership, TableCatalogue catalogue, IRemoteSiteClient sites, NodeAddresses localAddresses, ServerOptions options,
+    SiteLeadership leadership, TableCatalogue catalogue, SiteNodeRegistry registry, IRemoteSiteClient sites, NodeAddresses localAddresses,
     TimeProvider time, PromotionRights rights, EpochAnnouncementStore announcements, RoundTripTracker trips, WitnessLease lease,
-    EpochConflictTracker conflicts, WriteGate gate, NodeDirectory directory, ILogger<EpochGossip> logger)
+    EpochConflictTracker conflicts, ILogger<EpochGossip> logger)
 {
     // This node asks the leader site to record its address in the catalogue. If the record is still missing after this many answered
     // requests, the node assumes a refusal and retries less often.
@@ -45,15 +42,11 @@ internal sealed partial class EpochGossip(
     // For each address that this node has called: the site that last answered there, and when.
     private readonly ConcurrentDictionary<Uri, (ByteString? Site, long At)> _lastResponses = new();
 
-    private readonly NodeRegistrationQuota _registrationQuota = new(catalogue.AllSiteNodes);
-
     private volatile VerifiedAnnouncement? _verifiedAnnouncement = LoadSignedAnnouncement(announcements);
 
     private volatile RejectedAnnouncement? _rejectedAnnouncement;
     private volatile PendingRegistration? _pendingRegistration;
     private volatile StrongBox<long>? _foreignContactAt;
-
-    public bool HasAddress => localAddresses.ReplicationUrl is not null;
 
     /// <summary>
     /// Whether this node has registered with the leader site and is waiting for its entry to appear in the local catalogue.
@@ -66,48 +59,10 @@ internal sealed partial class EpochGossip(
     /// </summary>
     public bool MayHaveLostDisks =>
         _foreignContactAt is { } last && time.GetElapsedTime(last.Value) < 2 * VerificationCacheTtl && leadership.IsLeaderSite
-        && RegisteredNodes().IsEmpty;
-
-    /// <summary>Whether this site was recovered, but follows a later leader site that had this node's address, and so cannot run.</summary>
-    public bool FollowsOwnAddress => leadership.Current is { RecoveredFromEpoch: not null, ClaimsLeadership: false } site
-        && site.LatestEpoch.Site != site.SiteId && localAddresses.ReplicationUrl is { } address
-        && AddressesOf(site.LatestEpoch.Site).Concat(site.AnnouncedLeaderSiteAddresses).Contains(address);
+        && registry.RegisteredNodes().IsEmpty;
 
     /// <summary>Tells this process apart from a clone of the node, and from its earlier starts.</summary>
     public ulong ProcessInstanceId { get; } = (ulong)Random.Shared.NextInt64(1, long.MaxValue);
-
-    public SiteNode Self => new()
-    {
-        Site = CommandProtoMapper.Id(leadership.SiteId),
-        NodeId = (ulong)options.RaftNodeId,
-        SiteName = options.ClusterName,
-        Address = localAddresses.ReplicationUrl is { } address ? FormatAddress(address) : "",
-        CopyId = directory.CopyId,
-    };
-
-    /// <summary>Whether the catalogue has this node's <see cref="NodeDirectory.CopyId"/>.</summary>
-    public bool IsCopyIdRegistered => (FindOwnRecord()?.CopyId ?? 0) == directory.CopyId;
-
-    /// <summary>Returns the records of this site's nodes that have this copy id.</summary>
-    public IEnumerable<SiteNodeRecord> FindRegistrations(ulong copyId) =>
-        RegisteredNodes().Where(node => node.Site == leadership.SiteId && node.CopyId == copyId);
-
-    /// <summary>Adds a copy id to the record of one of this site's nodes. Runs at the leader site.</summary>
-    public Task RegisterCopyIdAsync(long nodeId, ulong copyId, CancellationToken cancellationToken)
-    {
-        SiteNodeRecord? record = FindLocalRecord(nodeId);
-        if (!gate.HasPassedStartup || record is null || record.CopyId == copyId)
-            return Task.CompletedTask;
-        return catalogue.RegisterNodeAsync(record with { CopyId = copyId, CopyIdEpoch = catalogue.Epoch.Number }, cancellationToken);
-    }
-
-    /// <exception cref="ServerException">Other sites would not accept this site as the leader site.</exception>
-    public void ThrowUnlessMayLead()
-    {
-        if (rights.CheckPromoteRight(rights.LocalIdentity) is { } error)
-            throw ServerError.FailedPrecondition(
-                $"this site cannot be promoted, because other sites would reject it as the leader site: {error.Message}").ToException();
-    }
 
     /// <summary>
     /// Returns warnings for the operator about rejected promotions, and about problems that could affect a future promotion.
@@ -122,7 +77,7 @@ internal sealed partial class EpochGossip(
         }
 
         if (_pendingRegistration is { AnsweredAttemptCount: >= RegistrationAttemptsBeforeBackoff } && !leadership.IsLeaderSite
-            && !FollowsOwnAddress && !HasOwnAddress(FindOwnRecord()))
+            && !registry.FollowsOwnAddress && !registry.IsAddressRegistered)
         {
             yield return "the leader site has not recorded this node's address: check that its certificate names the site, that no other "
                 + "site has the address, that no second machine runs as this node, that site-name is printable, "
@@ -136,7 +91,8 @@ internal sealed partial class EpochGossip(
                 + "which lacks it and could forge this site's data and rules. Change replication.leader-address";
         }
 
-        SiteNodeRecord[] followers = leadership.IsLeaderSite ? [.. AddressableNodes().Where(node => node.Site != leadership.SiteId)] : [];
+        SiteNodeRecord[] followers =
+            leadership.IsLeaderSite ? [.. registry.AddressableNodes().Where(node => node.Site != leadership.SiteId)] : [];
         if (followers.Length == 0)
             yield break;
         if (!followers.Any(rights.MayLead))
@@ -160,7 +116,7 @@ internal sealed partial class EpochGossip(
         // The peer might report that witnesses are configured although this site knows of none. Believe that only if the peer's site has
         // the right to be promoted, because needing witnesses can block this site's writes.
         if (response is { NeedsWitnesses: true, Witnesses: { } witnesses } && lease.Witnesses is null
-            && AddressableNodes().Any(record => record.Address == FormatAddress(node) && rights.MayLead(record)))
+            && registry.AddressableNodes().Any(record => record.Address == SiteAddress.Format(node) && rights.MayLead(record)))
             lease.RecordRemoteWitnesses(witnesses);
         return AdoptAnnouncedEpoch(response);
     }
@@ -182,7 +138,7 @@ internal sealed partial class EpochGossip(
         Meeting?[] responses = await Task.WhenAll(nodes.Select(node => trips.CallAsync(
             node, trips.GetTimeout(node, AnnouncementTimeout, trips: 4), token => ExchangeWithAsync(node, token), cancellationToken)));
         return nodes.Where((_, index) => responses[index] is not { } response || CommandProtoMapper.FromProto(response.Epoch) < epoch)
-            .Select(FormatAddress);
+            .Select(SiteAddress.Format);
     }
 
     /// <summary>
@@ -192,23 +148,17 @@ internal sealed partial class EpochGossip(
     /// <param name="checksIdentity">Whether to also check that the registered identity matches the node's current certificate.</param>
     public async Task EnsureRegisteredAsync(bool checksIdentity, CancellationToken cancellationToken)
     {
-        SiteNodeRecord? record = FindOwnRecord();
-        bool isRegistered = HasOwnAddress(record) && IsCopyIdRegistered && (!checksIdentity || HasLocalIdentity(record));
-        if (isRegistered || !localAddresses.ArePortsBound)
+        if (registry.IsRegistered(checksIdentity) || !localAddresses.ArePortsBound)
             _pendingRegistration = null;
         else if (!leadership.IsLeaderSite && !sites.LeaderSiteAddresses.IsEmpty)
             await RequestRegistrationAsync(cancellationToken);
         else if (leadership.IsLeaderSite && (HasOtherSites() || MustRegisterCopyId()))
-            await RegisterSelfAsync(cancellationToken);
+            await registry.RegisterSelfAsync(cancellationToken);
 
-        bool HasOtherSites() => RegisteredNodes().Any(node => node.Site != leadership.SiteId);
+        bool HasOtherSites() => registry.RegisteredNodes().Any(node => node.Site != leadership.SiteId);
 
         // Otherwise each start would take this site's promotion for a replayed one, even if the other sites were forgotten.
-        bool MustRegisterCopyId() => !IsCopyIdRegistered && catalogue.Epoch.Number > 0;
-
-        bool HasLocalIdentity(SiteNodeRecord node) =>
-            node.ClaimedBy is null && node.Who == rights.LocalIdentity?.Name
-            && (rights.LocalIdentity?.Groups ?? []).SequenceEqual(node.Groups ?? []);
+        bool MustRegisterCopyId() => !registry.IsCopyIdRegistered && catalogue.Epoch.Number > 0;
     }
 
     /// <param name="path">
@@ -229,7 +179,7 @@ internal sealed partial class EpochGossip(
         // the right to be promoted, require every relay on the path to have that right too.
         bool isPathTrusted = rights.CheckPromoteRight(identity) is not null || path.All(site => rights.CheckPromoteRight(site) is null);
         if (leadership.IsLeaderSite && isPathTrusted && remote.Node is { } node)
-            await RegisterAsync(node, identity, rights.FindUntrustedRelay(remote, path), cancellationToken);
+            await registry.RegisterAsync(node, identity, rights.FindUntrustedRelay(remote, path), cancellationToken);
         return CreateMessage();
     }
 
@@ -256,70 +206,15 @@ internal sealed partial class EpochGossip(
         };
     }
 
-    /// <summary>Makes a node and its address known to all sites. Runs at the leader site.</summary>
-    /// <param name="identity">The calling site, as named in its certificate. See <see cref="Call.CallingSite"/>.</param>
-    /// <param name="claimedBy">See <see cref="SiteNodeRecord.ClaimedBy"/>.</param>
-    /// <exception cref="InvalidDataException">The node's site id is malformed.</exception>
-    public async Task RegisterAsync(SiteNode node, Caller? identity, string? claimedBy, CancellationToken cancellationToken)
-    {
-        Guid site = CommandProtoMapper.Id(node.Site);
-        // Register this node first, so that any catalogue that lists a follower site also has the leader site's address.
-        await RegisterSelfAsync(cancellationToken);
-        // Other sites connect to the registered addresses. So a site that has no right to be promoted must not overwrite the address of a
-        // site that has that right.
-        bool isTrusted = rights.CheckPromoteRight(identity) is null;
-        if (isTrusted || !IsProtected(site, (long)node.NodeId))
-            await StoreAsync(node, identity, claimedBy, cancellationToken);
-    }
-
-    public ImmutableArray<Uri> AddressesOf(Guid site) => [.. NodesOf(site).Select(static node => new Uri(node.Address))];
-
-    /// <summary>Returns a site's nodes that have an address.</summary>
-    public IEnumerable<SiteNodeRecord> NodesOf(Guid site)
-    {
-        SiteNodeRecord[] nodes = [.. catalogue.ReadNodesOfAllSites().Where(node => node.Site == site)];
-        // Prefer nodes whose identity has the right to be promoted. Other entries might be forged, because any site can register a node
-        // under another site's id.
-        return nodes.Any(rights.MayLead) ? nodes.Where(rights.MayLead) : nodes;
-    }
-
     /// <summary>Whether a site has recently answered this node's gossip at one of its advertised addresses.</summary>
-    public bool HasResponded(Guid site, TimeSpan within) => AddressesOf(site).Any(address =>
+    public bool HasResponded(Guid site, TimeSpan within) => registry.AddressesOf(site).Any(address =>
         _lastResponses.TryGetValue(address, out var last) && last.Site == CommandProtoMapper.Id(site)
             && time.GetElapsedTime(last.At) < within);
 
-    public bool IsLocalSiteAddress(Uri address) => AddressesOf(leadership.SiteId).Contains(address);
-
     /// <summary>Returns the replication URLs of the leader site, followed by those of other sites that have the right to lead.</summary>
     public IEnumerable<Uri> PromotableSiteAddresses() => sites.LeaderSiteAddresses.Union(
-        AddressableNodes().Where(node => node.Site != leadership.SiteId && rights.MayLead(node))
+        registry.AddressableNodes().Where(node => node.Site != leadership.SiteId && rights.MayLead(node))
             .Select(static node => new Uri(node.Address)));
-
-    private static string FormatAddress(Uri address) => address.GetLeftPart(UriPartial.Authority);
-
-    public ImmutableArray<SiteNodeRecord> AddressableNodes() => catalogue.ReadNodesOfAllSites();
-
-    public ImmutableArray<SiteNodeRecord> RegisteredNodes() => catalogue.AllSiteNodes();
-
-    private SiteNodeRecord? FindOwnRecord() => FindLocalRecord(options.RaftNodeId);
-
-    private SiteNodeRecord? FindLocalRecord(long nodeId) =>
-        RegisteredNodes().FirstOrDefault(node => node.Site == leadership.SiteId && node.NodeId == nodeId);
-
-    private long FindCopyIdEpoch(SiteNode node)
-    {
-        if (node.CopyId == 0)
-            return 0;
-        Guid site = CommandProtoMapper.Id(node.Site);
-        SiteNodeRecord? stored = RegisteredNodes().FirstOrDefault(record => record.Site == site && record.NodeId == (long)node.NodeId);
-        return stored?.CopyId == node.CopyId ? stored.CopyIdEpoch : catalogue.Epoch.Number;
-    }
-
-    private bool HasOwnAddress([NotNullWhen(true)] SiteNodeRecord? record)
-    {
-        SiteNode self = Self;
-        return record?.Address == self.Address && record.SiteName == self.SiteName;
-    }
 
     private async Task RequestRegistrationAsync(CancellationToken cancellationToken)
     {
@@ -340,30 +235,6 @@ internal sealed partial class EpochGossip(
         }
     }
 
-    private Task RegisterSelfAsync(CancellationToken cancellationToken) =>
-        localAddresses.ArePortsBound ? StoreAsync(Self, rights.LocalIdentity, claimedBy: null, cancellationToken) : Task.CompletedTask;
-
-    private Task StoreAsync(SiteNode node, Caller? identity, string? claimedBy, CancellationToken cancellationToken)
-    {
-        // On old disks, this write would fork the catalogue.
-        if (!gate.HasPassedStartup || (!SiteAddress.TryParse(node.Address, out Uri? address) && node.Address.Length > 0))
-            return Task.CompletedTask;
-        SiteNodeRecord record = new(
-            CatalogueRecordCodec.CurrentFormat, CommandProtoMapper.Id(node.Site), (long)node.NodeId, node.SiteName,
-            address is null ? "" : FormatAddress(address), identity?.Name, identity?.Groups.ToArray())
-        { ClaimedBy = claimedBy, IsChecked = identity is not null, CopyId = node.CopyId, CopyIdEpoch = FindCopyIdEpoch(node) };
-        if (rights.MayLead(record))
-            return catalogue.RegisterNodeAsync(record, cancellationToken);
-        return _registrationQuota.WriteAsync(record, WriteAsync);
-
-        // The caller must not cancel the write: the record would leave the quota, and still be committed.
-        async Task WriteAsync()
-        {
-            using TimeLimit limit = new(RoundTripTracker.MaxTimeout, time, CancellationToken.None);
-            await catalogue.RegisterNodeAsync(record, limit.Token);
-        }
-    }
-
     private static VerifiedAnnouncement? LoadSignedAnnouncement(EpochAnnouncementStore store)
     {
         if (store.StoredAnnouncement is not { Signature.IsEmpty: false } stored)
@@ -373,11 +244,7 @@ internal sealed partial class EpochGossip(
 
     private bool HasPromoteRight() => rights.LocalIdentity is { } self && rights.CheckPromoteRight(self) is null;
 
-    private bool HasUntrustedNode(Guid site) => AddressableNodes().Any(node => node.Site == site && !rights.MayLead(node));
-
-    /// <summary>Whether a node belongs to this site, or is registered with the right to be promoted.</summary>
-    private bool IsProtected(Guid site, long nodeId) => site == leadership.SiteId
-        || RegisteredNodes().Any(record => record.Site == site && record.NodeId == nodeId && rights.MayLead(record));
+    private bool HasUntrustedNode(Guid site) => registry.AddressableNodes().Any(node => node.Site == site && !rights.MayLead(node));
 
     private bool WasRecentlyVerified(SiteEpoch epoch, Meeting remote)
     {
@@ -443,19 +310,19 @@ internal sealed partial class EpochGossip(
             Epoch = CommandProtoMapper.ToProto(latest),
             // Do not describe this node until its port is bound. Its address would be empty, and the leader site would erase the address
             // that it has stored.
-            Node = localAddresses.ArePortsBound ? new SiteNode(Self) { ProcessId = ProcessInstanceId } : null,
+            Node = localAddresses.ArePortsBound ? new SiteNode(registry.Self) { ProcessId = ProcessInstanceId } : null,
         };
         bool shouldSign = latest.Number > 0 && latest == catalogue.Epoch && rights.CheckPromoteRight(rights.LocalIdentity) is null;
         if (!shouldSign && _verifiedAnnouncement is { } verified && verified.Epoch == latest)
             return new Meeting(verified.Message) { Node = message.Node };
-        ImmutableArray<Uri> addresses = AddressesOf(latest.Site);
+        ImmutableArray<Uri> addresses = registry.AddressesOf(latest.Site);
         if (addresses.IsEmpty)
         {
             bool isOwnEpoch = latest.Site == leadership.SiteId;
             addresses = isOwnEpoch && address is not null ? [address] : leadership.Current.AnnouncedLeaderSiteAddresses;
         }
 
-        message.LeaderAddresses.AddRange(addresses.Select(FormatAddress));
+        message.LeaderAddresses.AddRange(addresses.Select(SiteAddress.Format));
         if (latest != catalogue.Epoch)
         {
             message.Witnesses = announcements.StoredAnnouncement?.Witnesses;

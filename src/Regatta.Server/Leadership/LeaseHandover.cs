@@ -14,8 +14,8 @@ namespace Regatta.Server.Leadership;
 /// the new epoch, its checkpoints of the old one no longer change, so any node of the former leader site can answer. Thread-safe.
 /// </summary>
 internal sealed partial class LeaseHandover(
-    Authorizer access, ServedTables tables, SiteLeadership leadership, EpochGossip gossip, IRemoteSiteClient sites, TimeProvider time,
-    ILogger<LeaseHandover> logger)
+    Authorizer access, ServedTables tables, SiteLeadership leadership, SiteNodeRegistry registry, IRemoteSiteClient sites,
+    TimeProvider time, ILogger<LeaseHandover> logger)
 {
     public const int MaxLeasesPerRequest = 4096;
 
@@ -38,7 +38,7 @@ internal sealed partial class LeaseHandover(
             Ids = { ids },
         };
         string reason = "its address is unknown";
-        for (int attempt = 0; attempt < MaxAttempts && gossip.AddressesOf(epoch.PromotedBy) is { IsEmpty: false } nodes; attempt++)
+        for (int attempt = 0; attempt < MaxAttempts && registry.AddressesOf(epoch.PromotedBy) is { IsEmpty: false } nodes; attempt++)
         {
             using TimeLimit limit = new(CallTimeout, time, cancellationToken);
             try

@@ -16,7 +16,7 @@ namespace Regatta.Server.Leadership;
 /// calling site only by its certificate.
 /// </remarks>
 internal sealed class SitePlacements(
-    AccessPolicyCache control, PromotionRights rights, SiteLeadership leadership, EpochGossip gossip, ServerOptions options)
+    AccessPolicyCache control, PromotionRights rights, SiteLeadership leadership, SiteNodeRegistry registry, ServerOptions options)
 {
     // The maximum number of nodes that a site can register if it lacks the right to be promoted. Leaves room for the records of replaced
     // nodes.
@@ -159,7 +159,7 @@ internal sealed class SitePlacements(
 
     private NodeIndex GetIndex()
     {
-        ImmutableArray<SiteNodeRecord> nodes = gossip.RegisteredNodes();
+        ImmutableArray<SiteNodeRecord> nodes = registry.RegisteredNodes();
         NodeIndex index = _nodeIndex;
         if (index.Nodes != nodes)
             _nodeIndex = index = new(nodes);
@@ -168,8 +168,8 @@ internal sealed class SitePlacements(
 
     private IEnumerable<SiteNodeRecord> CertifiedNodesAt(Uri address)
     {
-        string text = address.GetLeftPart(UriPartial.Authority);
-        return gossip.RegisteredNodes().Where(node => node.Who is not null && node.Address == text);
+        string text = SiteAddress.Format(address);
+        return registry.RegisteredNodes().Where(node => node.Who is not null && node.Address == text);
     }
 
     /// <summary>Whether a relay is trusted to vouch for the identity of the site whose call it forwards.</summary>

@@ -9,4 +9,7 @@ internal static class SiteAddress
     public static bool TryParse(string text, [NotNullWhen(true)] out Uri? address) =>
         Uri.TryCreate(text, UriKind.Absolute, out address)
             && address is { Scheme: "http" or "https", PathAndQuery: "/", UserInfo: "", Host.Length: > 0, Port: > 0 };
+
+    /// <summary>The form in which addresses are stored and compared.</summary>
+    public static string Format(Uri address) => address.GetLeftPart(UriPartial.Authority);
 }

@@ -9,7 +9,7 @@ namespace Regatta.Server.Promotions;
 
 /// <summary>The leader site's side of a <see cref="HandoverRequester"/>. Thread-safe.</summary>
 internal sealed class HandoverHandler(
-    SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, EpochGossip gossip, SitePlacements placements,
+    SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, SiteNodeRegistry registry, SitePlacements placements,
     PromotionRights rights, PromotionChecks checks, SuccessorReachabilityCheck successorCheck, CatalogueEpochWriter writer,
     CopyIdSurvey copyIds, NodeDirectory directory, TimeProvider time)
 {
@@ -41,8 +41,8 @@ internal sealed class HandoverHandler(
                     + $"the current leader site would erase tables that the new leader site still needs, because {limit}. "
                     + $"First remove the limit with `regatta limit set site-tables '{limit.SitePattern}' unlimited`").ToException();
         // Register the new leader site's address before its epoch begins, so that every site that learns of the promotion can reach it.
-        await gossip.RegisterAsync(node, identity, claimedBy: null, deadline.Token);
-        if (successor == leadership.SiteId || gossip.AddressesOf(successor).IsEmpty)
+        await registry.RegisterAsync(node, identity, claimedBy: null, deadline.Token);
+        if (successor == leadership.SiteId || registry.AddressesOf(successor).IsEmpty)
             throw PromotionChecks.NoAddressError.ToException();
         // The successor can have lost its right during the waits above.
         if (rights.CheckPromoteRight(identity) is { } refusal)
@@ -56,6 +56,6 @@ internal sealed class HandoverHandler(
         if (directory.CopyId == 0)
             return;
         foreach ((long nodeId, ulong copyId) in await copyIds.TryCollectAsync(cancellationToken) ?? [])
-            await gossip.RegisterCopyIdAsync(nodeId, copyId, cancellationToken);
+            await registry.RegisterCopyIdAsync(nodeId, copyId, cancellationToken);
     }
 }

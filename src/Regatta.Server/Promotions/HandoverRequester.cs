@@ -16,7 +16,7 @@ namespace Regatta.Server.Promotions;
 /// write to each table, and the successor accepts writes once it has the marker, so nothing is lost. Thread-safe.
 /// </summary>
 internal sealed class HandoverRequester(
-    SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, ReplicationAdmin following, EpochGossip gossip,
+    SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, ReplicationAdmin following, SiteNodeRegistry registry,
     IRemoteSiteClient sites, PromotionChecks checks, PromotionCampaign campaign, SuccessorReachabilityCheck successorCheck,
     TimeProvider time)
 {
@@ -128,7 +128,7 @@ internal sealed class HandoverRequester(
 
     private async Task SendRequestAsync(CallDeadline deadline)
     {
-        AppointRequest request = new() { HistoryId = CommandProtoMapper.Id(catalogue.HistoryId), Node = gossip.Self };
+        AppointRequest request = new() { HistoryId = CommandProtoMapper.Id(catalogue.HistoryId), Node = registry.Self };
         long startedAt = time.GetTimestamp();
         for (int attempt = 1; ; attempt++)
         {

@@ -17,7 +17,7 @@ namespace Regatta.Server.Promotions;
 /// </summary>
 internal sealed class InventoryPusher(
     TableRevisionInventory inventory, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, SiteFollower follower,
-    EpochGossip gossip, PromotionRights rights, HealthReportCache reports, IRemoteSiteClient sites, RoundTripTracker trips,
+    SiteNodeRegistry registry, PromotionRights rights, HealthReportCache reports, IRemoteSiteClient sites, RoundTripTracker trips,
     TimeProvider time, ILogger<InventoryPusher> logger)
 {
     /// <summary>A site below a relay notices the loss of the leader site only by the age of that site's report.</summary>
@@ -38,12 +38,12 @@ internal sealed class InventoryPusher(
     {
         if (!MustPush())
             return Task.CompletedTask;
-        SiteNodeRecord[] standbys = [.. gossip.AddressableNodes().Where(rights.MayLead)];
+        SiteNodeRecord[] standbys = [.. registry.AddressableNodes().Where(rights.MayLead)];
         InventoryResponse content = ReadRevisions();
         InventoryPush push = new()
         {
             HistoryId = CommandProtoMapper.Id(catalogue.HistoryId),
-            Node = gossip.Self,
+            Node = registry.Self,
             Hash = PushedInventories.HashOf(content.ToByteString()),
         };
         return Task.WhenAll(standbys.Shuffle().Take(MaxNodesPerRound).Select(node => PushAsync(
@@ -53,9 +53,9 @@ internal sealed class InventoryPusher(
 
     private bool MustPush()
     {
-        if (leadership.IsLeaderSite || !catalogue.UpstreamKind.HasEpochs || gossip.AddressableNodes().IsEmpty)
+        if (leadership.IsLeaderSite || !catalogue.UpstreamKind.HasEpochs || registry.AddressableNodes().IsEmpty)
             return false;
-        if (!gossip.AddressesOf(leadership.SiteId).IsEmpty || rights.CheckPromoteRight(rights.LocalIdentity) is not null)
+        if (!registry.AddressesOf(leadership.SiteId).IsEmpty || rights.CheckPromoteRight(rights.LocalIdentity) is not null)
             return false;
         return reports.Uptime - LeaderHeardAt > MaxLeaderReportAge
             || served.Snapshot.Tables.Select(static table => table.Group.GroupId).Append(CatalogueKeys.CatalogueGroupId).Any(IsStuck);

@@ -10,7 +10,7 @@ namespace Regatta.Server.Promotions;
 
 /// <summary>Tells another site which revisions this site's tables have reached. Thread-safe.</summary>
 internal sealed class InventoryRequestHandler(
-    Authorizer access, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
+    Authorizer access, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, SiteNodeRegistry registry,
     TableRevisionInventory inventory, UpstreamRoutes routes)
 {
     /// <summary>The method name of calls to <see cref="HandleAsync"/>, which checks the caller's <c>follow</c> right itself.</summary>
@@ -40,6 +40,6 @@ internal sealed class InventoryRequestHandler(
         if (knownLeader is not { } leader)
             throw ServerError.Unavailable("this node does not know its leader site's id yet; try again").ToException();
         return request.LeaderSite == CommandProtoMapper.Id(leader)
-            && gossip.NodesOf(leader).Any(node => node.ProvenIdentity.JoinNames() == caller.JoinNames());
+            && registry.NodesOf(leader).Any(node => node.ProvenIdentity.JoinNames() == caller.JoinNames());
     }
 }

@@ -25,7 +25,7 @@ namespace Regatta.Server.Promotions;
 internal sealed partial class NewerDataReporter(
     SiteLeadership leadership, SiteFollower follower, TableCatalogue catalogue, ServedTables served, TableRevisionInventory inventory,
     PromotionRights rights, HealthReportCache reports, IRemoteSiteClient sites, IGroupHost groups, ServerOptions options,
-    EpochGossip gossip, UpstreamWatermarkProbe probe, TimeProvider time, ILogger<NewerDataReporter> logger)
+    SiteNodeRegistry registry, UpstreamWatermarkProbe probe, TimeProvider time, ILogger<NewerDataReporter> logger)
 {
     private static readonly TimeSpan CheckInterval = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan RepeatInterval = TimeSpan.FromSeconds(5);
@@ -60,15 +60,15 @@ internal sealed partial class NewerDataReporter(
         bool isAsked = catalogue.Group.LeaderNodeId == options.RaftNodeId && HasLeaderSiteFinding(PeerStartupFacts.IsHold);
         bool mightBeAhead = _heldEpoch == epoch || HasFoundLeaderBehind || isAsked;
         // Below a relay, only the leader site's report shows that it is starting.
-        bool mightBeAwaited = !gossip.HasAddress
+        bool mightBeAwaited = !registry.HasAddress
             && (_reconnection.IsCompleted || HasLeaderSiteFinding(static finding => finding.Kind == HealthFinding.Types.Kind.NotReady));
-        TimeSpan idleDelay = gossip.HasAddress ? RepeatInterval : CheckInterval;
+        TimeSpan idleDelay = registry.HasAddress ? RepeatInterval : CheckInterval;
         if (!(mightBeAhead || mightBeAwaited) || !served.HasCatalogue || !IsTrusted)
             return idleDelay;
         Task reconnection = probe.Reconnected.Next;
         try
         {
-            if (mightBeAhead || (await SendAsync(new NewerDataReport { Node = gossip.Self }, stopping)).WantsInventory)
+            if (mightBeAhead || (await SendAsync(new NewerDataReport { Node = registry.Self }, stopping)).WantsInventory)
             {
                 while (leadership.LatestEpoch == epoch && await PollAsync(stopping))
                     _heldEpoch = epoch;

@@ -12,8 +12,8 @@ namespace Regatta.Server.Promotions;
 /// <summary>Checks whether this site needs a promotion, whether it may have one, and whether one is complete. Thread-safe.</summary>
 internal sealed class PromotionChecks(
     SiteLeadership leadership, WriteGate gate, TableCatalogue catalogue, ServedTables served, ReconciledTables reconciled,
-    PromotionCatchUp catchUp, EpochGossip gossip, WitnessLeaseRenewer renewal, EpochConflictTracker conflicts, HealthReportCache reports,
-    TimeProvider time)
+    PromotionCatchUp catchUp, SiteNodeRegistry registry, PromotionRights rights, WitnessLeaseRenewer renewal,
+    EpochConflictTracker conflicts, HealthReportCache reports, TimeProvider time)
 {
     public static readonly ServerError NoAddressError = ServerError.FailedPrecondition(
         "this site cannot be promoted, because other sites have no address for it: set replication.address on this site's nodes "
@@ -68,11 +68,12 @@ internal sealed class PromotionChecks(
         catchUp.ThrowIfRestrictedByPlacement();
         SiteState site = leadership.Current;
         bool needsAddress = cause != RecoveryCause.Repromotion && !(site.ClaimsLeadership && catalogue.ReadNodesOfAllSites().IsEmpty);
-        if (needsAddress && !gossip.HasAddress)
+        if (needsAddress && !registry.HasAddress)
             throw NoAddressError.ToException();
         // Granting the right 'promote' is a write, so a leader site that holds writes could never get it.
-        if (gate.StartupBlock is null)
-            gossip.ThrowUnlessMayLead();
+        if (gate.StartupBlock is null && rights.CheckPromoteRight(rights.LocalIdentity) is { } error)
+            throw ServerError.FailedPrecondition(
+                $"this site cannot be promoted, because other sites would reject it as the leader site: {error.Message}").ToException();
         if (cause == RecoveryCause.GoTakeover && catalogue.UpstreamKind.HasEpochs)
             throw NoTakeover.Error.ToException();
     }

@@ -15,8 +15,8 @@ namespace Regatta.Server.Promotions;
 /// <remarks>See docs/design/decisions/0062.</remarks>
 internal sealed partial class StartupCheck(
     SiteLeadership leadership, WriteGate gate, RecoveryDriver driver, StartupSiteSurvey survey, CopyIdSurvey copyIds, EpochGossip gossip,
-    TableCatalogue catalogue, HealthReportCache reports, ServedTables served, NodeDirectory directory, CallDeadlinePool deadlines,
-    CallerConsents callers, TimeProvider time, ILogger<StartupCheck> logger)
+    SiteNodeRegistry registry, TableCatalogue catalogue, HealthReportCache reports, ServedTables served, NodeDirectory directory,
+    CallDeadlinePool deadlines, CallerConsents callers, TimeProvider time, ILogger<StartupCheck> logger)
 {
     private const string LacksOwnPromotionMessage =
         "no site accepts writes, because this one has started from disks that are older than its own promotion. "
@@ -136,7 +136,7 @@ internal sealed partial class StartupCheck(
         if (!directory.MayLackWrites)
             return Timeout.InfiniteTimeSpan;
         // Until the catalogue has the copy id, a restart would make another break.
-        if (gate.HasPassedStartup && !gossip.IsCopyIdRegistered)
+        if (gate.HasPassedStartup && !registry.IsCopyIdRegistered)
             await gossip.EnsureRegisteredAsync(checksIdentity: false, stopping);
         ServedTable? unbroken = served.Snapshot.Tables.FirstOrDefault(table => gate.EpochStateOf(table).AwaitsBreak);
         unbroken?.SubscribeToInitialSync(next);
@@ -170,7 +170,7 @@ internal sealed partial class StartupCheck(
 
     // In the successor's epoch, only the successor registers ids. It registers its own only after this check.
     private bool WasRegisteredInTime(ulong copyId, SiteState site) =>
-        gossip.FindRegistrations(copyId).Any(record => site.IsLeaderSite || record.CopyIdEpoch < site.AppliedEpoch.Number);
+        registry.FindRegistrations(copyId).Any(record => site.IsLeaderSite || record.CopyIdEpoch < site.AppliedEpoch.Number);
 
     private async Task<bool> TryReportAsync(CancellationToken stopping)
     {

@@ -17,9 +17,9 @@ namespace Regatta.Server.Promotions;
 /// and this node restarts. Only its properties are thread-safe.
 /// </summary>
 internal sealed class StartupSiteSurvey(
-    SiteLeadership leadership, EpochGossip gossip, PromotionRights rights, TableCatalogue catalogue, InventoryComparison comparison,
-    NewerDataHold hold, CallerConsents callers, ObjectionFile objections, IRemoteSiteClient sites, PeerRpcClient rpc,
-    ServerOptions options, TimeProvider time)
+    SiteLeadership leadership, EpochGossip gossip, SiteNodeRegistry registry, PromotionRights rights, TableCatalogue catalogue,
+    InventoryComparison comparison, NewerDataHold hold, CallerConsents callers, ObjectionFile objections, IRemoteSiteClient sites,
+    PeerRpcClient rpc, ServerOptions options, TimeProvider time)
 {
     public static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
 
@@ -38,13 +38,13 @@ internal sealed class StartupSiteSurvey(
     public WakeAllSignal Changed { get; } = new();
 
     public IEnumerable<SiteNodeRecord> PromotableNodes =>
-        gossip.AddressableNodes().Where(node => node.Site != leadership.SiteId && rights.MayLead(node));
+        registry.AddressableNodes().Where(node => node.Site != leadership.SiteId && rights.MayLead(node));
 
     /// <summary>Whether there is a site to ask or to wait for, or one that is known to be ahead.</summary>
     public bool IsNeeded => PromotableNodes.Any() || callers.HasSites || hold.Sites.Count > 0;
 
-    /// <inheritdoc cref="EpochGossip.FollowsOwnAddress"/>
-    public bool FollowsOwnAddress => gossip.FollowsOwnAddress;
+    /// <inheritdoc cref="SiteNodeRegistry.FollowsOwnAddress"/>
+    public bool FollowsOwnAddress => registry.FollowsOwnAddress;
 
     /// <summary>Whether the responses are about an earlier epoch.</summary>
     public bool IsOutdated => _epochNumber != catalogue.Epoch.Number;
@@ -173,7 +173,7 @@ internal sealed class StartupSiteSurvey(
     /// <exception cref="LeaderSiteException">The node itself has not answered.</exception>
     private async Task<Response> AskAsync(SiteNodeRecord node, CancellationToken callLimit, CancellationToken stopping)
     {
-        ulong target = SharedAddressForwarder.TargetNodeIdOf(node, gossip.AddressableNodes());
+        ulong target = SharedAddressForwarder.TargetNodeIdOf(node, registry.AddressableNodes());
         Task<Meeting?> exchange = gossip.ExchangeWithAsync(new Uri(node.Address), callLimit);
         Task<bool> isAhead = HasNewerDataAsync(node, target, callLimit, stopping);
         await ((Task)Task.WhenAll(exchange, isAhead)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);

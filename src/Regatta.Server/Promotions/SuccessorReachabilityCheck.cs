@@ -9,7 +9,7 @@ using SiteNode = Regatta.Protocol.Replication.SiteNode;
 namespace Regatta.Server.Promotions;
 
 /// <summary>Refuses a planned promotion if other sites cannot reach the successor, and so could not follow it. Thread-safe.</summary>
-internal sealed class SuccessorReachabilityCheck(SiteReachabilityProbe probe, EpochGossip gossip, SiteHealthQueries reports)
+internal sealed class SuccessorReachabilityCheck(SiteReachabilityProbe probe, SiteNodeRegistry registry, SiteHealthQueries reports)
 {
     private const string FirewallHint = "Check firewalls and replication.advertise-address";
 
@@ -18,7 +18,7 @@ internal sealed class SuccessorReachabilityCheck(SiteReachabilityProbe probe, Ep
     public async Task ThrowIfUnreachableAsync(SiteNode node, CancellationToken deadline)
     {
         Guid site = CommandProtoMapper.Id(node.Site);
-        Uri[] addresses = SiteAddress.TryParse(node.Address, out Uri? address) ? [address, .. gossip.AddressesOf(site)] : [];
+        Uri[] addresses = SiteAddress.TryParse(node.Address, out Uri? address) ? [address, .. registry.AddressesOf(site)] : [];
         if (await probe.FindProblemAsync(site, addresses, deadline) is { } problem)
             throw RefusedError($"the leader site cannot reach this standby at {problem}. {FirewallHint}");
     }

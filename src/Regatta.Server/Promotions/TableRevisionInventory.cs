@@ -47,7 +47,7 @@ internal sealed record InventoryResult(Uri Address, string Site, InventoryRespon
 /// promotion. Thread-safe.
 /// </summary>
 internal sealed class TableRevisionInventory(
-    TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, SiteFollower follower, EpochGossip gossip,
+    TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, SiteFollower follower, SiteNodeRegistry registry,
     PromotionRights rights, ReadFreshnessGate freshness, ReplicationAdmin replication, IRemoteSiteClient sites, ServerOptions options,
     RoundTripTracker trips, SharedAddressForwarder forwarder, IGroupHost groups, LeaderChangeNotifier leaders, SiteStandings standings,
     PeerRpcClient rpc, TimeProvider time)
@@ -78,7 +78,7 @@ internal sealed class TableRevisionInventory(
         CatalogueState state = catalogue.Read();
         InventoryResponse reply = new()
         {
-            Node = gossip.Self,
+            Node = registry.Self,
             Leads = leadership.IsLeaderSite,
             SiteNodes = (uint)rpc.NodeIds.Length,
             Catalogue =

@@ -54,10 +54,10 @@ let private registers (caller: string) (id: Guid) (nodeId: uint64) =
     let records = rules () @ [ siteNode otherId "standby" "standby"; siteNode thirdId "edge" "edge" ]
     use site = new SiteParts(NodeRole.Leader, records, selfSigned ())
     site.PassStartup()
-    let gossip = site.Get<EpochGossip>()
+    let registry = site.Get<SiteNodeRegistry>()
     let node = SiteNode(Site = CommandProtoMapper.Id id, NodeId = nodeId, SiteName = caller, Address = "http://new:8444")
-    gossip.RegisterAsync(node, Caller.FromSiteName caller, null, CancellationToken.None).GetAwaiter().GetResult()
-    gossip.RegisteredNodes() |> Seq.exists (fun record -> record.Address = node.Address)
+    registry.RegisterAsync(node, Caller.FromSiteName caller, null, CancellationToken.None).GetAwaiter().GetResult()
+    registry.RegisteredNodes() |> Seq.exists (fun record -> record.Address = node.Address)
 
 let tests =
     testList

@@ -95,6 +95,7 @@ type SiteParts(role: NodeRole, records: TxnOp.Put list, ?certificates: Certifica
               typeof<WitnessLease>
               typeof<WriteGate>
               typeof<NodeAddresses>
+              typeof<SiteNodeRegistry>
               typeof<EpochGossip>
               typeof<WitnessLeaseRenewer>
               typeof<WitnessReconfiguration> ]

@@ -20,8 +20,8 @@ namespace Regatta.Server.Health.Checks;
 /// </remarks>
 internal sealed class RevisionPropagationCheck(
     Authorizer access, ServedTables served, SiteHealthQueries reports, TablePositionTracker positions, SiteLeadership leadership,
-    IReadSources sources, IEnumerable<IRevisionVisibility> visibility, AccessPolicyCache policies, EpochGossip gossip, WitnessLease lease,
-    ReadFreshnessGate freshness, CallDeadlinePool deadlines, ServerOptions options, TimeProvider time)
+    IReadSources sources, IEnumerable<IRevisionVisibility> visibility, AccessPolicyCache policies, SiteNodeRegistry registry,
+    WitnessLease lease, ReadFreshnessGate freshness, CallDeadlinePool deadlines, ServerOptions options, TimeProvider time)
 {
     private const uint MaxWaitMs = 60_000;
 
@@ -120,7 +120,7 @@ internal sealed class RevisionPropagationCheck(
             throw new ServerException(ErrorKind.OutOfRange, error);
 
         SitesResponse fleet = reports.ListWithPositions();
-        ILookup<ByteString, SiteNodeRecord> nodes = gossip.RegisteredNodes().ToLookup(static node => CommandProtoMapper.Id(node.Site));
+        ILookup<ByteString, SiteNodeRecord> nodes = registry.RegisteredNodes().ToLookup(static node => CommandProtoMapper.Id(node.Site));
         RevisionAtSite[] results =
         [
             new() { Id = CommandProtoMapper.Id(leadership.SiteId), Name = options.ClusterName, Presence = Presence.Present },

@@ -12,7 +12,7 @@ namespace Regatta.Server.Health.Reports;
 /// </summary>
 internal sealed class SiteHealthQueries(
     ServerOptions options, SiteLeadership leadership, HealthReportCache latest, PeerReportSync peers, UpstreamReportFetcher upstream,
-    TablePositionTracker positions, NodeReadiness readiness, EpochGossip gossip, SitePlacements placements)
+    TablePositionTracker positions, NodeReadiness readiness, SiteNodeRegistry registry, SitePlacements placements)
 {
     private const int MaxListedProblems = 10;
 
@@ -23,7 +23,7 @@ internal sealed class SiteHealthQueries(
     {
         Dictionary<Guid, SiteReport> sites = latest.CopyAll();
         sites.TryAdd(leadership.SiteId, new SiteReport { Id = CommandProtoMapper.Id(leadership.SiteId), Name = options.ClusterName });
-        foreach (SiteNodeRecord silent in gossip.RegisteredNodes().Where(node => !sites.ContainsKey(node.Site)))
+        foreach (SiteNodeRecord silent in registry.RegisteredNodes().Where(node => !sites.ContainsKey(node.Site)))
             sites.Add(silent.Site, new SiteReport { Id = CommandProtoMapper.Id(silent.Site), Name = silent.SiteName });
 
         // Use the latest epoch to tell which site leads. The reports can be wrong: after a failed leader site has been replaced, its last
@@ -69,7 +69,7 @@ internal sealed class SiteHealthQueries(
     }
 
     /// <summary>Names the registered sites that a list leaves out as rebuilt. Such a site might only be cut off.</summary>
-    public IEnumerable<string> RebuiltSiteWarnings(SitesResponse list) => gossip.RegisteredNodes()
+    public IEnumerable<string> RebuiltSiteWarnings(SitesResponse list) => registry.RegisteredNodes()
         .ExceptBy(list.Sites.Select(static site => site.Id), static node => CommandProtoMapper.Id(node.Site))
         .Where(node => !placements.IsForgotten(node.Site, node.SiteName) && list.Sites.Any(site => site.Name == node.SiteName))
         .Take(MaxListedProblems)

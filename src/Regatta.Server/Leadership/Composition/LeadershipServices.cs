@@ -17,6 +17,7 @@ internal static class LeadershipServices
             NodeIdentity identity = provider.Get<NodeDirectory>().Identity;
             return provider.Create<SiteLeadership>(new SiteState(identity.SiteId, identity.LeadsFirstEpoch, identity.PredecessorEpoch));
         })
+        .Add<SiteNodeRegistry>()
         .Add<EpochGossip>()
         .Add<TableMarkerProposer>()
         .Add<HistoryBreakProposer>()

@@ -14,7 +14,7 @@ namespace Regatta.Server.Leadership.Witnesses;
 /// node that loses the file therefore gets a new id, and existing witness sets no longer count its vote.
 /// </remarks>
 internal sealed class WitnessNodeVoter(
-    NodeDirectory directory, SiteLeadership leadership, WitnessLease lease, EpochGossip gossip, PeerRpcClient rpc,
+    NodeDirectory directory, SiteLeadership leadership, WitnessLease lease, SiteNodeRegistry registry, PeerRpcClient rpc,
     SharedAddressForwarder forwarder, TimeProvider time)
 {
     private readonly Lock _gate = new();
@@ -41,7 +41,7 @@ internal sealed class WitnessNodeVoter(
             throw new InvalidDataException("the request lacks the set of witnesses, or a valid epoch");
         VoteResponse response = new()
         {
-            Node = gossip.Self,
+            Node = registry.Self,
             SiteNodes = { rpc.NodeIds.Select(static id => (ulong)id) },
             CatalogueVersion = lease.StoredWitnesses.Set.Version,
         };

@@ -11,23 +11,23 @@ namespace Regatta.Server.Leadership.Witnesses;
 /// untrusted site could let two sites hold the leader lease at once. Thread-safe.
 /// </summary>
 internal sealed class WitnessPollFactory(
-    TableCatalogue catalogue, EpochGossip gossip, PromotionRights rights, WitnessNodeVoter localVoter, IRemoteSiteClient sites,
+    TableCatalogue catalogue, SiteNodeRegistry registry, PromotionRights rights, WitnessNodeVoter localVoter, IRemoteSiteClient sites,
     TimeProvider time)
 {
-    public SiteNodeRecord[] PromotableNodes() => [.. gossip.AddressableNodes().Where(rights.MayLead)];
+    public SiteNodeRecord[] PromotableNodes() => [.. registry.AddressableNodes().Where(rights.MayLead)];
 
     /// <summary>The nodes of the named sites, limited to those with the right to be promoted.</summary>
     public SiteNodeRecord[] PromotableNodesOf(IEnumerable<string> names)
     {
         HashSet<string> nameSet = [.. names];
-        return [.. gossip.AddressableNodes().Where(node => nameSet.Contains(node.Name) && rights.MayLead(node))];
+        return [.. registry.AddressableNodes().Where(node => nameSet.Contains(node.Name) && rights.MayLead(node))];
     }
 
     public VoteRequest CreateRequest(Kind kind, WitnessSet set, SiteEpoch? epoch = null) => new()
     {
         HistoryId = CommandProtoMapper.Id(catalogue.HistoryId),
         Kind = kind,
-        Site = gossip.Self.Site,
+        Site = registry.Self.Site,
         Epoch = epoch is { } value ? CommandProtoMapper.ToProto(value) : null,
         Set = set,
     };
@@ -39,7 +39,7 @@ internal sealed class WitnessPollFactory(
 
     private Task<VoteResponse> RequestVoteAsync(string address, VoteRequest request, CancellationToken cancellationToken)
     {
-        if (address == gossip.Self.Address)
+        if (address == registry.Self.Address)
             return localVoter.HandleAsync(request, cancellationToken);
         return sites.RequestVoteAsync(new Uri(address), request, cancellationToken);
     }

@@ -10,7 +10,8 @@ namespace Regatta.Server.Promotions.Gossip;
 
 /// <summary>Answers the gossip of other sites about which site leads. Thread-safe.</summary>
 internal sealed class GossipRequestHandler(
-    Authorizer access, ServedTables served, EpochGossip gossip, SitePlacements placements, HealthReportCache latestReports)
+    Authorizer access, ServedTables served, EpochGossip gossip, SiteNodeRegistry registry, SitePlacements placements,
+    HealthReportCache latestReports)
 {
     /// <summary>
     /// The method name (<see cref="Call.MethodName"/>) of calls to <see cref="HandleAsync"/>. These calls skip the usual check of the
@@ -54,5 +55,5 @@ internal sealed class GossipRequestHandler(
     }
 
     private bool IsRegistered(SiteNode node) =>
-        gossip.RegisteredNodes().Any(record => record.Site == CommandProtoMapper.Id(node.Site) && record.NodeId == (long)node.NodeId);
+        registry.RegisteredNodes().Any(record => record.Site == CommandProtoMapper.Id(node.Site) && record.NodeId == (long)node.NodeId);
 }

@@ -16,8 +16,8 @@ namespace Regatta.Server.Promotions.Gossip;
 /// which site leads.
 /// </remarks>
 internal sealed class GossipScheduler(
-    HealthReportCache reports, EpochGossip gossip, SiteLeadership leadership, TableCatalogue catalogue, IRemoteSiteClient sites,
-    PromotionRights rights, ServerOptions options, TimeProvider time, ILogger<GossipScheduler> logger)
+    HealthReportCache reports, EpochGossip gossip, SiteNodeRegistry registry, SiteLeadership leadership, TableCatalogue catalogue,
+    IRemoteSiteClient sites, PromotionRights rights, ServerOptions options, TimeProvider time, ILogger<GossipScheduler> logger)
 {
     // While there is no sign of a new leader site, a node gossips only once in this many one-second rounds.
     private const int RoundsPerIdleGossip = 10;
@@ -110,7 +110,7 @@ internal sealed class GossipScheduler(
 
     private GossipPartners GetPartners(Func<Guid, bool> siteFilter)
     {
-        (ImmutableArray<SiteNodeRecord> nodes, AddressCache cache) = (gossip.AddressableNodes(), _addressCache);
+        (ImmutableArray<SiteNodeRecord> nodes, AddressCache cache) = (registry.AddressableNodes(), _addressCache);
         if (cache.Nodes != nodes)
             _addressCache = cache = new AddressCache(nodes, [.. nodes.Select(static node => (node, new Uri(node.Address)))]);
         var peers = cache.Entries.Where(entry => entry.Node.Site == leadership.SiteId && entry.Node.NodeId != options.RaftNodeId);

@@ -15,8 +15,9 @@ namespace Regatta.Server.Promotions.Gossip;
 /// just reached. A site that follows a relay checks nothing, because it would keep its relay.
 /// </remarks>
 internal sealed class StandbyReachabilityMonitor(
-    SiteReachabilityProbe probe, EpochGossip gossip, SiteLeadership leadership, TableCatalogue catalogue, PromotionRights rights,
-    HealthReportCache reports, ServerOptions options, TimeProvider time, ILogger<StandbyReachabilityMonitor> logger) : IReportPart
+    SiteReachabilityProbe probe, EpochGossip gossip, SiteNodeRegistry registry, SiteLeadership leadership, TableCatalogue catalogue,
+    PromotionRights rights, HealthReportCache reports, ServerOptions options, TimeProvider time, ILogger<StandbyReachabilityMonitor> logger)
+    : IReportPart
 {
     private const int MaxStandbysPerCheck = 4;
 
@@ -64,7 +65,7 @@ internal sealed class StandbyReachabilityMonitor(
         if (leadership.Upstream.Relay is not null || (!isDue && _failures.Length == 0))
             return [];
         Guid[] standbys =
-            [.. gossip.AddressableNodes().Where(rights.MayLead).Select(static node => node.Site).Except([leadership.SiteId, leaderSite])];
+            [.. registry.AddressableNodes().Where(rights.MayLead).Select(static node => node.Site).Except([leadership.SiteId, leaderSite])];
         Guid[] failing = [.. _failures.Select(static failure => failure.Site).Intersect(standbys)];
         if (!isDue)
             return failing;
@@ -77,7 +78,7 @@ internal sealed class StandbyReachabilityMonitor(
     private async Task<ReachabilityFailure?> CheckAsync(Guid site, CancellationToken stopping)
     {
         TimeSpan since = _failures.FirstOrDefault(failure => failure.Site == site)?.Since ?? reports.Uptime;
-        string? problem = await probe.FindProblemAsync(site, gossip.AddressesOf(site), stopping);
+        string? problem = await probe.FindProblemAsync(site, registry.AddressesOf(site), stopping);
         return problem is null ? null : new(site, since, problem);
     }
 

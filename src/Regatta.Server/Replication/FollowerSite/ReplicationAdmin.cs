@@ -32,7 +32,7 @@ internal sealed class ReplicationAdmin(
         FollowingResponse reply = new() { IsFollower = !leadership.IsLeaderSite };
         if (!reply.IsFollower)
             return reply;
-        reply.LeaderAddresses.AddRange(sites.LeaderSiteAddresses.Select(static address => address.GetLeftPart(UriPartial.Authority)));
+        reply.LeaderAddresses.AddRange(sites.LeaderSiteAddresses.Select(SiteAddress.Format));
         // The catalogue's staleness is not measured: clients do not read it.
         Following catalogueStatus = Describe(catalogue.Group, follower.GetStatus(CatalogueKeys.CatalogueGroupId), staleness: null);
         reply.Tables.Add(CreateRow(LeaderSiteTables.CatalogueTableName, catalogue.Group, catalogueStatus));

@@ -16,7 +16,8 @@ internal sealed record UpstreamRoute(NamedSite? Relay, ImmutableArray<Uri> Addre
 /// tracks the leader site's addresses, and which site answers at each address in <c>replication.leader-address</c>. Thread-safe.
 /// </summary>
 internal sealed class UpstreamRoutes(
-    SiteLeadership leadership, TableCatalogue catalogue, EpochGossip gossip, IRemoteSiteClient sites, ServerOptions options)
+    SiteLeadership leadership, TableCatalogue catalogue, EpochGossip gossip, SiteNodeRegistry registry, IRemoteSiteClient sites,
+    ServerOptions options)
 {
     private const int MaxDiscoveryNodes = 3;
 
@@ -92,7 +93,7 @@ internal sealed class UpstreamRoutes(
         if (!needsFirstLeaderSite)
             return [];
         bool hasKnownUpstream = RelayRoutes().Length > 0
-            || gossip.AddressableNodes().Any(node => _configuredAddresses.Contains(new Uri(node.Address)));
+            || registry.AddressableNodes().Any(node => _configuredAddresses.Contains(new Uri(node.Address)));
         if (!hasKnownUpstream)
             return [];
         return gossip.PromotableSiteAddresses().Except(_configuredAddresses).Shuffle().Take(MaxDiscoveryNodes);
@@ -107,11 +108,11 @@ internal sealed class UpstreamRoutes(
         // Include the addresses learned through gossip. The local catalogue is not enough: if the leader site has moved, this node needs
         // the new addresses before it can replicate the catalogue that lists them.
         if (leadership.Current is { WriteOriginSiteId: { } source } state)
-            return [.. gossip.AddressesOf(source).Union(source == state.LatestEpoch.Site ? state.AnnouncedLeaderSiteAddresses : [])];
+            return [.. registry.AddressesOf(source).Union(source == state.LatestEpoch.Site ? state.AnnouncedLeaderSiteAddresses : [])];
         if (_configuredAddresses.IsEmpty)
             return [];
         if (LeaderSiteRank == _configuredAddresses.Length && FirstLeaderSite is { } firstLeaderSite
-            && gossip.AddressesOf(firstLeaderSite) is { IsEmpty: false } registered)
+            && registry.AddressesOf(firstLeaderSite) is { IsEmpty: false } registered)
             return registered;
         return [.. _configuredAddresses.Where(address => RelayAt(address) is null)];
     }

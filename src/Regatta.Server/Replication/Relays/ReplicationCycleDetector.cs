@@ -12,7 +12,7 @@ namespace Regatta.Server.Replication.Relays;
 /// docs/design/decisions/0054.
 /// </summary>
 internal sealed class ReplicationCycleDetector(
-    SiteLeadership leadership, EpochGossip gossip, IRemoteSiteClient sites, PeerRpcClient rpc, RoundTripTracker linkTrips,
+    SiteLeadership leadership, SiteNodeRegistry registry, IRemoteSiteClient sites, PeerRpcClient rpc, RoundTripTracker linkTrips,
     TimeProvider time)
 {
     private const int MaxRequestBytes = 16 << 10;
@@ -65,7 +65,7 @@ internal sealed class ReplicationCycleDetector(
         // The request is copied to every node on the way to the leader site.
         if (request.CalculateSize() > MaxRequestBytes)
             throw ServerError.Invalid($"the path of relays is larger than {MaxRequestBytes} bytes; use fewer relays").ToException();
-        SiteNode self = gossip.Self;
+        SiteNode self = registry.Self;
         // If the trace has already passed through this site, there is a cycle. Report it only if the trace also started here. Otherwise the
         // requesting site is not part of the cycle, and the sites in it must break it themselves.
         if (request.Path.Any(hop => hop.Site == self.Site))
@@ -118,7 +118,7 @@ internal sealed class ReplicationCycleDetector(
     /// <returns>A description of the cycle that following the given relay node would create, or null if there is no cycle.</returns>
     private async Task<string?> FindCycleAsync(Uri node, bool isRecheck, TimeSpan timeout, CancellationToken cancellationToken)
     {
-        TraceRequest request = new() { Path = { gossip.Self }, IsRecheck = isRecheck };
+        TraceRequest request = new() { Path = { registry.Self }, IsRecheck = isRecheck };
         TraceResponse trace = await TraceAsync(node, request, timeout, cancellationToken);
         if (trace.Cycle is { Count: > 0 } cycle)
         {

@@ -23,9 +23,9 @@ namespace Regatta.Server.Replication.Relays;
 /// </summary>
 internal sealed class UpstreamOfferExchange(
     Authorizer access, ReplicationServeGate gate, UpstreamRoutes routes, ServedTables served, ReadFreshnessGate freshness,
-    SiteLeadership leadership, SiteFollower follower, TableCatalogue catalogue, EpochGossip gossip, IRemoteSiteClient sites,
-    RoundTripTracker trips, ServerOptions options, NodeStallDetector progress, UpstreamWatermarkProbe upstream, IGroupHost groups,
-    TimeProvider time)
+    SiteLeadership leadership, SiteFollower follower, TableCatalogue catalogue, EpochGossip gossip, SiteNodeRegistry registry,
+    IRemoteSiteClient sites, RoundTripTracker trips, ServerOptions options, NodeStallDetector progress, UpstreamWatermarkProbe upstream,
+    IGroupHost groups, TimeProvider time)
 {
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(1);
 
@@ -52,7 +52,7 @@ internal sealed class UpstreamOfferExchange(
     {
         OfferResponse reply = new()
         {
-            Node = gossip.Self,
+            Node = registry.Self,
             IsFounder = options.ReplicationLeaderAddress.IsEmpty,
             Founder = routes.FirstLeaderSite is { } firstLeader ? CommandProtoMapper.Id(firstLeader) : ByteString.Empty,
             Epoch = CommandProtoMapper.ToProto(leadership.LatestEpoch),
