@@ -36,7 +36,8 @@ internal static class SettingsParser
 
     /// <param name="entry">Its key must start with the prefix.</param>
     /// <exception cref="FormatException">
-    /// The value is not text. Or it is no JSON document, although it starts like a JSON object or its key ends in <c>.json</c> or <c>.jsonc</c>.
+    /// The value is not text. Or it is no JSON document, although it starts like a JSON object or its key ends in <c>.json</c> or
+    /// <c>.jsonc</c>.
     /// </exception>
     public static KeySettings Parse(TableEntry entry, string prefix)
     {

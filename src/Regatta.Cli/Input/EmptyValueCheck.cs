@@ -52,7 +52,8 @@ internal static class EmptyValueCheck
     {
         foreach ((string variable, string? optionName) in optionsByVariable)
         {
-            if (environment.GetValueOrDefault(variable) is "" && (optionName is null || parsed.FindUnspecifiedOption(optionName) is not null))
+            if (environment.GetValueOrDefault(variable) is ""
+                && (optionName is null || parsed.FindUnspecifiedOption(optionName) is not null))
                 throw CommandException.UsageError($"{variable} is empty", $"give it a value, or run `unset {variable}`");
         }
     }

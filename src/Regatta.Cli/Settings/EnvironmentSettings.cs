@@ -19,7 +19,8 @@ internal static partial class EnvironmentSettings
         foreach (OptionDefinition option in OptionCatalog.All)
         {
             if (option.EnvironmentNames.FirstOrDefault(environment.ContainsKey) is { } variable)
-                settings.Add(new RawNodeSetting(option.Name, environment[variable], "environment variable " + variable) { IsVariable = true });
+                settings.Add(
+                    new RawNodeSetting(option.Name, environment[variable], "environment variable " + variable) { IsVariable = true });
         }
         return new SettingsLayer(settings, [.. GetUnknownVariableErrors(environment)])
         {

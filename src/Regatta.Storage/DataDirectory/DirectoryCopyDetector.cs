@@ -48,7 +48,8 @@ internal static class DirectoryCopyDetector
         string tempPath = file + ".tmp";
         // A leftover can have come with a copy of the directory, and the marker needs a new identity.
         File.Delete(tempPath);
-        using FileReplacement marker = new(file, new FileStream(tempPath, FileMode.CreateNew, FileAccess.Write, FileShare.Read, bufferSize: 0));
+        FileStream stream = new(tempPath, FileMode.CreateNew, FileAccess.Write, FileShare.Read, bufferSize: 0);
+        using FileReplacement marker = new(file, stream);
         marker.Stream.Write(Encoding.ASCII.GetBytes((FileSystem.GetFileIdentity(tempPath) ?? "") + "\n"));
         marker.Commit();
     }

@@ -39,7 +39,9 @@ internal sealed partial class BackupScheduler(
 
     /// <summary>How old the data in the newest complete backup is. If that is unknown, this is the node's uptime. Thread-safe.</summary>
     public TimeSpan NewestBackupAge =>
-        _newestBackup is { Backup.Manifest.HasDataTime: true } newest ? newest.AgeWhenObserved + time.GetElapsedTime(newest.ObservedAt) : Uptime;
+        _newestBackup is { Backup.Manifest.HasDataTime: true } newest
+            ? newest.AgeWhenObserved + time.GetElapsedTime(newest.ObservedAt)
+            : Uptime;
 
     /// <summary>The newest complete backup as of this node's last look at the storage, or null if none is known. Thread-safe.</summary>
     public StoredBackup? NewestBackup => _newestBackup?.Backup;
