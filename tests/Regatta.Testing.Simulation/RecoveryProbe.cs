@@ -1,5 +1,3 @@
-using System.Reflection;
-using System.Runtime.CompilerServices;
 using Regatta.Core;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Composition;
@@ -27,10 +25,7 @@ public sealed record StartupInputs(
     public bool HasCallerFacts { get; init; }
 }
 
-/// <summary>
-/// Reads the recovery state of one process. It reads private fields, because the getter of the site's state can change that state, and
-/// because the inputs of a decision are not logged.
-/// </summary>
+/// <summary>Reads the recovery state of one process, with getters that change nothing.</summary>
 public sealed class RecoveryProbe
 {
     private readonly WriteGate _gate;
@@ -43,7 +38,7 @@ public sealed class RecoveryProbe
     private RecoveryState? _seenRecovery;
     private SiteState? _seenSite;
     private StartupFacts? _seenFacts;
-    private object? _seenPolling;
+    private Task? _seenPolling;
     private SiteNodeRecord[]? _trustedNodes;
 
     internal RecoveryProbe(Node node, IServiceProvider parts, CancellationToken died)
@@ -64,10 +59,10 @@ public sealed class RecoveryProbe
         new(_gate.Recovery.StartupBlock?.GetType().Name ?? "None", $"{_gate.Recovery.Phase}", $"{_gate.Recovery.Cause}");
 
     /// <summary>It can lag behind the epoch of the catalogue.</summary>
-    public SiteEpoch LatestEpoch => StateOf(_leadership).LatestEpoch;
+    public SiteEpoch LatestEpoch => _leadership.LastKnown.LatestEpoch;
 
     /// <summary>Null unless the site was rebuilt from a disk of the leader site.</summary>
-    public SiteEpoch? RecoveredFrom => StateOf(_leadership).RecoveredFromEpoch;
+    public SiteEpoch? RecoveredFrom => _leadership.LastKnown.RecoveredFromEpoch;
 
     public bool IsCopy => _directory.MayLackWrites;
 
@@ -88,15 +83,15 @@ public sealed class RecoveryProbe
     /// <summary>Whether the state machine of the recovery or of the site has taken a step since the last call.</summary>
     public bool TakeStep()
     {
-        bool isSame = ReferenceEquals(_seenRecovery, _gate.Recovery) && ReferenceEquals(_seenSite, StateOf(_leadership));
-        (_seenRecovery, _seenSite) = (_gate.Recovery, StateOf(_leadership));
+        bool isSame = ReferenceEquals(_seenRecovery, _gate.Recovery) && ReferenceEquals(_seenSite, _leadership.LastKnown);
+        (_seenRecovery, _seenSite) = (_gate.Recovery, _leadership.LastKnown);
         return !isSame;
     }
 
     /// <summary>Null if there was no startup check since the last call.</summary>
     public StartupInputs? TakeStartupCheck()
     {
-        StartupFacts? facts = FactsOf(_check);
+        StartupFacts? facts = _check.Facts;
         if (ReferenceEquals(facts, _seenFacts))
             return null;
         _seenFacts = facts;
@@ -111,21 +106,10 @@ public sealed class RecoveryProbe
         };
     }
 
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_state")]
-    private static extern ref SiteState StateOf(SiteLeadership leadership);
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_facts")]
-    private static extern ref StartupFacts? FactsOf(StartupCheck check);
-
-    private static object? PropertyOf(object response, string name) => response.GetType().GetProperty(name)!.GetValue(response);
-
-    private object? ReadSurvey(string field) =>
-        typeof(StartupSiteSurvey).GetField(field, BindingFlags.Instance | BindingFlags.NonPublic)!.GetValue(_survey);
-
     // Reading the access rules fills a cache, which logs. So read them only when the survey has just done so.
     private SiteNodeRecord[] GetTrustedNodes()
     {
-        object? polling = ReadSurvey("_polling");
+        Task? polling = _survey.RunningTimeout;
         bool hasStarted = polling is not null && !ReferenceEquals(polling, _seenPolling);
         if (_trustedNodes is null || hasStarted)
             (_seenPolling, _trustedNodes) = (polling, [.. _survey.PromotableNodes]);
@@ -134,11 +118,11 @@ public sealed class RecoveryProbe
 
     private SurveyedNode ResponseOf(SiteNodeRecord node)
     {
-        string name = ((System.Collections.IDictionary)ReadSurvey("_responses")!)[node] switch
+        string name = _survey.Responses.GetValueOrDefault(node) switch
         {
             null => "Silent",
-            var response when PropertyOf(response, "Refusal") is not null => "Refusal",
-            var response when PropertyOf(response, "IsAhead") is true => "Ahead",
+            { Refusal: not null } => "Refusal",
+            { IsAhead: true } => "Ahead",
             _ => "Consent",
         };
         return new SurveyedNode(node.Site, node.Address, name);

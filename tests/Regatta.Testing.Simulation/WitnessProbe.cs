@@ -1,4 +1,3 @@
-using System.Runtime.CompilerServices;
 using Regatta.Core;
 using Regatta.Protocol.Replication;
 using Regatta.Server.Catalogue;
@@ -17,14 +16,11 @@ public sealed record VoterMemory((Guid? Site, TimeSpan Until) Lease, (Guid? Site
 public sealed record NodeLease(SiteEpoch Epoch, WitnessSet Set, TimeSpan Ends);
 
 /// <summary>
-/// Reads what one process knows as a voter, a candidate and the holder of a lease, between two steps of the scheduler. It reads private
-/// fields, because a node's vote for its own site is no message, and because public getters can change what they return.
+/// Reads what one process knows as a voter, a candidate and the holder of a lease, between two steps of the scheduler. It uses only
+/// getters that change nothing.
 /// </summary>
 public sealed class WitnessProbe
 {
-    private static readonly Func<object, object?> GrantOf = FieldReader(typeof(WitnessLease), "_grant");
-    private static readonly Func<object, object?> CacheOf = FieldReader(typeof(WitnessLease), "_cachedWitnesses");
-
     private readonly Machine _machine;
     private readonly Scheduler _scheduler;
     private readonly WitnessNodeVoter _voter;
@@ -34,7 +30,7 @@ public sealed class WitnessProbe
     private readonly TableCatalogue _catalogue;
     private readonly WriteGate _gate;
     private VoterState? _seenState;
-    private object? _seenGrant;
+    private WitnessLease.LeaseGrant? _seenGrant;
     private WitnessVotePoller? _previousPoll;
 
     internal WitnessProbe(IServiceProvider parts, Machine machine, Scheduler scheduler)
@@ -45,12 +41,12 @@ public sealed class WitnessProbe
     }
 
     /// <summary>When the voter has read its file, in the true time.</summary>
-    public TimeSpan StartedAt => TrueTimeOf(StartOf(_voter));
+    public TimeSpan StartedAt => TrueTimeOf(_voter.Snapshot.StartedAt);
 
     /// <summary>The content of the voter's file; null: there is none.</summary>
-    public VoterRecord? Record => RecordOf(_voter);
+    public VoterRecord? Record => _voter.Snapshot.Record;
 
-    public bool IsLeaderSite => SiteStateOf(_leadership).IsLeaderSite;
+    public bool IsLeaderSite => _leadership.LastKnown.IsLeaderSite;
 
     public bool IsReserving => _gate.Recovery.Phase == RecoveryPhase.ReserveLease;
 
@@ -64,11 +60,10 @@ public sealed class WitnessProbe
     {
         get
         {
-            SiteState state = SiteStateOf(_leadership);
+            SiteState state = _leadership.LastKnown;
             if (!state.IsLeaderSite || state.AppliedEpoch != _catalogue.Epoch)
                 return null;
-            bool isCached = CacheOf(_lease) is { } cache && Property<CatalogueVersion>(cache, "Version") == _catalogue.Version;
-            return isCached && _gate.SiteWideBlockReason is null ? state.AppliedEpoch : null;
+            return _lease.IsCacheCurrent && _gate.SiteWideBlockReason is null ? state.AppliedEpoch : null;
         }
     }
 
@@ -76,63 +71,31 @@ public sealed class WitnessProbe
     public static WitnessSet SetOf(ITableReader catalogue)
     {
         using ITableView view = catalogue.OpenView();
-        return ReadSet(null, view).Set;
+        return WitnessLease.Read(view).Set;
     }
 
     /// <summary>Null unless the voter's state has been replaced since the last call.</summary>
     public VoterMemory? TakeVoter()
     {
-        if (StateOf(_voter) is not { } state || ReferenceEquals(state, _seenState))
+        if (_voter.Snapshot.State is not { } state || ReferenceEquals(state, _seenState))
             return null;
         _seenState = state;
-        return new VoterMemory(LeaseOf(state) is (not null, _) lease ? lease : default, ReservationOf(state));
+        return new VoterMemory(state.LeaseHolder is (not null, _) lease ? lease : default, state.CandidateReservation);
     }
 
     /// <summary>Null unless the lease has been renewed since the last call. Call it after each step.</summary>
     public NodeLease? TakeLease()
     {
         // The step that uses the previous poll can also end it.
-        WitnessVotePoller? previous = _previousPoll = PreviousPollOf(_renewer) ?? _previousPoll;
-        if (GrantOf(_lease) is not { } grant || ReferenceEquals(grant, _seenGrant))
+        WitnessVotePoller? previous = _previousPoll = _renewer.Polls.Previous ?? _previousPoll;
+        if (_lease.Grant is not { } grant || ReferenceEquals(grant, _seenGrant))
             return null;
         _seenGrant = grant;
-        WitnessVotePoller poll = PollOf(_renewer)!;
+        WitnessVotePoller poll = _renewer.Polls.Latest!;
         WitnessVotePoller counted = poll.QuorumTimestamps is null && previous?.QuorumTimestamps is not null ? previous : poll;
-        long ends = Property<long>(grant, "RequestedAt") + WitnessLease.Duration.Ticks;
-        return new NodeLease(Property<SiteEpoch>(grant, "Epoch"), counted.Request.Set, TrueTimeOf(ends));
+        long ends = grant.RequestedAt + WitnessLease.Duration.Ticks;
+        return new NodeLease(grant.Epoch, counted.Request.Set, TrueTimeOf(ends));
     }
-
-    private static Func<object, object?> FieldReader(Type type, string name) =>
-        type.GetField(name, System.Reflection.BindingFlags.Instance | System.Reflection.BindingFlags.NonPublic)!.GetValue;
-
-    private static T Property<T>(object record, string name) => (T)record.GetType().GetProperty(name)!.GetValue(record)!;
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_startedAt")]
-    private static extern ref long StartOf(WitnessNodeVoter voter);
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_persistedRecord")]
-    private static extern ref VoterRecord? RecordOf(WitnessNodeVoter voter);
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_state")]
-    private static extern ref VoterState? StateOf(WitnessNodeVoter voter);
-
-    [UnsafeAccessor(UnsafeAccessorKind.Method, Name = "get_LeaseHolder")]
-    private static extern (Guid?, TimeSpan) LeaseOf(VoterState state);
-
-    [UnsafeAccessor(UnsafeAccessorKind.Method, Name = "get_CandidateReservation")]
-    private static extern (Guid?, TimeSpan) ReservationOf(VoterState state);
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_state")]
-    private static extern ref SiteState SiteStateOf(SiteLeadership leadership);
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_poll")]
-    private static extern ref WitnessVotePoller? PollOf(WitnessLeaseRenewer renewer);
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_previousPoll")]
-    private static extern ref WitnessVotePoller? PreviousPollOf(WitnessLeaseRenewer renewer);
-
-    [UnsafeAccessor(UnsafeAccessorKind.StaticMethod, Name = "Read")]
-    private static extern (WitnessSet Set, long Revision) ReadSet(WitnessLease? type, ITableView view);
 
     private TimeSpan TrueTimeOf(long timestamp) => _scheduler.Now - (_machine.GetElapsedTime(timestamp) / _machine.ClockRate);
 }

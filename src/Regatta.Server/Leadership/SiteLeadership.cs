@@ -55,6 +55,9 @@ internal sealed partial class SiteLeadership
     /// </summary>
     public WakeAllSignal DirectRouteCheckRequested { get; } = new();
 
+    /// <summary>Like <see cref="Current"/>, but reading it changes nothing. It can lag behind the epoch of the catalogue.</summary>
+    public SiteState LastKnown => _state;
+
     public Guid SiteId => _state.SiteId;
 
     /// <summary>The time since this node applied the latest promotion, or null if it has applied none.</summary>

@@ -27,6 +27,12 @@ internal sealed class WitnessLease(TableCatalogue catalogue, TimeProvider time)
     private volatile LeaseGrant? _grant;
     private volatile WitnessSet? _remoteWitnessSet;
 
+    /// <summary>The latest grant, which may have expired.</summary>
+    public LeaseGrant? Grant => _grant;
+
+    /// <summary>Whether <see cref="StoredWitnesses"/> would answer without reading the catalogue.</summary>
+    public bool IsCacheCurrent => _cachedWitnesses?.Version == catalogue.Version;
+
     /// <summary>
     /// The sites that grant the leader site its lease. Null if there are none, so that no lease is needed. Do not modify the result.
     /// </summary>
@@ -95,7 +101,7 @@ internal sealed class WitnessLease(TableCatalogue catalogue, TimeProvider time)
     /// </param>
     public void Renew(SiteEpoch epoch, long requestedAt) => _grant = new LeaseGrant(epoch, requestedAt);
 
-    private static (WitnessSet, long) Read(ITableView view)
+    public static (WitnessSet Set, long ModRevision) Read(ITableView view)
     {
         using ITableCursor cursor = view.Scan(KeyRange.Single(CatalogueKeys.WitnessesKey));
         if (cursor.MoveNext())
@@ -107,5 +113,5 @@ internal sealed class WitnessLease(TableCatalogue catalogue, TimeProvider time)
 
     private sealed record CachedWitnesses(CatalogueVersion Version, (WitnessSet, long) StoredWitnesses);
 
-    private sealed record LeaseGrant(SiteEpoch Epoch, long RequestedAt);
+    public sealed record LeaseGrant(SiteEpoch Epoch, long RequestedAt);
 }

@@ -14,6 +14,7 @@ using Regatta.Server.Options;
 using Regatta.Server.Replication.FollowerSite;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
+using static Regatta.Server.Promotions.TableCatchUp;
 
 namespace Regatta.Server.Promotions;
 
@@ -45,18 +46,10 @@ internal sealed record CatchUpResult(
 /// </summary>
 internal sealed partial class PromotionCatchUp(
     TableRevisionInventory inventory, TableCatalogue catalogue, TableReconciler reconciler, ReconciledTables reconciled,
-    ServedTables served, InitialSyncStore arrivals, IRemoteSiteClient sites, IGroupHost groups, LeaderChangeNotifier leaders,
-    ServerOptions options, TimeProvider time, SiteLeadership leadership, AddresslessSites addressless, PromotionConsent consent,
-    NewerDataFetcher newerData, ILogger<PromotionCatchUp> logger)
+    ServedTables served, InitialSyncStore arrivals, IGroupHost groups, LeaderChangeNotifier leaders, AddresslessSites addressless,
+    PromotionConsent consent, NewerDataFetcher newerData, TableCatchUp tableCatchUp, TimeProvider time, ILogger<PromotionCatchUp> logger)
 {
     private const int MaxParallelPulls = 4;
-
-    private const int MaxSnapshotAttempts = 3;
-
-    private const string NotPromotedMessage = "this site was not promoted";
-
-    // The promotion fails if, for this long, each attempt to reach the site that we are copying from has failed.
-    private static readonly TimeSpan UnreachableTimeout = TimeSpan.FromSeconds(10);
 
     private static readonly TimeSpan ConflictCheckTimeout = TimeSpan.FromSeconds(3);
 
@@ -113,13 +106,13 @@ internal sealed partial class PromotionCatchUp(
         HashSet<string> fetched =
             [.. plan.Tables.Where(static row => row is { BestSite: not "", Missing: "" }).Select(static row => row.Name)];
         using TimeLimit limit = new(ConflictCheckTimeout, time, deadline);
-        await CheckForConflictAsync(catalogue.Group, catalogue.Incarnation, copies.Newest(local.Catalogue), remotes, limit.Token);
+        await tableCatchUp.CheckForConflictAsync(catalogue.Group, catalogue.Incarnation, copies.Newest(local.Catalogue), remotes, limit.Token);
         await Task.WhenAll(
             from current in local.Tables
             let row = copies.FindFallback(current) ?? current
             let raft = FindGroup(row)
             where raft is not null && fetched.Contains(row.Name)
-            select CheckForConflictAsync(raft, IncarnationOf(row), copies.Newest(row), remotes, limit.Token));
+            select tableCatchUp.CheckForConflictAsync(raft, IncarnationOf(row), copies.Newest(row), remotes, limit.Token));
         DiscardedDataForecast forecast = new(copies, local, ReadLocalHash);
         ILookup<string, InventoryResponse> answers =
             remotes.Where(static node => node.Response is not null).ToLookup(static node => node.Site, static node => node.Response!);
@@ -143,7 +136,7 @@ internal sealed partial class PromotionCatchUp(
             remotes.AddRange(await QuerySitesAsync(remotes, request, deadline.Token));
             InventoryResponse before = inventory.GetLocal();
             newest = inventory.Compare(before, remotes, request.TrustSites).Newest(before.Catalogue);
-            await PullAsync(catalogue.Group, catalogue.Incarnation, newest, remotes, deadline);
+            await tableCatchUp.PullAsync(catalogue.Group, catalogue.Incarnation, newest, remotes, deadline);
         }
         while (newest.Node is not null);
 
@@ -163,7 +156,7 @@ internal sealed partial class PromotionCatchUp(
             if (copies.MinCompleteRevision(entry) is not { } completeRevision)
                 return;
             ITableGroup group = FindGroup(entry) ?? throw TableChangedError(entry.Name);
-            await PullAsync(group, IncarnationOf(entry), copies.Newest(entry), remotes, deadline);
+            await tableCatchUp.PullAsync(group, IncarnationOf(entry), copies.Newest(entry), remotes, deadline);
             arrivals.RecordTargets([(group.GroupId, Math.Min(completeRevision, group.Reader.Revision))]);
         });
         IEnumerable<InventoryTable> fallbacks = usable.Select(copies.FindFallback).OfType<InventoryTable>();
@@ -228,39 +221,6 @@ internal sealed partial class PromotionCatchUp(
         }
     }
 
-    // Never replace this site's catalogue with a snapshot from a later epoch. Access that was revoked here could come back, and no leader
-    // site is available to revoke it again.
-    private static bool KeepsLocalCatalogue(ITableGroup group, TableCopyInfo best) =>
-        group.GroupId == CatalogueKeys.CatalogueGroupId && group.Reader.Revision > 0 && group.Reader.Epoch < best.Position.Epoch;
-
-    /// <summary>Throws if a pull in this state can never end, because the histories conflict.</summary>
-    private static void ThrowIfConflict(PullState state, bool keepsLocalCatalogue, TableCopyInfo best, IEnumerable<InventoryResult> remotes)
-    {
-        (InventoryResult node, string table) = (best.Node!, best.State.Name);
-        if (keepsLocalCatalogue && state == PullState.Snapshot)
-        {
-            throw ServerError.FailedPrecondition(
-                $"{NotPromotedMessage}: site {node.Site} is in a later epoch, "
-                + "and catching up from it would overwrite this site's table list and access rules. To promote this site anyway, "
-                + $"add --skip-sites {node.Site}; writes that only {node.Site} has will be lost. Or promote {node.Site} instead; "
-                + "this site's changes to the table list and access rules may then be lost").UnlessSkipping(node.Site).ToException();
-        }
-
-        if (state != PullState.Fenced)
-            return;
-        bool mayAdopt = node.Response is { Leads: true } && table != LeaderSiteTables.CatalogueTableName;
-        string remedy = mayAdopt
-            ? $"run `regatta table adopt {UntrustedText.ShellArgument(table)}` here, or promote {node.Site} if that is refused"
-            : $"promote {node.Site}";
-        // The suggested --skip-sites also lists the other sites, because they usually have the same conflicting writes.
-        string[] others = PromotionCommand.Abbreviate([.. remotes.Select(static remote => remote.Site).Distinct()]);
-        throw ServerError.FailedPrecondition(
-            $"{NotPromotedMessage}: it and site {node.Site} have conflicting writes in table '{table}', probably because one of them "
-            + $"was restored from an older backup or disk copy. Only one version can be kept. To keep that of {node.Site}, "
-            + $"{remedy}. To keep this site's writes instead, add --skip-sites "
-            + $"{string.Join(',', others.Select(UntrustedText.ShellArgument))} to the command").UnlessSkipping(others).ToException();
-    }
-
     private async Task<InventoryResult[]> QuerySitesAsync(
         IEnumerable<InventoryResult> alreadyQueried, PromoteRequest request, CancellationToken deadline)
     {
@@ -299,79 +259,6 @@ internal sealed partial class PromotionCatchUp(
         return group is null ? ByteString.Empty : TableRevisionInventory.ReadChainHash(group, revision);
     }
 
-    private async Task CheckForConflictAsync(
-        ITableGroup group, Incarnation incarnation, TableCopyInfo best, InventoryResult[] remotes, CancellationToken cancellationToken)
-    {
-        if (best.Node is null || newerData.Prevails(group, best))
-            return;
-        try
-        {
-            PullState state = await CreatePuller(group, incarnation, best).PredictStateAsync(cancellationToken);
-            ThrowIfConflict(state, KeepsLocalCatalogue(group, best), best, remotes);
-        }
-        catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException or TableClosedException)
-        {
-            // The promotion itself still refuses a conflict.
-        }
-    }
-
-    private TablePuller CreatePuller(
-        ITableGroup group, Incarnation incarnation, TableCopyInfo best, ISnapshotSource? snapshots = null, Action? streamEnded = null) =>
-        new(group, best.State.Name, incarnation, comparesHistory: true, sites.GetClientFor(best.Node!.Address),
-            new PullOptions { MaxKeysPerRevision = options.MaxDeletedKeys }, Random.Shared, time, logger, snapshots)
-        { Epoch = best.Position.Epoch, StreamEnded = streamEnded };
-
-    private async Task PullAsync(
-        ITableGroup group, Incarnation incarnation, TableCopyInfo best, List<InventoryResult> remotes, CallDeadline deadline)
-    {
-        if (best.Node is not { } node)
-            return;
-        if (newerData.Prevails(group, best) && await newerData.TryReplaceAsync(group, incarnation, best, deadline.Token))
-            return;
-        string name = best.State.Name;
-        LogCatchingUp(name, group.Reader.Revision, best.Position.Revision, node.Site);
-        using UpstreamSnapshotFetcher snapshots = new(groups, sites.GetClientFor(node.Address), leadership, options);
-        bool keepsLocalCatalogue = KeepsLocalCatalogue(group, best);
-        WakeAllSignal interrupted = new();
-        TablePuller puller = CreatePuller(group, incarnation, best, keepsLocalCatalogue ? null : snapshots, interrupted.Raise);
-        using CancellationTokenSource cancellation = new();
-        Task pullTask = puller.RunAsync(cancellation.Token);
-        try
-        {
-            while (true)
-            {
-                ChangeWaiter next = new();
-                next.Register(interrupted);
-                next.Register(group);
-                if ((group.Reader.Epoch, group.Reader.Revision).CompareTo(best.Position) >= 0)
-                    return;
-                PullStatus status = puller.Status;
-                ThrowIfConflict(status.State, keepsLocalCatalogue, best, remotes);
-                bool hasStopped = status.State is PullState.LeaderBehind or PullState.Refused || pullTask.IsCompleted;
-                bool isStuck = puller.SnapshotAttempts > MaxSnapshotAttempts || status.UnreachableDuration > UnreachableTimeout;
-                if (hasStopped || isStuck || deadline.Token.IsCancellationRequested)
-                {
-                    throw ServerError.FailedPrecondition(
-                        $"{NotPromotedMessage}: site {node.Site} has revision {best.Position.Revision} of table '{name}', "
-                        + $"but this site could catch up only to revision {group.Reader.Revision} "
-                        + $"({(status.Reason.Length > 0 ? status.Reason : "replication stopped or timed out")}). "
-                        + $"Repeat the command to continue catching up, or add --skip-sites {node.Site} "
-                        + "to discard the remaining writes").UnlessSkipping(node.Site).ToException();
-                }
-
-                await next.WaitAsync(ChangeWaiter.FallbackPollInterval, time, deadline.Token);
-            }
-        }
-        finally
-        {
-            await cancellation.CancelAsync();
-            await pullTask;
-        }
-    }
-
     [LoggerMessage(LogLevel.Warning, "Forced promotion copies no data from site {Site}: {Reason}")]
     private partial void LogLeftOut(string site, string reason);
-
-    [LoggerMessage(LogLevel.Information, "Table {Table} catches up from revision {Revision} to {Best} of site {Site}, for a promotion")]
-    private partial void LogCatchingUp(string table, long revision, long best, string site);
 }

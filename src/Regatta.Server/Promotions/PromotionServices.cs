@@ -36,6 +36,7 @@ internal static class PromotionServices
         .Add<CopyIdSurvey>()
         .Add<TableRevisionInventory>()
         .Add<InventoryRequestHandler>()
+        .Add<TableCatchUp>()
         .Add<PromotionCatchUp>()
         .Add<PromotionConsent>()
         .Add<SiteStandings>()

@@ -29,16 +29,18 @@ internal sealed partial class StartupCheck(
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
     private string? _lastError;
-    private volatile StartupFacts? _facts;
+
+    /// <summary>What the latest check has relied on. Null before the first. Thread-safe.</summary>
+    public StartupFacts? Facts { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     private IReadOnlyList<string> UnheardSites =>
-        gate.HasPassedStartup && _facts is { HasTimedOut: true, PeerAcceptsWrites: false } facts ? facts.SilentSites : [];
+        gate.HasPassedStartup && Facts is { HasTimedOut: true, PeerAcceptsWrites: false } facts ? facts.SilentSites : [];
 
     private bool LacksOwnPromotion
     {
         get
         {
-            if (gate.Recovery.StartupBlock is null || _facts is not { Site: var site })
+            if (gate.Recovery.StartupBlock is null || Facts is not { Site: var site })
                 return false;
             bool wasPromotedByForce = site.LatestEpoch.IsForced && site.LatestEpoch.Site == site.SiteId;
             return wasPromotedByForce && site.LatestEpoch > catalogue.Epoch;
@@ -177,7 +179,7 @@ internal sealed partial class StartupCheck(
         try
         {
             using CallDeadline deadline = deadlines.StartUnlimited(stopping);
-            await driver.RunAsync(() => new RecoveryEvent.StartupChecked(_facts = CollectFacts(stopping)), new PromoteRequest(), deadline);
+            await driver.RunAsync(() => new RecoveryEvent.StartupChecked(Facts = CollectFacts(stopping)), new PromoteRequest(), deadline);
             foreach (string site in UnheardSites)
                 LogSilent(site);
             return true;

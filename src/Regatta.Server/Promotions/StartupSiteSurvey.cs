@@ -35,6 +35,12 @@ internal sealed class StartupSiteSurvey(
     private Polling? _polling;
     private long _epochNumber;
 
+    /// <summary>The answers of the running survey.</summary>
+    public IReadOnlyDictionary<SiteNodeRecord, Response> Responses => _responses;
+
+    /// <summary>Ends when the running survey has waited long enough. Each survey has its own; null if none runs.</summary>
+    public Task? RunningTimeout => _polling?.Timeout;
+
     public WakeAllSignal Changed { get; } = new();
 
     public IEnumerable<SiteNodeRecord> PromotableNodes =>
@@ -236,7 +242,7 @@ internal sealed class StartupSiteSurvey(
             ?? throw new OperationCanceledException("A table cannot be compared yet.");
     }
 
-    private sealed record Response(string? Refusal, bool IsAhead)
+    public sealed record Response(string? Refusal, bool IsAhead)
     {
         public static Response Refused(string reason) => new(reason, IsAhead: false);
     }

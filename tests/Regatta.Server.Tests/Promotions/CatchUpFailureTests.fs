@@ -2,7 +2,6 @@
 module Regatta.Server.Tests.CatchUpFailureTests
 
 open System
-open System.Reflection
 open System.Threading
 open System.Threading.Channels
 open System.Threading.Tasks
@@ -47,18 +46,13 @@ let rec private otherSite (openStream: unit -> ChannelReader<PulledItem>) : IRem
         | "PullAsync" -> Some(openStream().ReadAllAsync(unbox<CancellationToken>(Array.last arguments)))
         | _ -> None)
 
-/// Pulls the catalogue of the site us, which is at revision 9. The public entry point needs a whole node, so this calls the private step.
+/// Pulls the catalogue of the site us, which is at revision 9.
 let private pull (site: SiteParts) (deadline: CallDeadline) =
     let catalogue = site.Get<TableCatalogue>()
     let row = InventoryTable(Name = "$catalogue", Epoch = CommandProtoMapper.ToProto catalogue.Epoch, Revision = 9UL)
     let us = InventoryResult(Uri "http://us:8444", "us", null)
-    let step = nonNull (typeof<PromotionCatchUp>.GetMethod("PullAsync", BindingFlags.NonPublic ||| BindingFlags.Instance))
-
-    let arguments: objnull array =
-        [| catalogue.Group; catalogue.Incarnation; TableCopyInfo(us, row); ResizeArray [ us ]; deadline |]
-
     site.Create<NewerDataFetcher>() |> ignore
-    unbox<Task>(step.Invoke(site.Create<PromotionCatchUp>(), arguments))
+    site.Create<TableCatchUp>().PullAsync(catalogue.Group, catalogue.Incarnation, TableCopyInfo(us, row), ResizeArray [ us ], deadline)
 
 /// A catch-up whose snapshots all fail. Its deadline has a clock of its own. The site's clock jumps by `pause` whenever it is read.
 type private CatchUp(openStream: unit -> ChannelReader<PulledItem>, ?pause: TimeSpan) =

@@ -2,7 +2,6 @@
 module Regatta.Server.Tests.StartupCheckTests
 
 open System.Collections.Immutable
-open System.Reflection
 open Expecto
 open Regatta.Core
 open Regatta.Server.Leadership
@@ -17,8 +16,7 @@ let private createCheck (site: SiteParts) =
 let private surveyed (site: SiteParts) (epoch: SiteEpoch) =
     let check, leadership = createCheck site, site.Get<SiteLeadership>()
     leadership.Apply(SiteEvent.EpochAnnounced(epoch, ImmutableArray.Empty))
-    let facts = nonNull (typeof<StartupCheck>.GetField("_facts", BindingFlags.NonPublic ||| BindingFlags.Instance))
-    facts.SetValue(check, StartupFacts leadership.Current)
+    check.Facts <- StartupFacts leadership.Current
     check
 
 let private atFollowerSite name (findings: int) (arrange: SiteParts -> StartupCheck) =

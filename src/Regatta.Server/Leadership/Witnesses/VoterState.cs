@@ -26,9 +26,9 @@ internal sealed record VoterState(SiteEpoch PromisedEpoch, WitnessSet Witnesses)
     /// The lease that this voter has granted. <c>Site</c> is its holder, or null if unknown. <c>Until</c> is when it expires, measured from
     /// this node's startup.
     /// </summary>
-    private (Guid? Site, TimeSpan Until) LeaseHolder { get; init; }
+    public (Guid? Site, TimeSpan Until) LeaseHolder { get; private init; }
 
-    private (Guid? Site, TimeSpan Until) CandidateReservation { get; init; }
+    public (Guid? Site, TimeSpan Until) CandidateReservation { get; private init; }
 
     /// <summary>
     /// The time at which the former leader site's lease expires after a planned promotion. Until then, that site can still write to the

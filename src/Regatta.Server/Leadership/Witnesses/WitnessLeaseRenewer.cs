@@ -22,6 +22,9 @@ internal sealed partial class WitnessLeaseRenewer(
     // on a slow link ends the lease. Counting them is as safe as learning of the new witnesses a moment later.
     private WitnessVotePoller? _previousPoll;
 
+    /// <summary>The polls whose votes count for the lease. Not thread-safe.</summary>
+    public (WitnessVotePoller? Latest, WitnessVotePoller? Previous) Polls => (_poll, _previousPoll);
+
     /// <summary>Null if no poll is running for the current epoch and witness set.</summary>
     public WitnessVotePoller? CurrentPoll
     {

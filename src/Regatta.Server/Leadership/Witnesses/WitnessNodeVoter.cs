@@ -22,6 +22,16 @@ internal sealed class WitnessNodeVoter(
     private VoterRecord? _persistedRecord = Read(directory.WitnessVotePath);
     private VoterState? _state;
 
+    /// <summary>The timestamp of the voter's start, the content of its file if it has one, and its state if it has voted since.</summary>
+    public (long StartedAt, VoterRecord? Record, VoterState? State) Snapshot
+    {
+        get
+        {
+            lock (_gate)
+                return (_startedAt, _persistedRecord, _state);
+        }
+    }
+
     /// <summary>Returns the vote of the node of this site that the request is for.</summary>
     /// <inheritdoc cref="Vote"/>
     public async Task<VoteResponse> HandleAsync(VoteRequest request, CancellationToken cancellationToken)
