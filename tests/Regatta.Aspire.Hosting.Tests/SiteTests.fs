@@ -62,7 +62,7 @@ let private client (site: IResourceBuilder<IRegattaSite>) =
     }
 
 let private follows =
-    testCaseTask "Aspire runs a leader site and a follower site, which keep their data if they have a volume" (fun () ->
+    taskCase "Aspire runs a leader site and a follower site, which keep their data if they have a volume" (fun () ->
         Needs.linux "Aspire's orchestrator"
 
         task {
@@ -90,7 +90,7 @@ let private follows =
         })
 
 let private containers =
-    testCaseTask "a site in a container has its ports, its role, and the address of its leader site" (fun () ->
+    taskCase "a site in a container has its ports, its role, and the address of its leader site" (fun () ->
         task {
             let builder = DistributedApplication.CreateBuilder [| "--operation"; "publish" |]
             let leader = builder.AddRegattaContainer("regatta", "registry.test/regatta:0.1.0")
@@ -144,7 +144,7 @@ let private waitForResponse (application: Process) (call: unit -> Task<HttpRespo
     }
 
 let private sample =
-    testCaseTask "the sample apphost.cs runs two sites and an application, of which the dashboard can be seen" (fun () ->
+    taskCase "the sample apphost.cs runs two sites and an application, of which the dashboard can be seen" (fun () ->
         Needs.linux "signals"
 
         AsyncDisposal.run (fun () ->

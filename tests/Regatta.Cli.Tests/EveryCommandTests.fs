@@ -258,5 +258,5 @@ let private everyCommand (directory: string) =
     }
 
 let all =
-    testCaseTask "every command succeeds and prints well-formed output in every format, and the JSON of the baseline" (fun () ->
+    taskCase "every command succeeds and prints well-formed output in every format, and the JSON of the baseline" (fun () ->
         withTempDirectory everyCommand)

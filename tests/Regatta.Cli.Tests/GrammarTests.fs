@@ -56,7 +56,7 @@ let private sameOptions =
         Expect.isEmpty (commandsWithOption "--yes" - commandsWithOption "--dry-run") "commands that ask, but have no dry run")
 
 let private reading =
-    testCaseTask "all commands that read keys have the same read options, and obey them" (fun () ->
+    taskCase "all commands that read keys have the same read options, and obey them" (fun () ->
         Launched.withNode (fun regatta ->
             task {
                 for option in [ "--consistency"; "--min-revision"; "--max-staleness"; "--forward"; "--session" ] do
@@ -73,7 +73,7 @@ let private reading =
             }))
 
 let private overview =
-    testCaseTask "regatta --help lists every top-level command on one line, within 35 lines of 80 columns" (fun () ->
+    taskCase "regatta --help lists every top-level command on one line, within 35 lines of 80 columns" (fun () ->
         task {
             let! help = outputOf "--help"
             let lines = help.TrimEnd().Split '\n'
@@ -140,7 +140,7 @@ let private quoted =
         Expect.isEmpty wrong (String.concat "\n" wrong))
 
 let private numbers =
-    testCaseTask "an option that gets text instead of a number names no .NET type" (fun () ->
+    taskCase "an option that gets text instead of a number names no .NET type" (fun () ->
         task {
             for command in runnableCommands () do
                 for option in command.Options do
@@ -152,7 +152,7 @@ let private numbers =
         })
 
 let private nodeOptions =
-    testCaseTask "a node's help shows at most 20 node options, and --help-all shows all" (fun () ->
+    taskCase "a node's help shows at most 20 node options, and --help-all shows all" (fun () ->
         task {
             let optionsIn (help: string) = OptionCatalog.All |> Seq.filter (fun one -> Regex.IsMatch(help, $"\n  --{one.Name}[ ,]"))
 
@@ -164,7 +164,7 @@ let private nodeOptions =
         })
 
 let private aliases =
-    testCaseTask "Go Regatta's name for an option works as a flag, as a variable and in a file" (fun () ->
+    taskCase "Go Regatta's name for an option works as a flag, as a variable and in a file" (fun () ->
         Launched.withTempDirectory (fun directory ->
             task {
                 let file = Path.Combine(directory, "node.yaml")
@@ -181,7 +181,7 @@ let private aliases =
             }))
 
 let private secret =
-    testCaseTask "help does not print the token from the environment" (fun () ->
+    taskCase "help does not print the token from the environment" (fun () ->
         task {
             let! help =
                 Launched.outputOf (
@@ -192,7 +192,7 @@ let private secret =
         })
 
 let private reference =
-    testCaseTask "docs/reference/cli.md has every exit code, every variable and the help of every command" (fun () ->
+    taskCase "docs/reference/cli.md has every exit code, every variable and the help of every command" (fun () ->
         task {
             let file = Path.Combine(repository, "docs", "reference", "cli.md")
             let marker = "<!-- The rest is generated: see CONTRIBUTING.md. -->\n"

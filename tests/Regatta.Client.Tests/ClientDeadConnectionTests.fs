@@ -14,7 +14,7 @@ open Regatta.Testing.Sites
 open ClientCalls
 
 let private withRelay name (body: FakeSite.State -> Relay -> RegattaClient -> Task<unit>) =
-    testCaseTask name (fun () ->
+    taskCase name (fun () ->
         task {
             use! site = FakeSite.start ()
             use relay = new Relay()

@@ -42,7 +42,7 @@ type private SilentServer() =
 let private failover =
     testList
         "With several endpoints"
-        [ testCaseTask "reads and writes skip a node that does not run" (fun () ->
+        [ taskCase "reads and writes skip a node that does not run" (fun () ->
               task {
                   use refusingEndpoint = new RefusingEndpoint()
                   use! site = start ()
@@ -60,7 +60,7 @@ let private failover =
                   Expect.sequenceEqual site.State.Calls [ "Range"; "Put" ] "both arrived"
               })
 
-          testCaseTask "reads and writes skip a node that accepts connections but does not answer, and send it no request" (fun () ->
+          taskCase "reads and writes skip a node that accepts connections but does not answer, and send it no request" (fun () ->
               task {
                   use! site = start ()
 
@@ -94,7 +94,7 @@ let private failover =
                   Expect.containsAll site.State.Calls [ "Range"; "Put" ] "both arrived"
               })
 
-          testCaseTask "a read skips a node that answers UNAVAILABLE, a write is not repeated elsewhere" (fun () ->
+          taskCase "a read skips a node that answers UNAVAILABLE, a write is not repeated elsewhere" (fun () ->
               task {
                   use! broken = start ()
                   use! site = start ()
@@ -111,7 +111,7 @@ let private failover =
                   Expect.sequenceEqual site.State.Calls [ "Range"; "Put" ] "the next one goes where it may be taken"
               })
 
-          testCaseTask "a write is repeated at the next node if the first one says that nothing was written" (fun () ->
+          taskCase "a write is repeated at the next node if the first one says that nothing was written" (fun () ->
               task {
                   use! leaderless = start ()
                   use! site = start ()
@@ -122,7 +122,7 @@ let private failover =
                   Expect.sequenceEqual site.State.Calls [ "Put" ] "and then the next one"
               })
 
-          testCaseTask "if one node refuses and the last one is down, the error has the first one's reason" (fun () ->
+          taskCase "if one node refuses and the last one is down, the error has the first one's reason" (fun () ->
               task {
                   use! leaderless = start ()
                   use down = new RefusingEndpoint()
@@ -133,7 +133,7 @@ let private failover =
                   Expect.stringContains e.Message "no leader" "the node's own words"
               })
 
-          testCaseTask "after a write timed out at a node, the next call goes to another one, and the write is not repeated" (fun () ->
+          taskCase "after a write timed out at a node, the next call goes to another one, and the write is not repeated" (fun () ->
               task {
                   use! silent = start ()
                   use! site = start ()
@@ -152,7 +152,7 @@ let private failover =
           // The answer of a port for health and metrics, and that of a proxy without its server.
           for answer, cause in
               [ "HTTP/1.1 400 Bad Request\r\n\r\n", "does not speak gRPC; is it the port for clients?"; "", "connection closed" ] do
-              testCaseTask $"a write skips a server that is not a node: {cause}" (fun () ->
+              taskCase $"a write skips a server that is not a node: {cause}" (fun () ->
                   task {
                       use listener = new TcpListener(IPAddress.Loopback, 0)
                       listener.Start()
@@ -176,7 +176,7 @@ let private failover =
                       Expect.stringContains e.Message cause "message"
                   })
 
-          testCaseTask "a write skips a node that stops between the new connection and its first call" (fun () ->
+          taskCase "a write skips a node that stops between the new connection and its first call" (fun () ->
               task {
                   use! site = start ()
 
@@ -190,7 +190,7 @@ let private failover =
                   Expect.sequenceEqual site.State.Calls (List.replicate 20 "Put") "each arrived once"
               })
 
-          testCaseTask "when the connection closes during a call, a read is repeated and a write is not" (fun () ->
+          taskCase "when the connection closes during a call, a read is repeated and a write is not" (fun () ->
               task {
                   use! site = start ()
                   use first = new RawNode(ClosesAfterRequest)
@@ -204,7 +204,7 @@ let private failover =
                   Expect.sequenceEqual site.State.Calls [ "Range" ] "the read went on"
               })
 
-          testCaseTask "a read-only transaction is repeated like a read" (fun () ->
+          taskCase "a read-only transaction is repeated like a read" (fun () ->
               task {
                   use! site = start ()
                   let read = RequestOp(RequestRange = RequestOp.Types.Range(Key = bytes "a"))
@@ -225,7 +225,7 @@ let private failover =
                   Expect.equal unknown.Kind FailureKind.OutcomeUnknown "it did not"
               })
 
-          testCaseTask "the node that answered is used first from then on" (fun () ->
+          taskCase "the node that answered is used first from then on" (fun () ->
               task {
                   use! broken = start ()
                   use! site = start ()
@@ -239,7 +239,7 @@ let private failover =
                   Expect.equal broken.State.Calls.Count 1 "asked once"
               })
 
-          testCaseTask "none of which answers, the error names all of them" (fun () ->
+          taskCase "none of which answers, the error names all of them" (fun () ->
               task {
                   use refusingEndpoint = new RefusingEndpoint()
                   use client = connect longTimeout [ refusingEndpoint.Endpoint ]

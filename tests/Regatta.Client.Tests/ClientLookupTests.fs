@@ -66,7 +66,7 @@ let private calls: (string * int * (RegattaClient -> Task)) list =
 
 let private late =
     [ for name, endpoints, call in calls ->
-          testCaseTask $"{name} succeeds if a lookup ends within its timeout" (fun () ->
+          taskCase $"{name} succeeds if a lookup ends within its timeout" (fun () ->
               task {
                   use! site = start ()
                   site.State.Put(bytes "a", bytes "1") |> ignore
@@ -75,7 +75,7 @@ let private late =
               }) ]
 
 let private never =
-    testCaseTask "a write fails as not sent if no lookup ends within its timeout" (fun () ->
+    taskCase "a write fails as not sent if no lookup ends within its timeout" (fun () ->
         task {
             use! site = start ()
             use client = connectByName site 2 (fun clock _ -> clock.Advance timeout)

@@ -15,7 +15,7 @@ open RawNodes
 let private fates =
     testList
         "A call"
-        [ testCaseTask "that is not answered in time: a read timed out, a write has an unknown outcome" (fun () ->
+        [ taskCase "that is not answered in time: a read timed out, a write has an unknown outcome" (fun () ->
               task {
                   use! site = start ()
                   let neverCompleted = TaskCompletionSource()
@@ -37,7 +37,7 @@ let private fates =
                   Expect.equal (read.Kind, write.Kind) (FailureKind.TimedOut, FailureKind.OutcomeUnknown) "kinds"
               })
 
-          testCaseTask "that the node refuses changed nothing, and has the node's message" (fun () ->
+          taskCase "that the node refuses changed nothing, and has the node's message" (fun () ->
               task {
                   use! site = start ()
                   use client = connect longTimeout [ site.Endpoint ]
@@ -53,7 +53,7 @@ let private fates =
                       Expect.equal (write.Kind, write.Status, write.Message) (FailureKind.Refused, code, "the reason") (string code)
               })
 
-          testCaseTask "with a status of unknown outcome has an unknown outcome" (fun () ->
+          taskCase "with a status of unknown outcome has an unknown outcome" (fun () ->
               task {
                   use! site = start ()
                   use client = connect longTimeout [ site.Endpoint ]
@@ -64,7 +64,7 @@ let private fates =
                       Expect.equal write.Kind FailureKind.OutcomeUnknown (string code)
               })
 
-          testCaseTask "with an outcome in the trailers has that outcome, whatever the status" (fun () ->
+          taskCase "with an outcome in the trailers has that outcome, whatever the status" (fun () ->
               task {
                   use! site = start ()
                   use client = connect longTimeout [ site.Endpoint ]
@@ -82,7 +82,7 @@ let private fates =
                       Expect.equal mayHaveBeen (kind = FailureKind.OutcomeUnknown) $"{outcome} with {code}: {write.Hint}"
               })
 
-          testCaseTask "whose connection breaks has an unknown outcome, whatever status the library reports" (fun () ->
+          taskCase "whose connection breaks has an unknown outcome, whatever status the library reports" (fun () ->
               task {
                   // ENHANCE_YOUR_CALM and INADEQUATE_SECURITY, which come as RESOURCE_EXHAUSTED and PERMISSION_DENIED.
                   for code in [ 11uy; 12uy ] do
@@ -92,7 +92,7 @@ let private fates =
                       Expect.equal write.Kind FailureKind.OutcomeUnknown $"{code}: {write.Status}"
               })
 
-          testCaseTask "that its caller cancels ends with a cancellation, which for a write has an unknown outcome" (fun () ->
+          taskCase "that its caller cancels ends with a cancellation, which for a write has an unknown outcome" (fun () ->
               task {
                   use! site = start ()
                   use client = connect longTimeout [ site.Endpoint ]

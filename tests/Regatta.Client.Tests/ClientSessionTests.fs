@@ -29,7 +29,7 @@ let private read (client: RegattaClient) key =
 let private sessions =
     testList
         "Without a session of the caller's"
-        [ testCaseTask "a client sends what it has seen of a table, for each table alone" (fun () ->
+        [ taskCase "a client sends what it has seen of a table, for each table alone" (fun () ->
               task {
                   use! site = start ()
                   use client = connect longTimeout [ site.Endpoint ]
@@ -40,7 +40,7 @@ let private sessions =
                   Expect.equal (List.ofSeq site.State.Sessions) [ ""; sessionToken 7L 5L; "" ] "its tokens"
               })
 
-          testCaseTask "a client finds a change that a watch has told it of" (fun () ->
+          taskCase "a client finds a change that a watch has told it of" (fun () ->
               task {
                   use! site = start ()
                   site.State.Changes <- [ [ WatchEvent(Kv = KeyValue(Key = bytes "a", ModRevision = 1L)) ] ]
@@ -52,7 +52,7 @@ let private sessions =
                   Expect.equal (Seq.last site.State.Sessions) (sessionToken 7L 1L) "the watch's revision"
               })
 
-          testCaseTask "a client goes on when the table was created again" (fun () ->
+          taskCase "a client goes on when the table was created again" (fun () ->
               task {
                   use! site = start ()
                   use client = connect longTimeout [ site.Endpoint ]
@@ -70,7 +70,7 @@ let private sessions =
                   Expect.equal (Seq.last site.State.Sessions) (sessionToken 9L 0L) "the second attempt"
               })
 
-          testCaseTask "a client with Session.None sends none" (fun () ->
+          taskCase "a client with Session.None sends none" (fun () ->
               task {
                   use! site = start ()
                   use client = connectWithSession Session.None longTimeout [ site.Endpoint ]

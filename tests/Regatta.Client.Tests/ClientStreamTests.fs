@@ -44,7 +44,7 @@ let private fill (site: Site) keys =
 let private streams =
     testList
         "A stream"
-        [ testCaseTask "of pages arrives completely" (fun () ->
+        [ taskCase "of pages arrives completely" (fun () ->
               task {
                   use! site = start ()
                   fill site [ "a"; "b"; "c"; "d"; "e" ]
@@ -53,7 +53,7 @@ let private streams =
                   Expect.equal (keys, error) ([ "a"; "b"; "c"; "d"; "e" ], None) "all keys"
               })
 
-          testCaseTask "moves on to another node before its first page, not after it" (fun () ->
+          taskCase "moves on to another node before its first page, not after it" (fun () ->
               task {
                   use! broken = start ()
                   use! site = start ()
@@ -80,7 +80,7 @@ let private streams =
                   Expect.equal (error |> Option.map (fun e -> e.Kind)) (Some FailureKind.Unreachable) "then an error"
               })
 
-          testCaseTask "updates its session from the first page on" (fun () ->
+          taskCase "updates its session from the first page on" (fun () ->
               task {
                   use! site = start ()
                   fill site [ "a"; "b"; "c" ]
@@ -95,7 +95,7 @@ let private streams =
                   Expect.equal session.Token token "who leaves early has seen it"
               })
 
-          testCaseTask "ends if the next page does not arrive in time" (fun () ->
+          taskCase "ends if the next page does not arrive in time" (fun () ->
               task {
                   use! site = start ()
                   fill site [ "a"; "b"; "c" ]

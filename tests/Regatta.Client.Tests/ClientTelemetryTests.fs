@@ -65,7 +65,7 @@ let private measurementsOf (instrument: string) (site: Site) (body: unit -> Task
 let private tag name (span: Activity) = span.GetTagItem name |> string
 
 let private spans =
-    testCaseTask "a call is one span, whose id reaches every node that it is sent to" (fun () ->
+    taskCase "a call is one span, whose id reaches every node that it is sent to" (fun () ->
         task {
             use! broken = start ()
             use! site = start ()
@@ -110,7 +110,7 @@ let private spans =
         })
 
 let private failures =
-    testCaseTask "a failed call is a failed span, and a measurement that says whether a write may have been applied" (fun () ->
+    taskCase "a failed call is a failed span, and a measurement that says whether a write may have been applied" (fun () ->
         task {
             use! site = start ()
             site.State.Fault <- fun _ _ -> refuseWith StatusCode.Unavailable "stopping"
@@ -136,7 +136,7 @@ let private failures =
         })
 
 let private readings =
-    testCaseTask "failovers and the age of answers are measured" (fun () ->
+    taskCase "failovers and the age of answers are measured" (fun () ->
         task {
             use! broken = start ()
             use! site = start ()

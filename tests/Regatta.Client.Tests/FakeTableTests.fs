@@ -55,7 +55,7 @@ type private FakeTable(interfere: FakeTable -> unit) =
         member _.WatchAsync(_, _, _) = raise (NotSupportedException())
 
 let private sells =
-    testCaseTask "code that uses a table is tested with a fake one, in which others write, and which fails" (fun () ->
+    taskCase "code that uses a table is tested with a fake one, in which others write, and which fails" (fun () ->
         task {
             // Somebody else sells the first one.
             let others = Queue [ "1" ]

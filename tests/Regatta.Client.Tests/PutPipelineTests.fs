@@ -61,7 +61,7 @@ let private holdUntilInFlight count (site: FakeSite.State) =
 let private pipeline =
     testList
         "Pipelined puts"
-        [ testCaseTask "have at most as many in flight as the window allows" (fun () ->
+        [ taskCase "have at most as many in flight as the window allows" (fun () ->
               task {
                   use! site = start ()
                   holdUntilInFlight 4 site.State
@@ -72,7 +72,7 @@ let private pipeline =
                   Expect.equal site.State.MaxConcurrency 4 "never more"
               })
 
-          testCaseTask "have fewer in flight if they are large, and one above the limit is sent alone" (fun () ->
+          taskCase "have fewer in flight if they are large, and one above the limit is sent alone" (fun () ->
               task {
                   use! site = start ()
                   let size = int (PutPipeline.MaxBytesInFlight / 4L)
@@ -88,7 +88,7 @@ let private pipeline =
                   Expect.equal alone.Failed 0L "larger than the bound"
               })
 
-          testCaseTask "keep the order of the records of one key" (fun () ->
+          taskCase "keep the order of the records of one key" (fun () ->
               task {
                   use! site = start ()
                   use client = connect longTimeout [ site.Endpoint ]
@@ -99,7 +99,7 @@ let private pipeline =
                   Expect.equal site.State.MaxConcurrency 1 "one after the other"
               })
 
-          testCaseTask "stop at a record that is refused, with every record before it written" (fun () ->
+          taskCase "stop at a record that is refused, with every record before it written" (fun () ->
               task {
                   use! site = start ()
 
@@ -117,7 +117,7 @@ let private pipeline =
                   Expect.isLessThan result.Written 33L "it stopped within the window"
               })
 
-          testCaseTask "skip refused records if requested, but stop at an unknown outcome" (fun () ->
+          taskCase "skip refused records if requested, but stop at an unknown outcome" (fun () ->
               task {
                   use! site = start ()
 
@@ -135,7 +135,7 @@ let private pipeline =
                   Expect.isLessThan result.Written 301L "it stopped at the third"
               })
 
-          testCaseTask "retry a put whose reply was lost, and stop before another record of its key" (fun () ->
+          taskCase "retry a put whose reply was lost, and stop before another record of its key" (fun () ->
               task {
                   use! site = start ()
 
@@ -148,7 +148,7 @@ let private pipeline =
                   Expect.equal (result.Written, [ for failure in result.Failures -> failure.Position ]) (3L, [ 4L ]) "written, failed"
               })
 
-          testCaseTask "that are cancelled wait for those in flight and count them" (fun () ->
+          taskCase "that are cancelled wait for those in flight and count them" (fun () ->
               task {
                   use! site = start ()
                   use cancel = new CancellationTokenSource()
@@ -163,7 +163,7 @@ let private pipeline =
                   Expect.isLessThan result.Written 15L "it stopped within the window"
               })
 
-          testCaseTask "that are cancelled before they begin write nothing, although there is room" (fun () ->
+          taskCase "that are cancelled before they begin write nothing, although there is room" (fun () ->
               task {
                   use! site = start ()
                   use client = connect longTimeout [ site.Endpoint ]

@@ -62,7 +62,7 @@ let tests =
 
           Nodes.test "loses no acknowledged write when it is stopped under load, and stops in time" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
                   let acknowledged = ConcurrentDictionary<string, string>()
                   let mutable stopped = TimeSpan.Zero
 
@@ -111,7 +111,7 @@ let tests =
 
           Nodes.test "stops once, however often it is requested, and releases its ports and directory" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
                   use! first = Nodes.start scratch.Path []
                   let address = first.Node.ApiAddress
                   do! Task.WhenAll [ for _ in 1..5 -> first.Node.StopAsync() ]
@@ -123,7 +123,7 @@ let tests =
 
           Nodes.test "of a single-node site cannot be started as one of several, and vice versa" (fun () ->
               task {
-                  use singleNodeDir = new Scratch()
+                  use singleNodeDir = new TempDirectory()
                   let members = "raft.initial-members", "1=127.0.0.1:1,2=127.0.0.1:2,3=127.0.0.1:3"
 
                   do!
@@ -134,7 +134,7 @@ let tests =
 
                   let! refusal = startFails singleNodeDir.Path [ members ]
                   Expect.stringContains refusal "belongs to a site of one node" "why"
-                  use together = new Scratch()
+                  use together = new TempDirectory()
 
                   using
                       (Regatta.Storage.DataDirectory.NodeDirectory.OpenOrCreate(
@@ -151,7 +151,7 @@ let tests =
 
           Nodes.test "aborts calls that do not end when it stops" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
                   use! node = Nodes.start scratch.Path [ "tables.names", "t"; "api.default-deadline", "1h" ]
                   node.Host.Set("t", Hangs)
                   let call = Status.ofCall (node.Put("t", "k", "v"))
@@ -172,7 +172,7 @@ let tests =
 
           Nodes.test "stops with exit code 1 and the cause when its storage fails" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
                   use! node = Nodes.start scratch.Path [ "tables.names", "t" ]
                   node.Host.Fail "the log could not be synced: input/output error."
                   let! exit = node.Node.Stopped
@@ -187,7 +187,7 @@ let tests =
 
           Nodes.test "stops after a failure even if a part never closes" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
                   let closing = TaskCompletionSource()
                   use! node = Nodes.startWith (fun host -> host.Closing <- closing.Task) scratch.Path []
                   node.Host.Fail "out of memory."
@@ -199,7 +199,7 @@ let tests =
 
           Nodes.test "stops with exit code 1 when it cannot read changed access rules" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
                   use! node = Nodes.start scratch.Path []
                   let catalogue = node.Node.Services.GetRequiredService<TableCatalogue>()
                   let damage = Regatta.Core.PutCommand(ReadOnlyMemory "access/rule/a"B, ReadOnlyMemory "not a rule"B, false)
@@ -219,7 +219,7 @@ let tests =
 
           Nodes.test "refuses a directory that another node uses, or that belongs to another one" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
                   use! first = Nodes.start scratch.Path []
                   let! inUse = startFails scratch.Path []
                   Expect.stringContains inUse scratch.Path "it names the directory"
@@ -232,8 +232,8 @@ let tests =
 
           Nodes.test "leaves nothing open when a port is taken" (fun () ->
               task {
-                  use scratch = new Scratch()
-                  use other = new Scratch()
+                  use scratch = new TempDirectory()
+                  use other = new TempDirectory()
                   use! first = Nodes.start other.Path []
                   let usedAddress = first.Node.ApiAddress.ToString()
                   let! message = startFails scratch.Path [ "api.address", usedAddress ]

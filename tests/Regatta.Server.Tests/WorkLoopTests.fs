@@ -8,7 +8,7 @@ open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Server
 
 let tests =
-    testCaseTask "a loop shows in health once it has failed for 30 seconds, and until a pass succeeds" (fun () ->
+    taskCase "a loop shows in health once it has failed for 30 seconds, and until a pass succeeds" (fun () ->
         task {
             use stopping = new CancellationTokenSource()
             let listed, again = ResizeArray<string>(), WakeAllSignal()

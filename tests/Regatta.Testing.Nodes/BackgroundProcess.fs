@@ -46,6 +46,8 @@ type BackgroundProcess(file: string, arguments: string list) =
                 failwith $"""{e.Message}; it printed:{"\n"}{String.concat "\n" (Seq.skip (max 0 (lines.Count - 40)) lines)}"""
         }
 
+    member background.WaitForLine(text: string) = background.WaitUntil(text, fun () -> background.Lines |> List.exists _.Contains(text))
+
     interface IDisposable with
         member background.Dispose() =
             background.Kill()

@@ -27,7 +27,7 @@ let exclusive (test: Test) =
             match code with
             | Sync body -> body ()
             | Async body -> Async.RunSynchronously body
-            | _ -> invalidArg (nameof test) "only testCase and testCaseTask are supported"
+            | _ -> invalidArg (nameof test) "only testCase and taskCase are supported"
         finally
             builds.ReleaseMutex()
 

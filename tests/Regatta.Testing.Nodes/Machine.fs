@@ -40,25 +40,16 @@ module Machine =
         needsLinuxFor file
         let start = ProcessStartInfo(file, arguments, RedirectStandardOutput = true, RedirectStandardError = true)
 
-        let command =
-            match Process.Start start with
-            | null -> failwith $"%s{file} did not start"
-            | started -> started
-
-        use command = command
-        let output = command.StandardOutput.ReadToEndAsync()
-        let error = command.StandardError.ReadToEndAsync()
-        use cts = new CancellationTokenSource(timeout)
+        use command = nonNull (Process.Start start)
 
         try
-            command.WaitForExitAsync(cts.Token).GetAwaiter().GetResult()
-        with :? OperationCanceledException ->
+            let struct (output, error) = command.ReadAllText timeout
+            if not (command.WaitForExit timeout) then raise (TimeoutException())
+            { ExitCode = command.ExitCode; Out = output; Error = error }
+        with :? TimeoutException ->
+            // Process.RunAndCaptureText would leave the command's children running.
             command.Kill(entireProcessTree = true)
             failwith $"%s{file} was still running after {timeout}"
-
-        { ExitCode = command.ExitCode
-          Out = output.GetAwaiter().GetResult()
-          Error = error.GetAwaiter().GetResult() }
 
     /// Runs a command that must succeed.
     let runOrFail file arguments =

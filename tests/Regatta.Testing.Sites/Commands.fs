@@ -6,6 +6,7 @@ open System
 open System.IO
 open System.Net.Http
 open System.Text
+open System.Text.RegularExpressions
 open System.Threading
 open System.Threading.Tasks
 open Expecto
@@ -106,6 +107,16 @@ let eventually (what: string) (isExpected: 'result -> bool) (probe: unit -> Task
 let until (what: string) (probe: unit -> Task<bool>) = eventually what id probe
 
 /// Repeats a command until it prints the text, as output or as an error.
+/// Repeats a command until its standard output has the text.
+let waitForOutput (text: string) (command: unit -> Task<Outcome>) : Task =
+    eventually $"a command's output has {text}" (fun outcome -> outcome.Output.Contains text) command
+
+/// Repeats a command until its errors and its output match the pattern, in which a dot also matches a line break.
+let untilMatches (pattern: string) (command: unit -> Task<Outcome>) : Task =
+    let matches outcome = Regex.IsMatch(outcome.Errors + outcome.Output, pattern, RegexOptions.Singleline)
+    eventually $"a command prints /{pattern}/" matches command
+
+/// Repeats a command until its output or its errors have the text.
 let untilPrints (text: string) (command: unit -> Task<Outcome>) =
     eventually $"a command prints {text}" (fun outcome -> (outcome.Output + outcome.Errors).Contains text) command
 

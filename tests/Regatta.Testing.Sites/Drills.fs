@@ -16,10 +16,10 @@ let private using (create: unit -> Fleet) (body: Fleet -> Task<unit>) =
 let withFleet hosting body = using (fun () -> Fleet.Real hosting) body
 
 /// A test on real nodes in this process.
-let onRealNodes (name: string) body = testCaseTask name (fun () -> withFleet InProcess body)
+let onRealNodes (name: string) body = taskCase name (fun () -> withFleet InProcess body)
 
 /// A test on real nodes that each have a process.
-let onProcesses (name: string) body = testCaseTask name (fun () -> withFleet OwnProcesses body)
+let onProcesses (name: string) body = taskCase name (fun () -> withFleet OwnProcesses body)
 
 /// A test with a fault that only the simulator can inject.
 let onlySimulated (name: string) body =

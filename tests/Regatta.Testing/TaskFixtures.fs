@@ -2,7 +2,6 @@
 module Regatta.Testing.TaskFixtures
 
 open System
-open System.IO
 open System.Threading
 open System.Threading.Tasks
 
@@ -32,21 +31,6 @@ let never<'a> (token: CancellationToken) : Task<'a> =
     let waiting = TaskCompletionSource<'a>()
     token.Register(fun () -> waiting.TrySetCanceled token |> ignore) |> ignore
     waiting.Task
-
-/// A test whose body is a task.
-let taskCase name (body: unit -> Task<unit>) =
-    Expecto.Tests.testCaseAsync name (async { do! Regatta.Testing.AsyncDisposal.run body |> Async.AwaitTask })
-
-/// A directory of its own for one test, removed at its end.
-type TemporaryDirectory() =
-    let path = Path.Combine(Path.GetTempPath(), "regatta-test-" + Guid.NewGuid().ToString "N")
-
-    do Directory.CreateDirectory path |> ignore
-    member _.Path = path
-    member _.Sub(name: string) = Path.Combine(path, name)
-
-    interface IDisposable with
-        member _.Dispose() = OpenFiles.deleteDirectory path
 
 /// Its timers fire when a test requests it, also after their disposal, as can happen with real timers.
 type LateTimers() =

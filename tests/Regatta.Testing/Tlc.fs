@@ -31,9 +31,5 @@ let run (directory: string) (files: string list) (configuration: string) (root: 
     let arguments =
         tuning @ [ $"-Djava.io.tmpdir={directory}"; "-cp"; jar; "tlc2.TLC"; "-cleanup"; "-config"; configuration; root ]
 
-    use tlc =
-        nonNull (Process.Start(ProcessStartInfo("java", arguments, WorkingDirectory = directory, RedirectStandardOutput = true)))
-
-    let output = tlc.StandardOutput.ReadToEnd()
-    tlc.WaitForExit()
-    output
+    let start = ProcessStartInfo("java", arguments, WorkingDirectory = directory, RedirectStandardOutput = true, RedirectStandardError = true)
+    Process.RunAndCaptureText(start).StandardOutput

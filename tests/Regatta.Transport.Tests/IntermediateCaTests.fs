@@ -36,7 +36,7 @@ let private issue kind name issuer = issueWith (newKey ()) 10. kind name (Some i
 let private toPem (holders: Holder list) = String.concat "\n" [ for holder in holders -> holder.Certificate.ExportCertificatePem() ]
 
 let private load (authorities: string) =
-    use scratch = new TemporaryDirectory()
+    use scratch = new TempDirectory()
     let file = Path.Combine(Directory.CreateDirectory(scratch.Path).FullName, "ca.crt")
     File.WriteAllText(file, authorities)
     CertificateStore(CertificateFiles(Authorities = file), TimeProvider.System, NullLogger.Instance).Current

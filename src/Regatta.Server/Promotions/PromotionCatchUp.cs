@@ -106,7 +106,8 @@ internal sealed partial class PromotionCatchUp(
         HashSet<string> fetched =
             [.. plan.Tables.Where(static row => row is { BestSite: not "", Missing: "" }).Select(static row => row.Name)];
         using TimeLimit limit = new(ConflictCheckTimeout, time, deadline);
-        await tableCatchUp.CheckForConflictAsync(catalogue.Group, catalogue.Incarnation, copies.Newest(local.Catalogue), remotes, limit.Token);
+        await tableCatchUp.CheckForConflictAsync(
+            catalogue.Group, catalogue.Incarnation, copies.Newest(local.Catalogue), remotes, limit.Token);
         await Task.WhenAll(
             from current in local.Tables
             let row = copies.FindFallback(current) ?? current

@@ -39,10 +39,10 @@ internal abstract class NodeProcesses : IAsyncDisposable
     /// <exception cref="IOException">It failed.</exception>
     public static async Task<string> RunAsync(params string[] command)
     {
-        using Process process = Process.Start(new ProcessStartInfo(command[0], command[1..]) { RedirectStandardOutput = true })!;
-        string output = await process.StandardOutput.ReadToEndAsync();
-        await process.WaitForExitAsync();
-        return process.ExitCode == 0 ? output : throw new IOException($"{string.Join(' ', command)} ended with {process.ExitCode}");
+        ProcessTextOutput result = await Process.RunAndCaptureTextAsync(command[0], command[1..]);
+        if (result.ExitStatus.ExitCode != 0)
+            throw new IOException($"{string.Join(' ', command)} ended with {result.ExitStatus.ExitCode}: {result.StandardError}");
+        return result.StandardOutput;
     }
 
     /// <summary>The space that the nodes' files take. A file with several links counts once.</summary>

@@ -152,7 +152,7 @@ let tests =
                   Expect.isTrue ended "cancelled"
               })
 
-          testCaseTask "throws when there is no server" (fun () ->
+          taskCase "throws when there is no server" (fun () ->
               task {
                   use listener = new TcpListener(IPAddress.Loopback, 0)
                   listener.Start()

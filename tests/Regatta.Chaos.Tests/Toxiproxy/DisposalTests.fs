@@ -21,7 +21,7 @@ let private refuses (address: string) =
 let tests =
     testList
         "the server's end"
-        [ testCaseTask "closes the API, the listeners and all connections, also those that toxics hold" (fun () ->
+        [ taskCase "closes the API, the listeners and all connections, also those that toxics hold" (fun () ->
               task {
                   let! server = ToxiproxyServer.StartAsync(None, Deadline.token ())
                   use listener = new TcpListener(IPAddress.Loopback, 0)
@@ -59,7 +59,7 @@ let tests =
                   Expect.isTrue apiGone "the API"
               })
 
-          testCaseTask "allows the next one to start, repeatedly" (fun () ->
+          taskCase "allows the next one to start, repeatedly" (fun () ->
               task {
                   for _ in 1..20 do
                       do!
@@ -73,7 +73,7 @@ let tests =
                                   }))
               })
 
-          testCaseTask "two servers have separate proxies" (fun () ->
+          taskCase "two servers have separate proxies" (fun () ->
               Subject.using 1 (fun first ->
                   Subject.using 2 (fun second ->
                       task {
@@ -82,7 +82,7 @@ let tests =
                           Raw.expectError reply 404 "proxy not found"
                       })))
 
-          testCaseTask "a start that is cancelled starts nothing" (fun () ->
+          taskCase "a start that is cancelled starts nothing" (fun () ->
               task {
                   use cancelled = new CancellationTokenSource()
                   do! cancelled.CancelAsync()

@@ -104,14 +104,14 @@ module Subject =
 
     /// A test that every Toxiproxy server passes.
     let test name (body: Subject -> Task<unit>) =
-        testCaseTask name (fun () ->
+        taskCase name (fun () ->
             match externalUrl with
             | Some url -> onExternal url body
             | None -> using Seed.current body)
 
     /// A test of what only our own server promises.
     let testInProcess name (body: Subject -> Task<unit>) =
-        testCaseTask name (fun () ->
+        taskCase name (fun () ->
             match externalUrl with
             | Some _ -> skiptest "it is about the server of this repository"
             | None -> using Seed.current body)

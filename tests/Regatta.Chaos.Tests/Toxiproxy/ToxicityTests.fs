@@ -80,7 +80,7 @@ let tests =
                   Expect.equal bytes [| 2uy |] "and no more"
               })
 
-          testCaseTask "the same seed gives the same decisions, and another one others" (fun () ->
+          taskCase "the same seed gives the same decisions, and another one others" (fun () ->
               task {
                   let! first = affectedWithSeed 1
                   let! two = affectedWithSeed 1

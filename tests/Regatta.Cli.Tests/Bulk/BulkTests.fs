@@ -28,7 +28,7 @@ let private record key value = $"{{\"key\":\"{key}\",\"value\":\"{value}\"}}"
 let private contents (site: Site) = [ for pair in site.State.Keys -> pair.Key, pair.Value.Value.ToByteArray() ]
 
 let private roundTrip =
-    testCaseTask "dump, load and dump again give the same pairs and the same file, for any bytes" (fun () ->
+    taskCase "dump, load and dump again give the same pairs and the same file, for any bytes" (fun () ->
         task {
             do!
                 withTempDirectory (fun directory ->
@@ -76,7 +76,7 @@ let private roundTrip =
 let private dump =
     testList
         "export"
-        [ testCaseTask "that fails half-way leaves the old file unchanged and no temporary file" (fun () ->
+        [ taskCase "that fails half-way leaves the old file unchanged and no temporary file" (fun () ->
               task {
                   do!
                       withTempDirectory (fun directory ->
@@ -107,7 +107,7 @@ let private dump =
                           })
               })
 
-          testCaseTask "replaces the target of a symbolic link, and writes to a device directly" (fun () ->
+          taskCase "replaces the target of a symbolic link, and writes to a device directly" (fun () ->
               task {
                   do!
                       withTempDirectory (fun directory ->
@@ -128,7 +128,7 @@ let private dump =
                           })
               })
 
-          testCaseTask "selects by prefix" (fun () ->
+          taskCase "selects by prefix" (fun () ->
               task {
                   use! site = start ()
 
@@ -139,7 +139,7 @@ let private dump =
                   Expect.equal result.Output (record "lib/a" "v" + "\n" + record "lib/b" "v" + "\n") "pairs"
               })
 
-          testCaseTask "into a directory that does not exist is refused and names it" (fun () ->
+          taskCase "into a directory that does not exist is refused and names it" (fun () ->
               task {
                   use! site = start ()
                   let! result = Run.at site [ "export"; "/nowhere/dump.jsonl" ]
@@ -150,7 +150,7 @@ let private dump =
 let private load =
     testList
         "import"
-        [ testCaseTask "stops at the first record that is refused, names file and line, and says what is written" (fun () ->
+        [ taskCase "stops at the first record that is refused, names file and line, and says what is written" (fun () ->
               task {
                   do!
                       withTempDirectory (fun directory ->
@@ -183,7 +183,7 @@ let private load =
                           })
               })
 
-          testCaseTask "skips invalid and refused lines with --continue, and reports them" (fun () ->
+          taskCase "skips invalid and refused lines with --continue, and reports them" (fun () ->
               task {
                   use! site = start ()
 
@@ -199,7 +199,7 @@ let private load =
                   Expect.equal (contents site) [ Bytes.ofText "a", Bytes.ofText "1"; Bytes.ofText "b", Bytes.ofText "3" ] "the others"
               })
 
-          testCaseTask "stops at a line that is not a record" (fun () ->
+          taskCase "stops at a line that is not a record" (fun () ->
               task {
                   use! site = start ()
                   let text = String.concat "\n" [ record "a" "1"; "{\"key\":\"b\"}"; record "c" "3" ]
@@ -209,7 +209,7 @@ let private load =
                   Expect.equal (contents site) [ Bytes.ofText "a", Bytes.ofText "1" ] "nothing behind it"
               })
 
-          testCaseTask "with a write of unknown outcome has an exit code of its own" (fun () ->
+          taskCase "with a write of unknown outcome has an exit code of its own" (fun () ->
               task {
                   use! site = start ()
 
@@ -222,7 +222,7 @@ let private load =
                   Expect.stringContains result.Errors "lines 1 to 2: lost (the write may have been applied" "why"
               })
 
-          testCaseTask "retries a batch whose reply was lost, and stops before another record of one of its keys" (fun () ->
+          taskCase "retries a batch whose reply was lost, and stops before another record of one of its keys" (fun () ->
               task {
                   use! site = start ()
 
@@ -235,7 +235,7 @@ let private load =
                   Expect.stringContains result.Errors "line 101: an earlier put of this key got no reply" "why"
               })
 
-          testCaseTask "--prune resumes a comparison whose stream breaks" (fun () ->
+          taskCase "--prune resumes a comparison whose stream breaks" (fun () ->
               task {
                   use! site = start ()
 
@@ -253,7 +253,7 @@ let private load =
                   Expect.stringContains result.Output "0 to create, 0 to update, 1 to delete, 8 unchanged" result.Errors
               })
 
-          testCaseTask "that is interrupted reports what is written" (fun () ->
+          taskCase "that is interrupted reports what is written" (fun () ->
               task {
                   use! site = start ()
                   use interrupt = new CancellationTokenSource()
@@ -271,7 +271,7 @@ let private load =
                   Expect.isLessThan site.State.Keys.Count 125 "it stopped within the window of four batches"
               })
 
-          testCaseTask "shows its progress on a terminal's standard error, without colours when NO_COLOR says so" (fun () ->
+          taskCase "shows its progress on a terminal's standard error, without colours when NO_COLOR says so" (fun () ->
               task {
                   use! site = start ()
                   let text = String.concat "\n" [ for i in 1..200 -> record $"k{i}" "v" ]
@@ -314,7 +314,7 @@ let private load =
                   Expect.equal quiet.Errors "" "nothing where there is no terminal"
               })
 
-          testCaseTask "reads what kv get -o jsonl prints" (fun () ->
+          taskCase "reads what kv get -o jsonl prints" (fun () ->
               task {
                   use! first = start ()
                   use! second = start ()
@@ -325,7 +325,7 @@ let private load =
                   Expect.equal (contents second) (contents first) "the pairs"
               })
 
-          testCaseTask "from a missing file is refused and names it" (fun () ->
+          taskCase "from a missing file is refused and names it" (fun () ->
               task {
                   use! site = start ()
                   let! result = Run.at site [ "import"; "/nowhere/records.jsonl" ]

@@ -121,7 +121,7 @@ let private expectSorted maxBytes (pairs: (byte array * byte array) list) =
 let private sorting =
     testList
         "Sorted records"
-        [ testCaseTask "have each key's last value, for any input order and memory limit" (fun () ->
+        [ taskCase "have each key's last value, for any input order and memory limit" (fun () ->
               task {
                   let random = Random(int Seed.current)
                   let bytes count = random.GetItems([| 0uy; 0uy; 0uy; 97uy; 255uy |], count)
@@ -138,7 +138,7 @@ let private sorting =
               [ "a malformed line", "{", "feed, line 2: this is not JSON"
                 "an empty key", record "", "feed, line 2: the key is empty"
                 "an unusable temporary directory", record (String('k', 200_000)), "cannot write a temporary file in /nowhere" ] do
-              testCaseTask $"report {name}" (fun () ->
+              taskCase $"report {name}" (fun () ->
                   task {
                       try
                           use! _sorted = sort "/nowhere" 1000 ([ record "a"; line; record "b" ] |> List.map Bytes.ofText)

@@ -49,7 +49,7 @@ let private create regatta location =
     }
 
 let private roundTrip =
-    testCaseTask "a backup gives tables back as they were, and the next one sends only what is new" (fun () ->
+    taskCase "a backup gives tables back as they were, and the next one sends only what is new" (fun () ->
         withNode (fun regatta location ->
             task {
                 let! _ = runOk regatta [ "kv"; "put"; "a"; "1" ]
@@ -94,7 +94,7 @@ let private damage (random: Random) (path: string) =
     fun () -> File.WriteAllBytes(path, bytes)
 
 let private damaged =
-    testCaseTask "every damaged file of a backup is named" (fun () ->
+    taskCase "every damaged file of a backup is named" (fun () ->
         withNode (fun regatta location ->
             task {
                 let! _ = runOk regatta [ "kv"; "put"; "a"; "1" ]
@@ -134,7 +134,7 @@ let private damaged =
             }))
 
 let private replaced =
-    testCaseTask "a restored table replaces the old one at the follower site, too, and ends its watches" (fun () ->
+    taskCase "a restored table replaces the old one at the follower site, too, and ends its watches" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 let location = Path.Combine(directory, "backups")
@@ -186,7 +186,7 @@ let private replaced =
             }))
 
 let private ofAnotherSite =
-    testCaseTask "a new site cannot add its backups to those of another" (fun () ->
+    taskCase "a new site cannot add its backups to those of another" (fun () ->
         withNode (fun lostSite location ->
             task {
                 let! _ = create lostSite location

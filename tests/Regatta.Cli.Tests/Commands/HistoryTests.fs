@@ -15,7 +15,7 @@ open FakeSite
 open Launched
 
 let private reverting =
-    testCaseTask "a reverted table has its earlier content in one new revision" (fun () ->
+    taskCase "a reverted table has its earlier content in one new revision" (fun () ->
         withNode (fun regatta ->
             task {
                 let run arguments = regatta [] arguments
@@ -64,7 +64,7 @@ let private reverting =
             }))
 
 let private history =
-    testCaseTask "the history of a key says who changed it and when" (fun () ->
+    taskCase "the history of a key says who changed it and when" (fun () ->
         withNode (fun regatta ->
             task {
                 let! _ = outputOf (regatta [] [ "kv"; "put"; "a"; "1" ])
@@ -91,7 +91,7 @@ let private history =
             }))
 
 let private largeRevision =
-    testCaseTask "a watch gets a large revision in several messages" (fun () ->
+    taskCase "a watch gets a large revision in several messages" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 let! node = dev (Path.Combine(directory, "data"))

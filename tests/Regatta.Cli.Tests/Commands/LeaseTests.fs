@@ -10,7 +10,7 @@ open Regatta.Testing
 open Launched
 
 let private leases =
-    testCaseTask "a key is deleted when its lease ends" (fun () ->
+    taskCase "a key is deleted when its lease ends" (fun () ->
         withNode (fun regatta ->
             task {
                 let run arguments = regatta [] arguments
@@ -64,7 +64,7 @@ let private leases =
             }))
 
 let private locks =
-    testCaseTask "commands with the same lock run one after the other, and end with it" (fun () ->
+    taskCase "commands with the same lock run one after the other, and end with it" (fun () ->
         Needs.unix "sh"
 
         withNode (fun regatta ->

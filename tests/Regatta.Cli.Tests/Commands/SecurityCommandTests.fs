@@ -10,7 +10,7 @@ open Regatta.Security
 open Launched
 
 let private certificates =
-    testCaseTask "certs create makes certificates that nodes and clients can use, and replaces none" (fun () ->
+    taskCase "certs create makes certificates that nodes and clients can use, and replaces none" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 let create extraArgs = Run.regatta ([ "certs"; "create"; "--dir"; directory ] @ extraArgs)
@@ -60,7 +60,7 @@ let private refusedCases =
       [ "--clients"; "a"; "--days"; "0" ], "--days must be from 1 to 3650, not 0" ]
 
 let private mistakes =
-    testCaseTask "certs create names a mistake, and creates nothing" (fun () ->
+    taskCase "certs create names a mistake, and creates nothing" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 for arguments, reason in refusedCases do
@@ -72,7 +72,7 @@ let private mistakes =
             }))
 
 let private contexts =
-    testCaseTask "context saves how to reach a site; options and variables go first" (fun () ->
+    taskCase "context saves how to reach a site; options and variables go first" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 let! site = FakeSite.start ()

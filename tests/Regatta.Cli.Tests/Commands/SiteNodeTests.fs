@@ -28,7 +28,7 @@ let private changeCalls (site: Site) =
 let all =
     testList
         "site nodes"
-        [ testCaseTask "lists the nodes" (fun () ->
+        [ taskCase "lists the nodes" (fun () ->
               task {
                   use! site = startWithNodes [ twoMembers @ [ joining ] ]
                   let! output = Run.at site [ "node"; "list" ]
@@ -42,7 +42,7 @@ let all =
                       output
               })
 
-          testCaseTask "says how a node that was added has to be started" (fun () ->
+          taskCase "says how a node that was added has to be started" (fun () ->
               task {
                   use! site = startWithNodes [ twoMembers @ [ joining ] ]
                   let! output = Run.at site [ "node"; "add"; "4=host-4:8445" ]
@@ -55,7 +55,7 @@ let all =
                   Expect.stringContains output.Errors settings "the settings"
               })
 
-          testCaseTask "replaces a node when the new one has all tables" (fun () ->
+          taskCase "replaces a node when the new one has all tables" (fun () ->
               task {
                   let during =
                       [ twoMembers @ [ joining ]
@@ -75,7 +75,7 @@ let all =
                       "in the end"
               })
 
-          testCaseTask "removes no node if its replacement is a member already" (fun () ->
+          taskCase "removes no node if its replacement is a member already" (fun () ->
               task {
                   use! site = startWithNodes [ twoMembers @ [ joined ]; [ twoMembers[0]; joined ] ]
                   let! refused = Run.at site [ "node"; "add"; "4=host-4:8445"; "--replace"; "2" ]
@@ -83,14 +83,14 @@ let all =
                   Expect.isEmpty (changeCalls site) "changes of the site"
               })
 
-          testCaseTask "gives a node another address" (fun () ->
+          taskCase "gives a node another address" (fun () ->
               task {
                   use! site = startWithNodes [ twoMembers ]
                   let! _ = Run.at site [ "node"; "add"; "2=elsewhere:8445"; "--replace"; "2" ]
                   Expect.equal (changeCalls site) [ "ChangeNode 2 elsewhere:8445" ] "nothing else"
               })
 
-          testCaseTask "refuses what is no node" (fun () ->
+          taskCase "refuses what is no node" (fun () ->
               task {
                   use! site = startWithNodes [ twoMembers ]
                   let! unknown = Run.at site [ "node"; "add"; "4=host-4:8445"; "--replace"; "9" ]

@@ -23,7 +23,7 @@ let private changeCalls (site: Site) = site.State.Calls |> Seq.filter (fun call 
 let private tables =
     testList
         "table and cluster"
-        [ testCaseTask "create, list and delete" (fun () ->
+        [ taskCase "create, list and delete" (fun () ->
               task {
                   use! site = start ()
 
@@ -45,7 +45,7 @@ let private tables =
                       "what arrived, with the token"
               })
 
-          testCaseTask "ask for confirmation before a table is deleted" (fun () ->
+          taskCase "ask for confirmation before a table is deleted" (fun () ->
               task {
                   use! site = start ()
 
@@ -64,7 +64,7 @@ let private tables =
                   expectOutput "deleted default\n" withYes
               })
 
-          testCaseTask "ask for confirmation before a table is replaced with the leader site's" (fun () ->
+          taskCase "ask for confirmation before a table is replaced with the leader site's" (fun () ->
               task {
                   use! site = start ()
                   let! refused = runWithAnswer site "y\n" [ "adopt"; "default" ]
@@ -82,7 +82,7 @@ let private tables =
                   Expect.equal unknown.Code ExitCode.Failed "no such table"
               })
 
-          testCaseTask "show the Raft status of the tables, and the settings of the node" (fun () ->
+          taskCase "show the Raft status of the tables, and the settings of the node" (fun () ->
               task {
                   use! site = start ()
                   let! status = Run.at site [ "table"; "list"; "--raft" ]
@@ -97,7 +97,7 @@ let private tables =
                   expectOutput "raft.node-id\t1\n" config
               })
 
-          testCaseTask "move-leader prints the table and its new leader" (fun () ->
+          taskCase "move-leader prints the table and its new leader" (fun () ->
               task {
                   use! site = start ()
                   let! moved = Run.at site [ "table"; "move-leader"; "default"; "--to"; "2" ]
@@ -124,7 +124,7 @@ let private hashes =
 
     testList
         "table hash"
-        [ testCaseTask "shows each node's hashes, and succeeds if they are equal" (fun () ->
+        [ taskCase "shows each node's hashes, and succeeds if they are equal" (fun () ->
               task {
                   use! site = start ()
                   site.State.Hashes <- [ node 1UL (bytes 1uy) (bytes 2uy); node 2UL (bytes 1uy) (bytes 2uy) ]
@@ -150,7 +150,7 @@ let private hashes =
                   Expect.sequenceEqual site.State.Calls [ "TableHash 0"; "TableHash 7" ] "what arrived"
               })
 
-          testCaseTask "fails if nodes differ in content or in history" (fun () ->
+          taskCase "fails if nodes differ in content or in history" (fun () ->
               task {
                   use! site = start ()
 
@@ -165,7 +165,7 @@ let private hashes =
                       Expect.equal (result.Output.Split('\n').Length) 3 "both are shown"
               })
 
-          testCaseTask "names the nodes that did not answer, and fails" (fun () ->
+          taskCase "names the nodes that did not answer, and fails" (fun () ->
               task {
                   use! site = start ()
                   let silent = NodeHash(NodeId = 3UL, Revision = 7UL, Error = "node 3 is not reachable: connection refused")

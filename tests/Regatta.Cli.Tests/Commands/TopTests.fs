@@ -6,7 +6,7 @@ open Launched
 let all =
     testList
         "top"
-        [ testCaseTask "shows the tables, keys and clients that have the most calls" (fun () ->
+        [ taskCase "shows the tables, keys and clients that have the most calls" (fun () ->
               withNode (fun regatta ->
                   task {
                       // One of 32 calls is counted, on each thread.

@@ -25,7 +25,7 @@ type private TimerReportingClock() =
         timer
 
 let private relay =
-    testCaseTask "a relay holds bytes for the delays of both sites in each direction, and a cut closes the connection" (fun () ->
+    taskCase "a relay holds bytes for the delays of both sites in each direction, and a cut closes the connection" (fun () ->
         task {
             let clock = TimerReportingClock()
             use stop = new CancellationTokenSource(timeout)
@@ -158,7 +158,7 @@ let private withDev (terminal: Terminal) (line: string) (body: Terminal -> Task<
     }
 
 let private promotion =
-    testCaseTask "sites can be cut off, killed and healed before and after a promotion, which survives a restart" (fun () ->
+    taskCase "sites can be cut off, killed and healed before and after a promotion, which survives a restart" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 do! withDev (Terminal directory) "dev --nodes 1 --sites eu,us,asia" cutAndPromote
@@ -174,7 +174,7 @@ let private promotion =
             }))
 
 let private restart =
-    testCaseTask "after a restart of three sites, the leader site has its witnesses' lease when dev is ready" (fun () ->
+    taskCase "after a restart of three sites, the leader site has its witnesses' lease when dev is ready" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 let hasLease (terminal: Terminal) =
@@ -188,7 +188,7 @@ let private restart =
             }))
 
 let private mistakes =
-    testCaseTask "a wrong site, delay or directory is an error that says what to do" (fun () ->
+    taskCase "a wrong site, delay or directory is an error that says what to do" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 let terminal = Terminal directory
@@ -221,7 +221,7 @@ let private mistakes =
             }))
 
 let private samePorts =
-    testCaseTask "a single node with --base-port 0 has the same addresses after its site was down" (fun () ->
+    taskCase "a single node with --base-port 0 has the same addresses after its site was down" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 let terminal = Terminal directory

@@ -15,7 +15,7 @@ open Regatta.Cli.Running
 open Launched
 
 let private development =
-    testCaseTask "regatta dev creates the table default, prints its addresses, gets ready, and keeps its data for the next run" (fun () ->
+    taskCase "regatta dev creates the table default, prints its addresses, gets ready, and keeps its data for the next run" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 let! first = dev directory
@@ -38,7 +38,7 @@ let private development =
             }))
 
 let private three =
-    testCaseTask "regatta dev --nodes 3 runs a site of three nodes that all accept writes, and keeps its data for the next run" (fun () ->
+    taskCase "regatta dev --nodes 3 runs a site of three nodes that all accept writes, and keeps its data for the next run" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 let run () = launch [] [ "dev"; "--base-port"; "0"; "--data-dir"; directory; "--log-level"; "ERROR" ]
@@ -72,7 +72,7 @@ let private three =
             }))
 
 let private twoSites =
-    testCaseTask "regatta dev --sites 2 runs a leader site and a follower site, which replicates its writes" (fun () ->
+    taskCase "regatta dev --sites 2 runs a leader site and a follower site, which replicates its writes" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 let arguments = [ "dev"; "--sites"; "2"; "--base-port"; "0"; "--data-dir"; directory; "--log-level"; "ERROR" ]
@@ -130,7 +130,7 @@ let private twoSites =
 
 /// As a process of its own: the log goes to the process's standard error.
 let private quiet =
-    testCaseTask "regatta dev --sites 2 does not warn of nodes that are still starting, or that stop together" (fun () ->
+    taskCase "regatta dev --sites 2 does not warn of nodes that are still starting, or that stop together" (fun () ->
         Needs.unix "signals"
 
         withTempDirectory (fun directory ->
@@ -170,7 +170,7 @@ let private quiet =
             }))
 
 let private onPath =
-    testCaseTask "regatta dev prints the line that makes the command available in another terminal, unless it is available" (fun () ->
+    taskCase "regatta dev prints the line that makes the command available in another terminal, unless it is available" (fun () ->
         Needs.unix "sh"
 
         withTempDirectory (fun directory ->
@@ -178,10 +178,8 @@ let private onPath =
                 let! first = dev directory
                 let! _ = first.Stop()
                 let line = Regex.Match(first.StartupOutput, "^ +(export PATH=.*)$", RegexOptions.Multiline).Groups[1].Value
-                let shell = ProcessStartInfo("sh", [ "-c"; $"{line}; regatta --version" ], RedirectStandardOutput = true)
-                use child = nonNull (Process.Start shell)
-                let! printed = child.StandardOutput.ReadToEndAsync()
-                Expect.isMatch printed @"^\d+\.\d+" $"the version, after `{line}`"
+                let! printed = Process.RunAndCaptureTextAsync("sh", [ "-c"; $"{line}; regatta --version" ])
+                Expect.isMatch printed.StandardOutput @"^\d+\.\d+" $"the version, after `{line}`"
 
                 let arguments = [ "dev"; "--nodes"; "1"; "--base-port"; "0"; "--data-dir"; directory; "--log-level"; "ERROR" ]
                 let! again = launch [ "PATH", $"/nowhere:{AppContext.BaseDirectory}" ] arguments

@@ -152,7 +152,7 @@ let private expectUnlocked (options: NodeOptions) =
 let private together =
     testList
         "Nodes of one process"
-        [ testCaseTask "are started and stopped together" (fun () ->
+        [ taskCase "are started and stopped together" (fun () ->
               withTempDirectory (fun directory ->
                   task {
                       let options = independentNodes directory
@@ -166,7 +166,7 @@ let private together =
                       do! expectUnlocked options[0]
                   }))
 
-          testCaseTask "do not start if one of them fails to start, and name it" (fun () ->
+          taskCase "do not start if one of them fails to start, and name it" (fun () ->
               withTempDirectory (fun directory ->
                   task {
                       use taken = new TcpListener(IPAddress.Loopback, 0)
@@ -192,7 +192,7 @@ let private together =
                               do! expectUnlocked nodeOptions
                   }))
 
-          testCaseTask "keep running when one is killed, and watch it again once it is restarted" (fun () ->
+          taskCase "keep running when one is killed, and watch it again once it is restarted" (fun () ->
               withTempDirectory (fun directory ->
                   task {
                       let! nodes = start (independentNodes directory)
@@ -205,7 +205,7 @@ let private together =
                       do! (nodes :> IAsyncDisposable).DisposeAsync()
                   }))
 
-          testCaseTask "all stop when one of them has stopped" (fun () ->
+          taskCase "all stop when one of them has stopped" (fun () ->
               withTempDirectory (fun directory ->
                   task {
                       let! nodes = start (independentNodes directory)

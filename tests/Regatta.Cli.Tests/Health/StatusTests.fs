@@ -42,7 +42,7 @@ let private startWithHealth verdict (sites: SiteReport list) (tables: TableHealt
     }
 
 let private screen =
-    testCaseTask "prints problems first, and no figure that a silent site cannot vouch for" (fun () ->
+    taskCase "prints problems first, and no figure that a silent site cannot vouch for" (fun () ->
         task {
             use! site = startWithHealth Verdict.Unhealthy [ leader; follower "us" [ Kind.SiteSilent ] ] [ table "a" ]
             let! output = Run.at site [ "status" ]
@@ -68,7 +68,7 @@ let private screen =
         })
 
 let private many =
-    testCaseTask "fits 900 tables and 500 sites on one screen, the worst first; JSON and --all have them all" (fun () ->
+    taskCase "fits 900 tables and 500 sites on one screen, the worst first; JSON and --all have them all" (fun () ->
         task {
             let sites = [ for n in 1..499 -> follower $"site-{n}" (if n > 400 then [ Kind.SiteSilent ] else []) ]
             let tables = [ for n in 1..899 -> table $"table-{n}" ] @ [ TableHealth(Name = "worst", Fault = "damaged") ]
@@ -88,7 +88,7 @@ let private suggestedCommands (result: Run.Result) =
     [ for line in Array.tail (result.Output.TrimEnd().Split '\n') -> Array.last (line.Split '\t') ]
 
 let private commands =
-    testCaseTask "suggests a valid command for every kind of finding, and keeps the token out of it" (fun () ->
+    taskCase "suggests a valid command for every kind of finding, and keeps the token out of it" (fun () ->
         task {
             let kinds = List.ofArray (Enum.GetValues<Kind>())
             use! site = startWithHealth Verdict.Unhealthy [ follower "us" kinds; follower "asia" kinds ] []
@@ -104,7 +104,7 @@ let private commands =
         })
 
 let private hostile =
-    testCaseTask "quotes an address with which another site tries to inject a command" (fun () ->
+    taskCase "quotes an address with which another site tries to inject a command" (fun () ->
         task {
             use! site = startWithHealth Verdict.Unhealthy [ leader; follower "x;reboot;" [ Kind.SiteSilent ] ] []
             let! output = Run.at site [ "status"; "-o"; "simple" ]
@@ -112,7 +112,7 @@ let private hostile =
         })
 
 let private credentials =
-    testCaseTask "suggests no command that takes a credential to an address from another site" (fun () ->
+    taskCase "suggests no command that takes a credential to an address from another site" (fun () ->
         task {
             let edge = follower "evil" (List.ofArray (Enum.GetValues<Kind>()))
             edge.Leads <- true
@@ -128,9 +128,9 @@ let private credentials =
         })
 
 let private sameIdentity =
-    testCaseTask "suggests the context that has the current credential, if another site has several" (fun () ->
+    taskCase "suggests the context that has the current credential, if another site has several" (fun () ->
         task {
-            use scratch = new Regatta.Testing.Nodes.TempDirectory()
+            use scratch = new TempDirectory()
             use! site = startWithHealth Verdict.Unhealthy [ leader; follower "us" [ Kind.SiteSilent ] ] []
             let regatta = Run.withSetup { Run.defaultSetup with Environment = [ "XDG_CONFIG_HOME", scratch.Path ] }
 
@@ -147,7 +147,7 @@ let private sameIdentity =
         })
 
 let private waits =
-    testCaseTask "with --wait gives up in the end, with the exit code of the last check" (fun () ->
+    taskCase "with --wait gives up in the end, with the exit code of the last check" (fun () ->
         task {
             use! site = startWithHealth Verdict.Unknown [ leader; follower "us" [ Kind.NoReport ] ] []
             let! unknown = Run.at site [ "status"; "--wait"; "100ms" ]
@@ -157,7 +157,7 @@ let private waits =
         })
 
 let private replication =
-    testCaseTask "of tables shows their replication, and no lag for one that cannot know it" (fun () ->
+    taskCase "of tables shows their replication, and no lag for one that cannot know it" (fun () ->
         task {
             let late, cutOff = table "a", table "b"
 
@@ -174,7 +174,7 @@ let private replication =
         })
 
 let private staged =
-    testCaseTask "counts drafts and rings only on request, and lists one that has a problem" (fun () ->
+    taskCase "counts drafts and rings only on request, and lists one that has a problem" (fun () ->
         task {
             let stale = Following(State = Following.Types.State.Following, StalenessMs = 9000UL)
             let problems = [ TableHealth(table "a@broken", Fault = "damaged"); TableHealth(table "a@stale", Following = stale) ]
@@ -191,7 +191,7 @@ let private staged =
         })
 
 let private watchFlagTest (command: string) =
-    testCaseTask $"`{command} --watch` repeats every second until it is interrupted" (fun () ->
+    taskCase $"`{command} --watch` repeats every second until it is interrupted" (fun () ->
         task {
             use! site = startWithHealth Verdict.Healthy [ leader ] [ table "a" ]
             // Deadlines go over the wire: it begins now.

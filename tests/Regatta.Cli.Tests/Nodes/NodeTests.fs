@@ -41,7 +41,7 @@ let private withNode (body: FakeSite.Site -> Task<unit>) =
         })
 
 let private damaged =
-    testCaseTask "a node with a table that cannot be opened reports that and never prints ready" (fun () ->
+    taskCase "a node with a table that cannot be opened reports that and never prints ready" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 let! first = dev directory
@@ -63,7 +63,7 @@ let private damaged =
             }))
 
 let private leader =
-    testCaseTask "regatta leader runs a node from file, environment and flags, and stops cleanly" (fun () ->
+    taskCase "regatta leader runs a node from file, environment and flags, and stops cleanly" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 let file = Path.Combine(directory, "node.yaml")
@@ -129,7 +129,7 @@ let private leader =
             }))
 
 let private transactions =
-    testCaseTask "kv txn prints the executed branch and its results in every format" (fun () ->
+    taskCase "kv txn prints the executed branch and its results in every format" (fun () ->
         withNode (fun site ->
             task {
                 let txn arguments (lines: string list) =
@@ -183,7 +183,7 @@ let private transactions =
             }))
 
 let private site =
-    testCaseTask "A single-node site reports its tables and itself as their leader" (fun () ->
+    taskCase "A single-node site reports its tables and itself as their leader" (fun () ->
         withNode (fun site ->
             task {
                 let! _ = Run.at site [ "kv"; "put"; "a"; "1" ]
@@ -200,7 +200,7 @@ let private site =
             }))
 
 let private roundTrip =
-    testCaseTask "dump returns exactly what load has written, over many pages" (fun () ->
+    taskCase "dump returns exactly what load has written, over many pages" (fun () ->
         withNode (fun site ->
             withTempDirectory (fun directory ->
                 task {
@@ -243,7 +243,7 @@ let private roundTrip =
                 })))
 
 let private refusals =
-    testCaseTask "A refused call has the node's message and exit code 1, a missing key exit code 3" (fun () ->
+    taskCase "A refused call has the node's message and exit code 1, a missing key exit code 3" (fun () ->
         withNode (fun site ->
             task {
                 let expectRefused (part: string) arguments =
@@ -288,7 +288,7 @@ type private BlockingInput(reading: TaskCompletionSource) =
         base.Dispose disposing
 
 let private interruption =
-    testCaseTask "A command that waits for input ends when it is interrupted, with exit code 130" (fun () ->
+    taskCase "A command that waits for input ends when it is interrupted, with exit code 130" (fun () ->
         task {
             let reading = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
             use silent = new BlockingInput(reading)
@@ -305,7 +305,7 @@ let private interruption =
         })
 
 let private closedInput =
-    testCaseTask "A command that needs standard input writes nothing if that is closed, and exits with 2" (fun () ->
+    taskCase "A command that needs standard input writes nothing if that is closed, and exits with 2" (fun () ->
         task {
             use! site = FakeSite.start ()
             let setup = { Run.defaultSetup with Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ] }

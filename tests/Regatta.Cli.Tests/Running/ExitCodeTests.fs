@@ -17,7 +17,7 @@ open CommandOutput
 let private errors =
     testList
         "A failure"
-        [ testCaseTask "has an exit code of its own, a message, and says what to do" (fun () ->
+        [ taskCase "has an exit code of its own, a message, and says what to do" (fun () ->
               task {
                   use! site = withKeys ()
                   use refusingEndpoint = new RefusingEndpoint()
@@ -62,7 +62,7 @@ let private errors =
                       "applied"
               })
 
-          testCaseTask "by timeout is reported within the timeout" (fun () ->
+          taskCase "by timeout is reported within the timeout" (fun () ->
               task {
                   use! site = withKeys ()
                   let neverCompleted = TaskCompletionSource()
@@ -76,7 +76,7 @@ let private errors =
                   Expect.stringContains read.Errors "--timeout" "what to do"
               })
 
-          testCaseTask "by Ctrl-C says that a write may have been applied, and nothing for a read" (fun () ->
+          taskCase "by Ctrl-C says that a write may have been applied, and nothing for a read" (fun () ->
               task {
                   use! site = withKeys ()
 
@@ -103,7 +103,7 @@ let private errors =
 
 /// Runs the program as a separate process, because closed pipes can only be tested from outside.
 let private closedPipe =
-    testCaseTask "When its output is closed, the program ends without a message and with the exit code of a closed pipe" (fun () ->
+    taskCase "When its output is closed, the program ends without a message and with the exit code of a closed pipe" (fun () ->
         task {
             use! site = start ()
 

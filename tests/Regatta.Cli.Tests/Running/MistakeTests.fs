@@ -76,7 +76,7 @@ let private mistakes directory =
       [ "table"; "list"; "--token"; "schlüssel" ] @ unreachable, ExitCode.Usage, "--token" ]
 
 let private reported =
-    testCaseTask "A wrong address, file or directory is named with a reason, and never called a bug" (fun () ->
+    taskCase "A wrong address, file or directory is named with a reason, and never called a bug" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 File.WriteAllText(Path.Combine(directory, "file"), "")
@@ -109,7 +109,7 @@ let private refused =
                 Expect.stringStarts (ListenFailure.Describe("api.address", "X", e)) $"api.address: cannot listen on X: {part}" part)
 
 let private wrongPort =
-    testCaseTask "A command that is sent to a node's HTTP or etcd port says which port is right" (fun () ->
+    taskCase "A command that is sent to a node's HTTP or etcd port says which port is right" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 let! node = dev directory
@@ -122,7 +122,7 @@ let private wrongPort =
             }))
 
 let private json =
-    testCaseTask "An error in a JSON file gives no advice that is meant for programmers" (fun () ->
+    taskCase "An error in a JSON file gives no advice that is meant for programmers" (fun () ->
         task {
             use! site = FakeSite.start ()
             let! result = Run.atWithInput site (Bytes.ofText """{"key":"a","value":"b",}""") [ "import"; "-" ]
@@ -130,7 +130,7 @@ let private json =
         })
 
 let private retained =
-    testCaseTask "Changing a context's table keeps its endpoints, and replacing a file keeps its permissions" (fun () ->
+    taskCase "Changing a context's table keeps its endpoints, and replacing a file keeps its permissions" (fun () ->
         withTempDirectory (fun directory ->
             task {
                 let run = Run.withSetup { Run.defaultSetup with Environment = [ "XDG_CONFIG_HOME", directory ] }

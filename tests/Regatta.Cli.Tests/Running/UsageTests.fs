@@ -18,7 +18,7 @@ let private expectUsage (site: FakeSite.Site) (part: string) (arguments: string 
     }
 
 let private helpCommand =
-    testCaseTask "`regatta help COMMAND` prints the command's help, and never runs it" (fun () ->
+    taskCase "`regatta help COMMAND` prints the command's help, and never runs it" (fun () ->
         task {
             use! site = FakeSite.start ()
 
@@ -31,7 +31,7 @@ let private helpCommand =
         })
 
 let private wrong =
-    testCaseTask "A wrong command line is refused with exit code 2 and the reason, and sends nothing" (fun () ->
+    taskCase "A wrong command line is refused with exit code 2 and the reason, and sends nothing" (fun () ->
         task {
             use! site = FakeSite.start ()
             do! expectUsage site "`regatta kv` has no command gte; did you mean get?" [ "kv"; "gte"; "a" ]
@@ -109,7 +109,7 @@ let private wrong =
         })
 
 let private dashes =
-    testCaseTask "Keys and values that start with a dash are accepted after -- and as option values; negative numbers everywhere" (fun () ->
+    taskCase "Keys and values that start with a dash are accepted after -- and as option values; negative numbers everywhere" (fun () ->
         task {
             use! site = FakeSite.start ()
 
@@ -126,7 +126,7 @@ let private dashes =
         })
 
 let private version =
-    testCaseTask "--version prints the version, on one line" (fun () ->
+    taskCase "--version prints the version, on one line" (fun () ->
         task {
             let! result = Run.regatta [ "--version" ]
             Expect.equal result.Code ExitCode.Ok result.Errors
@@ -134,7 +134,7 @@ let private version =
         })
 
 let private completion =
-    testCaseTask "Shells get completions" (fun () ->
+    taskCase "Shells get completions" (fun () ->
         task {
             let suggest (line: string) =
                 task {
@@ -191,7 +191,7 @@ let private emptyValues =
         Expect.equal (set accepted) (set expected) "what may be empty")
 
 let private emptyElsewhere =
-    testCaseTask "An empty variable, list element or --flag= is refused, and nothing is sent" (fun () ->
+    taskCase "An empty variable, list element or --flag= is refused, and nothing is sent" (fun () ->
         task {
             use! site = FakeSite.start ()
             do! expectUsage site "--context needs a value" [ "kv"; "get"; "a"; "--context" ]
@@ -225,7 +225,7 @@ let private plaintext =
         Expect.all [ "a.test:1"; "localhost.test:1"; "127.0.0.1:1,10.0.0.1:1" ] (at >> isAllowed >> not) "refused")
 
 let private passwords =
-    testCaseTask "No message repeats a password or a mistyped option's token" (fun () ->
+    taskCase "No message repeats a password or a mistyped option's token" (fun () ->
         task {
             use! site = FakeSite.start ()
             let node more = [ "leader"; "--print-config"; "--data-dir"; "/d" ] @ more

@@ -226,7 +226,7 @@ let private printing =
               Expect.stringContains text "# tables.token: " "masked, and not read back"
               Expect.isFalse (text.Contains "s3cret") "the secret")
 
-          testCaseTask "runs the leader command without starting a node" (fun () ->
+          taskCase "runs the leader command without starting a node" (fun () ->
               task {
                   let! result =
                       Run.withSetup
@@ -238,7 +238,7 @@ let private printing =
                   Expect.stringContains result.Output "tables.enabled: true  # flag --tables.enabled\n" "a flag alone is true"
               })
 
-          testCaseTask "reports errors, too" (fun () ->
+          taskCase "reports errors, too" (fun () ->
               task {
                   let! result = Run.regatta [ "leader"; "--print-config"; "--raft.node-id=x" ]
                   Expect.equal result.Code ExitCode.Usage "exit code"
@@ -246,7 +246,7 @@ let private printing =
                   Expect.stringContains result.Output "raft.node-id: 1  # default\n" "what would be in effect"
               })
 
-          testCaseTask "reads the file of --config, which overrides REGATTA_CONFIG" (fun () ->
+          taskCase "reads the file of --config, which overrides REGATTA_CONFIG" (fun () ->
               task {
                   let directory = Directory.CreateTempSubdirectory "regatta-cli-"
 
@@ -295,7 +295,7 @@ let private ofGoRegatta =
               let settings = resolve [ environment [ "TABLES.TOKEN", ""; "API.ALLOWED-CN", "" ]; dataDir ]
               Expect.stringContains (Seq.exactlyOne settings.Errors) "TABLES.TOKEN: tables.token is empty" "the token")
 
-          testCaseTask "that is missing here is listed with all others in one error, without its value" (fun () ->
+          taskCase "that is missing here is listed with all others in one error, without its value" (fun () ->
               task {
                   let flags =
                       [ "--dev-mode"; "--api.allowed-cn="; "--api.stream-workers"; "-1" ] @ [ for name in missing -> $"--{name}=s3cret" ]
@@ -324,7 +324,7 @@ let private ofGoRegatta =
                   let ours = flags [ "tls.cert", "c"; "tls.key", "k"; "tls.ca", "ca" ]
                   Expect.isEmpty (resolve [ dataDir; goStyle; ours ]).Errors port)
 
-          testCaseTask "in a file that Go Regatta would find by itself is refused, unless --config is given" (fun () ->
+          taskCase "in a file that Go Regatta would find by itself is refused, unless --config is given" (fun () ->
               Launched.withTempDirectory (fun home ->
                   task {
                       let directory = Directory.CreateDirectory(Path.Combine(home, ".regatta")).FullName

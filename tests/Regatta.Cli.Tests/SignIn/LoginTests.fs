@@ -171,7 +171,7 @@ let private expiry =
 
 let private rotation =
     testCase "--token-file follows an ID token that is replaced, and keeps the last one while the file has none" (fun () ->
-        use scratch = new Regatta.Testing.Nodes.TempDirectory()
+        use scratch = new TempDirectory()
         let file, clock = scratch.PathOf "token", FakeTimeProvider()
         File.WriteAllText(file, "a.b.first")
 

@@ -32,7 +32,7 @@ let private installSteps (directory: string) =
 let all =
     testList
         "console"
-        [ testCaseTask "browses, edits and reverts keys under the access rules, shows sites and releases, and is accessible" (fun () ->
+        [ taskCase "browses, edits and reverts keys under the access rules, shows sites and releases, and is accessible" (fun () ->
               needsBrowser ()
 
               withFleet InProcess (fun fleet ->
@@ -73,7 +73,7 @@ let all =
                       uses [ "degraded" ] west[0].Rest
                   }))
 
-          testCaseTask "tells the truth about lost replies, old data and a stale site, and offers only what can work" (fun () ->
+          taskCase "tells the truth about lost replies, old data and a stale site, and offers only what can work" (fun () ->
               needsBrowser ()
 
               withFleet InProcess (fun fleet ->

@@ -88,7 +88,7 @@ let private expectState (host: IHost) (log: Log) (logged: string) health items =
     }
 
 let tests =
-    testCaseTask "JSON values bind to nested options, and bad ones never reach the application or its copy" (fun () ->
+    taskCase "JSON values bind to nested options, and bad ones never reach the application or its copy" (fun () ->
         withFleet InProcess (fun fleet ->
             task {
                 let! node = fleet.Leader()

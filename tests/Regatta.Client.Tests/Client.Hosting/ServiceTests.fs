@@ -30,7 +30,7 @@ let private withServices (body: ServiceProvider -> NodeProcess -> Task<unit>) =
         })
 
 let private locks =
-    testCaseTask "locks of DistributedLock exclude each other, and health checks notice that no node answers" (fun () ->
+    taskCase "locks of DistributedLock exclude each other, and health checks notice that no node answers" (fun () ->
         withServices (fun provider node ->
             task {
                 let first = provider.GetRequiredService<IDistributedLockProvider>().CreateLock "stocktaking"

@@ -21,7 +21,7 @@ let private timeout = TimeSpan.FromMinutes 5.
 let private sample name = Path.Combine(Build.repository, "docs/examples", name)
 
 let private stock =
-    testCaseTask "the sample stock.cs sells what there is, and no more" (fun () ->
+    taskCase "the sample stock.cs sells what there is, and no more" (fun () ->
         withFleet InProcess (fun fleet ->
             task {
                 let! node = fleet.Leader()
@@ -83,7 +83,7 @@ type private Collector(application: WebApplication, received: ConcurrentQueue<st
         member _.DisposeAsync() = application.DisposeAsync()
 
 let private prices =
-    testCaseTask "the sample shop.cs writes and reads, says that it is healthy, and sends traces and metrics" (fun () ->
+    taskCase "the sample shop.cs writes and reads, says that it is healthy, and sends traces and metrics" (fun () ->
         withFleet InProcess (fun fleet ->
             task {
                 use others = Ports.Take()

@@ -41,7 +41,7 @@ let private beginRestore (channels: ChannelSet) name =
     }
 
 let private unfinished =
-    Case.ofTask "a restore that its client or its node leaves changes nothing, and its files go" (fun () ->
+    taskCase "a restore that its client or its node leaves changes nothing, and its files go" (fun () ->
         task {
             use scratch = new TempDirectory()
             use ports = Ports.Take()
@@ -88,7 +88,7 @@ let private unfinished =
         })
 
 let private refusals =
-    Case.ofTask "a restore is refused without the tables token, and if it names a huge file" (fun () ->
+    taskCase "a restore is refused without the tables token, and if it names a huge file" (fun () ->
         task {
             use scratch = new TempDirectory()
             use ports = Ports.Take()
@@ -169,7 +169,7 @@ let private startObjectStore (scratch: TempDirectory) =
     }
 
 let private scheduled =
-    Case.ofTask "a node makes backups in an object store regularly, and tables are restored from them" (fun () ->
+    taskCase "a node makes backups in an object store regularly, and tables are restored from them" (fun () ->
         task {
             use scratch = new TempDirectory()
             let! server, environment = startObjectStore scratch
@@ -232,7 +232,7 @@ let private scheduled =
         })
 
 let private role =
-    Case.ofTask "with a web identity, the command asks the token service for its role" (fun () ->
+    taskCase "with a web identity, the command asks the token service for its role" (fun () ->
         task {
             use scratch = new TempDirectory()
             use service = new Net.Sockets.TcpListener(Net.IPAddress.Loopback, 0)

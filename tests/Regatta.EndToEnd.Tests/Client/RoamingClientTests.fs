@@ -162,6 +162,6 @@ let private hop () =
 let tests =
     testList
         "three sites"
-        [ Case.ofLongTask
+        [ longTaskCase
               "clients that switch nodes during kills, pauses, disconnections and clock changes: sessions are monotonic and read their writes, GLOBAL reads see all writes, staleness bounds hold, and watches deliver every event once"
               hop ]

@@ -80,7 +80,7 @@ let private replacePorts (ports: Map<string, int>) (text: string) =
 
 /// Runs a page on free ports, between the commands `before` and `after`. It may use the nodes of docs/examples/three-nodes.
 let private pageTestBetween (before: string list) (after: string list Lazy) name page =
-    Case.ofTask name (fun () ->
+    taskCase name (fun () ->
         task {
             Machine.needsCommand page "curl"
             if (read page).Contains "promtool" then Machine.needsCommand page "promtool"
@@ -253,7 +253,7 @@ let startsDev (line: string) = line.Contains " dev --sites "
 
 /// A page that starts `regatta dev` in one terminal and continues in another. The `followUpPages` are pages that then use the same sites.
 let private withDev name (page: string) (followUpPages: string list) =
-    Case.ofTask name (fun () ->
+    taskCase name (fun () ->
         task {
             for command in [ "curl"; "python3" ] do
                 Machine.needsCommand page command
@@ -305,7 +305,7 @@ let private safeToPaste =
             Expect.equal (shellLines (read page) |> List.filter risky.IsMatch) [] page)
 
 let private developer =
-    Case.ofTask
+    taskCase
         "the commands of docs/tutorials/developer.md run an application at a follower site, and its code is that of the page"
         (fun () ->
             task {
@@ -328,7 +328,7 @@ let private developer =
 let private largeTables =
     let page = "docs/how-to/large-tables.md"
 
-    Case.ofTask $"the commands of {page} load and refresh Debian's GeoIP data, and read it at a follower site" (fun () ->
+    taskCase $"the commands of {page} load and refresh Debian's GeoIP data, and read it at a follower site" (fun () ->
         task {
             Machine.needsCommand page "apt-get"
             use scratch = new TempDirectory()

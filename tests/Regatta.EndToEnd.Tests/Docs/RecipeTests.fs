@@ -117,7 +117,7 @@ let private identities = [ "root"; "ci"; "app" ]
 let private needsPrograms (recipe: Recipe) = List.iter (Machine.needsCommand recipe.Page) ([ "curl"; "jq" ] @ recipe.Programs)
 
 let private asWritten (recipe: Recipe) =
-    Case.ofTask $"the commands of {recipe.Page} release a good change, and stop bad ones at the first site" (fun () ->
+    taskCase $"the commands of {recipe.Page} release a good change, and stop bad ones at the first site" (fun () ->
         task {
             needsPrograms recipe
             use scratch = new TempDirectory()

@@ -72,7 +72,7 @@ let private measure http site (correct: Cost -> Cost) (work: unit -> Task) =
     }
 
 let private budgets =
-    Case.ofTask "a put, a get and an idle second stay within their allocated bytes, work items and wake-ups" (fun () ->
+    taskCase "a put, a get and an idle second stay within their allocated bytes, work items and wake-ups" (fun () ->
         task {
 #if DEBUG
             skiptest "the budgets are for the Release build"
@@ -125,7 +125,7 @@ let private budgets =
         })
 
 let private smallHeap (values: int) (bytes: int) =
-    Case.ofTask $"a follower node with a heap of 96 MiB fetches 20 tables of {values} values of {bytes} bytes" (fun () ->
+    taskCase $"a follower node with a heap of 96 MiB fetches 20 tables of {values} values of {bytes} bytes" (fun () ->
         task {
             use scratch = new TempDirectory()
             use leaderPorts = Ports.Take()

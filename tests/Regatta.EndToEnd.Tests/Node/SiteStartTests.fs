@@ -38,7 +38,7 @@ let private waitForReadyz (site: Site) (index: int) (parts: string list) =
     }
 
 let private waiting =
-    Case.ofTask "a node that waits for others reports in /readyz for which ones, what for, and why they are unreachable" (fun () ->
+    taskCase "a node that waits for others reports in /readyz for which ones, what for, and why they are unreachable" (fun () ->
         task {
             use site = new Site([])
             site.Start 0
@@ -97,7 +97,7 @@ let private tableless =
 let private rateLimitOptions = [ "--raft.rate-limit-bytes"; "200000" ]
 
 let private deletedMeanwhile =
-    Case.ofTask
+    taskCase
         "a node with a new disk does not wait for a table that is deleted while it is fetched, and keeps none of its files"
         (fun () ->
             task {

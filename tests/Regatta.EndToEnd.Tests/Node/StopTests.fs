@@ -17,7 +17,7 @@ let private size = { Workers = 16; KeysPerWorker = 8; MaxValueBytes = 2000 }
 let private tenSeconds = TimeSpan.FromSeconds 10.0
 
 let private stopsCleanly =
-    Case.ofTask "SIGTERM under load: exit code 0 within 10 s, and all data exists after a restart" (fun () ->
+    taskCase "SIGTERM under load: exit code 0 within 10 s, and all data exists after a restart" (fun () ->
         task {
             use scratch = new TempDirectory()
             use ports = Ports.Take()
@@ -86,7 +86,7 @@ let private write (site: Site) (first: int) (perConnection: int) (stop: Task) (f
 let private isLate (failure: string) = failure.Contains "another node became the leader before it answered"
 
 let private rollingRestart =
-    Case.ofTask "nodes that are restarted one after the other break no write off, and apply none twice" (fun () ->
+    taskCase "nodes that are restarted one after the other break no write off, and apply none twice" (fun () ->
         task {
             // No elections because the machine is busy: they may leave the outcome of a write unknown.
             use site = new Site([ "--raft.election-timeout"; "5s" ])
@@ -125,7 +125,7 @@ let private rollingRestart =
         })
 
 let private refusesASecondProcess =
-    Case.ofTask "a second process on the same data directory is refused with a message, and the first one continues" (fun () ->
+    taskCase "a second process on the same data directory is refused with a message, and the first one continues" (fun () ->
         task {
             use scratch = new TempDirectory()
             use ports = Ports.Take()
@@ -144,7 +144,7 @@ let private refusesASecondProcess =
         })
 
 let private tellsSystemd =
-    Case.ofTask "systemd is told that the node is ready" (fun () ->
+    taskCase "systemd is told that the node is ready" (fun () ->
         task {
             use scratch = new TempDirectory()
             use ports = Ports.Take()

@@ -76,7 +76,7 @@ let private runLoad site index certificates callsPerConnection (stop: Cancellati
     }
 
 let private replaced =
-    Case.ofTask "the CA and all certificates of a site are replaced under load, and no call fails" (fun () ->
+    taskCase "the CA and all certificates of a site are replaced under load, and no call fails" (fun () ->
         task {
             use scratch = new TempDirectory()
             let issued = IssuedCertificates(scratch.PathOf "certificates")
@@ -210,7 +210,7 @@ let private tools: (string * (string -> string list -> CommandOutput) * (Command
       "openssl s_client", handshake, (fun output -> output.Out.Length > 0) ]
 
 let private foreignTools =
-    Case.ofTask "curl and openssl get in with a certificate of the right CA only" (fun () ->
+    taskCase "curl and openssl get in with a certificate of the right CA only" (fun () ->
         task {
             use scratch = new TempDirectory()
             let issued = IssuedCertificates(scratch.PathOf "certificates")
@@ -280,7 +280,7 @@ let private fuzzed =
     [ for hasTls in [ false; true ] do
           let kind = if hasTls then "with TLS" else "without TLS"
 
-          Case.ofTask $"a node {kind} gets over connections with nonsense at each of its ports" (fun () ->
+          taskCase $"a node {kind} gets over connections with nonsense at each of its ports" (fun () ->
               task {
                   use scratch = new TempDirectory()
                   let issued = IssuedCertificates(scratch.PathOf "certificates")

@@ -166,7 +166,7 @@ let private flipOne (scratch: TempDirectory) (ports: Ports) expected pristine ki
     }
 
 let private neverServed =
-    Case.ofTask
+    taskCase
         "a flipped byte in a log or table file is refused at open or at the first read, with the file's name; wrong data is never served"
         (fun () ->
             task {

@@ -44,7 +44,7 @@ let private writeUntil (node: NodeProcess) (client: Client) description expected
     }
 
 let private lowWater =
-    Case.ofTask
+    taskCase
         "below the low-water mark writes get RESOURCE_EXHAUSTED and reads are served; writes resume automatically when there is space"
         (fun () ->
             task {
@@ -103,7 +103,7 @@ let private fill (node: NodeProcess) (client: Client) (random: Random) =
     }
 
 let private emptied =
-    Case.ofTask "a disk filled by a table has free space after its keys are deleted, without a restart" (fun () ->
+    taskCase "a disk filled by a table has free space after its keys are deleted, without a restart" (fun () ->
         task {
             Machine.needsRoot "a small file system"
             // A compaction needs space for a copy of what it rewrites, so the mark is above the table's size.
@@ -128,7 +128,7 @@ let private emptied =
         })
 
 let private full =
-    Case.ofTask "ENOSPC on the log stops the node with a reason; it starts when there is space and has every acknowledged write" (fun () ->
+    taskCase "ENOSPC on the log stops the node with a reason; it starts when there is space and has every acknowledged write" (fun () ->
         task {
             Machine.needsRoot "a small file system"
             // Space for the data of all runs: a node that always crashes does not compact its log.

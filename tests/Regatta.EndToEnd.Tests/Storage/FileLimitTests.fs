@@ -50,7 +50,7 @@ let private writeAll (ports: Ports) names value =
     }
 
 let private atItsLimit =
-    Case.ofTask "a node refuses a table above its limit, never runs out of open files, and always starts" (fun () ->
+    taskCase "a node refuses a table above its limit, never runs out of open files, and always starts" (fun () ->
         task {
             Machine.needsCommand "a limit of open files" "prlimit"
             use scratch = new TempDirectory()
@@ -92,7 +92,7 @@ let private atItsLimit =
         })
 
 let private manyTables =
-    Case.ofLongTask "with limits.max-tables a node has 2,000 tables within 20,000 open files, and their leases end" (fun () ->
+    longTaskCase "with limits.max-tables a node has 2,000 tables within 20,000 open files, and their leases end" (fun () ->
         task {
             Machine.needsCommand "a limit of open files" "prlimit"
             use scratch = new TempDirectory()

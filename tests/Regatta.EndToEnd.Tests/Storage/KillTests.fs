@@ -21,7 +21,7 @@ let private killWhileStarting (random: Random) start =
     }
 
 let private killTest name size kills =
-    Case.ofTask name (fun () ->
+    taskCase name (fun () ->
         task {
             use scratch = new TempDirectory()
             use ports = Ports.Take()

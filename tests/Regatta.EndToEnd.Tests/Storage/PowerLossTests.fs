@@ -10,7 +10,7 @@ let private smallWorkload = { Workers = 24; KeysPerWorker = 8; MaxValueBytes = 4
 let private largeWorkload = { Workers = 8; KeysPerWorker = 6; MaxValueBytes = 60_000 }
 
 let private powerLossTest name size losses =
-    Case.ofTask name (fun () ->
+    taskCase name (fun () ->
         task {
             Ext4Disk.Require "power loss"
             use disk = new Ext4Disk(2048)
@@ -45,7 +45,7 @@ let private powerLossTest name size losses =
 
 /// Tests the test itself: a missing sync before an acknowledgement would be detected above.
 let private showsAMissingSync =
-    Case.ofTask "with fake syncs acknowledged writes are lost, and the check detects it" (fun () ->
+    taskCase "with fake syncs acknowledged writes are lost, and the check detects it" (fun () ->
         task {
             Ext4Disk.Require "power loss"
             FaultySyncs.Require "syncs that only pretend"
@@ -82,7 +82,7 @@ let private showsAMissingSync =
         })
 
 let private afterCopy =
-    Case.ofTask "soon after a start from a copied data directory loses nothing" (fun () ->
+    taskCase "soon after a start from a copied data directory loses nothing" (fun () ->
         task {
             Ext4Disk.Require "power loss"
             use disk = new Ext4Disk(2048)

@@ -125,7 +125,7 @@ let private expectSameBytes (expected: string) (actual: string) description =
         $"{description}: {actual} has the bytes of {expected}"
 
 let private roundTrip =
-    Case.ofTask
+    taskCase
         "the Debian archive's package records are loaded, dumped byte for byte, read as one view during writes, and exist after kill -9"
         (fun () ->
             task {
@@ -160,7 +160,7 @@ let private roundTrip =
             })
 
 let private wiped =
-    Case.ofTask "the Debian archive's package records are restored byte for byte on one of three nodes that lost its disk" (fun () ->
+    taskCase "the Debian archive's package records are restored byte for byte on one of three nodes that lost its disk" (fun () ->
         task {
             use scratch = new TempDirectory()
             let archive = archive.Value
@@ -231,7 +231,7 @@ let private followerTest description (options: string list) =
     }
 
 let private byLog =
-    Case.ofLongTask
+    longTaskCase
         "the Debian archive's package records reach a follower site started later, by the log: equal hashes on all nodes of both sites"
         (fun () ->
             task {
@@ -240,7 +240,7 @@ let private byLog =
             })
 
 let private bySnapshot =
-    Case.ofTask
+    taskCase
         "the Debian archive's package records reach a follower site started later, by snapshots: equal hashes on all nodes of both sites"
         (fun () ->
             task {

@@ -36,7 +36,7 @@ let private expectNoAckAfterFailure (node: NodeProcess) clocks (failures: DateTi
             node.Fail $"{late.Length} calls that began after the first failed sync were acknowledged, such as %A{late.Head}"
 
 let private underLoad =
-    Case.ofTask
+    taskCase
         "EIO from every sync under load: the node stops with the reason, acknowledges nothing afterwards, and has all acknowledged writes at the next start"
         (fun () ->
             task {
@@ -81,7 +81,7 @@ let private underLoad =
             })
 
 let private whileStarting =
-    Case.ofTask
+    taskCase
         "EIO from the n-th sync on during the start: the node stops with the reason, or completes its start before, and can be started again"
         (fun () ->
             task {
@@ -141,7 +141,7 @@ let private untilStalled (ports: Ports) (value: int) =
     }
 
 let private diskFaultTest (name: string) (fault: SyncFault) (writes: int) =
-    Case.ofTask name (fun () ->
+    taskCase name (fun () ->
         task {
             FaultySyncs.Require "delaying fsync and fdatasync"
             use scratch = new TempDirectory()
@@ -161,7 +161,7 @@ let private diskFaultTest (name: string) (fault: SyncFault) (writes: int) =
         })
 
 let private stopsInTime =
-    Case.ofTask "a node with many tables on a slow disk stops in time, and has their writes at the next start" (fun () ->
+    taskCase "a node with many tables on a slow disk stops in time, and has their writes at the next start" (fun () ->
         task {
             FaultySyncs.Require "delaying fsync and fdatasync"
             use scratch = new TempDirectory()

@@ -78,7 +78,7 @@ type private RestorableSite() =
 let private keys prefix = [ for number in 1..10 -> $"{prefix}-{number}" ]
 
 let private majority =
-    Case.ofTask
+    taskCase
         "two of three nodes get older copies, accept writes, and meet the third one: all end equal, and the lost revisions are logged"
         (fun () ->
             task {
@@ -116,7 +116,7 @@ let private majority =
             })
 
 let private oneNode =
-    Case.ofTask "one of three nodes gets an older copy: no acknowledged write is lost" (fun () ->
+    taskCase "one of three nodes gets an older copy: no acknowledged write is lost" (fun () ->
         task {
             use operator = new RestorableSite()
             let site = operator.Site
@@ -138,7 +138,7 @@ let private oneNode =
         })
 
 let private threeMoments =
-    Case.ofLongTask
+    longTaskCase
         "three nodes get copies of different times: they end equal, with everything that a majority of the copies has"
         (fun () ->
             task {
@@ -164,7 +164,7 @@ let private threeMoments =
             })
 
 let private oneTable =
-    Case.ofTask
+    taskCase
         "an older copy of one table's directory on one node is refused by name, or repaired from the log; the other tables are served"
         (fun () ->
             task {

@@ -20,7 +20,7 @@ let private pickVictim (site: Site) (random: Random) round =
 
 /// Now and then the node is killed again while it fetches what it lost, and sometimes loses its disk again, too.
 let private wipedNodes =
-    Case.ofTask "a node that lost its disk recovers all data automatically, leader and followers in turn" (fun () ->
+    taskCase "a node that lost its disk recovers all data automatically, leader and followers in turn" (fun () ->
         task {
             use site = new Site([])
             let random = Random Seed.current
@@ -101,7 +101,7 @@ let private waitForTables (site: Site) (index: int) (expected: string list) =
     }
 
 let private awayForLong =
-    Case.ofTask
+    taskCase
         "a node that was offline while the log was compacted gets a snapshot, and learns about created and deleted tables"
         (fun () ->
             task {

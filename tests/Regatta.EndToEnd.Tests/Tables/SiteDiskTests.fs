@@ -46,7 +46,7 @@ type private SiteWithDisks(random: Random) =
             disks |> List.iter (fun disk -> (disk :> IDisposable).Dispose())
 
 let private failedSyncs =
-    Case.ofLongTask
+    longTaskCase
         "EIO from the syncs of one node under load: it stops with the reason, the site continues, and it can be started again"
         (fun () ->
             task {
@@ -86,7 +86,7 @@ let private failedSyncs =
 
 /// A single node stops because its disk fails; all three are killed at the same time, because the last ones would not notice.
 let private powerLosses =
-    Case.ofTask "power loss of one node and of all three at once: no acknowledged write is lost" (fun () ->
+    taskCase "power loss of one node and of all three at once: no acknowledged write is lost" (fun () ->
         task {
             Ext4Disk.Require "power loss"
             let random = Random Seed.current
@@ -129,7 +129,7 @@ let rec private waitForNewLeader (site: Site) (formerLeader: int) (stopwatch: St
 
 /// Node 1 has a small disk.
 let private lowDisk =
-    Case.ofLongTask
+    longTaskCase
         "one full disk of three under load: its leaderships move to others while it is low, and writes continue when it is full"
         (fun () ->
             task {
@@ -168,7 +168,7 @@ let private lowDisk =
 
 /// As docs/how-to/operations.md says: the node is stopped, and another machine starts it with an empty disk.
 let private replacements =
-    Case.ofTask "every node in turn is replaced by one with an empty disk, under load: no acknowledged write is lost" (fun () ->
+    taskCase "every node in turn is replaced by one with an empty disk, under load: no acknowledged write is lost" (fun () ->
         task {
             use site = new Site([])
             let load = SiteLoad(site, size, 6)

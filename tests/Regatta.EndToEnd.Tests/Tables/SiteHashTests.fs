@@ -21,7 +21,7 @@ let private expectSame (site: Site) (count: int) (reply: Regatta.Protocol.V1Ext.
     | _ -> site.Fail $"{count} nodes should have the same content at revision {reply.Header.Revision}: {reply}"
 
 let private underWrites =
-    Case.ofTask "during writes all nodes have the same content at one revision, and nodes that are down are named" (fun () ->
+    taskCase "during writes all nodes have the same content at one revision, and nodes that are down are named" (fun () ->
         task {
             // No leader is lost for want of a processor.
             use site = new Site([ "--raft.election-timeout"; "5s" ])

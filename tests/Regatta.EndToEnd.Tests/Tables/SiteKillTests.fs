@@ -135,7 +135,7 @@ type private FaultInjector(site: Site, load: SiteLoad, random: Random) =
         $"""{events} faults{kills}{afterKill.Summary "of the kill of one node"}{afterStop.Summary "of a SIGSTOP"}"""
 
 let private faultTest name (options: string list) (kinds: Fault list) (rounds: int) =
-    Case.ofTask name (fun () ->
+    taskCase name (fun () ->
         task {
             use site = new Site(options)
             let random = Random Seed.current

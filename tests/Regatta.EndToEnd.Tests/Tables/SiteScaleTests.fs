@@ -74,7 +74,7 @@ let private write (site: Site) (writers: int) (tables: int) (stop: CancellationT
               }) ]
 
 let private manyTables =
-    Case.ofLongTask "many tables: no leader is lost under load, and the cost of idle tables" (fun () ->
+    longTaskCase "many tables: no leader is lost under load, and the cost of idle tables" (fun () ->
         task {
             // The long run keeps the usual election time-out, which is what it is about; the short one shares its two cores with other tests.
             let options = if Scale.pick 0 1 = 0 then [ "--raft.election-timeout"; "5s" ] else []
@@ -135,7 +135,7 @@ let private manyTables =
 
 /// Bytes written while a node is offline, to a table whose log is compacted meanwhile.
 let private catchUp =
-    Case.ofLongTask "a node that lags far behind catches up while the others serve writes" (fun () ->
+    longTaskCase "a node that lags far behind catches up while the others serve writes" (fun () ->
         task {
             let options = [ "--raft.flush-bytes"; "8MiB"; "--raft.retained-log-bytes"; "1MiB" ]
             use site = new Site(options)

@@ -172,8 +172,8 @@ let private etcdPut: Put =
 let private puts =
     Nodes.test "a put is authorized, limited, signed and applied alike by both APIs, at both sites, with and without a lease" (fun () ->
         task {
-            use leaderDir = new Scratch()
-            use followerDir = new Scratch()
+            use leaderDir = new TempDirectory()
+            use followerDir = new TempDirectory()
             use! leader = Nodes.start leaderDir.Path [ "etcd.listen", "0=t"; "limits.max-value-bytes", "100" ]
             let access = V1Ext.Access.AccessClient leader.Clients.Invoker
             let! root = bearerHeaders leader (Metadata()) "root"
@@ -234,8 +234,8 @@ let private puts =
 let private limitsWithTtl =
     Nodes.test "a put with a time to live at a follower site has the leader site's limits" (fun () ->
         task {
-            use leaderDir = new Scratch()
-            use followerDir = new Scratch()
+            use leaderDir = new TempDirectory()
+            use followerDir = new TempDirectory()
             use! leader = Nodes.start leaderDir.Path [ "etcd.listen", "0=t"; "limits.max-value-bytes", "100" ]
             use! follower = Followers.start followerDir.Path (string leader.Node.ReplicationAddress) [ "limits.max-value-bytes", "10" ]
             let! _ = Followers.read follower "t" "none" 0UL

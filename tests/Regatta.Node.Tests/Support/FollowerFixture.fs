@@ -96,8 +96,8 @@ module Followers =
     /// A single-node leader site with the table `t`, a single-node follower site, and the link between them.
     let using (leaderSettings: (string * string) list) (body: RunningNode -> Relay -> RunningNode -> Task<unit>) =
         task {
-            use leaderDir = new Scratch()
-            use followerDir = new Scratch()
+            use leaderDir = new TempDirectory()
+            use followerDir = new TempDirectory()
             use relay = new Relay()
             use! leader = Nodes.start leaderDir.Path ([ "tables.names", "t" ] @ leaderSettings)
             relay.ForwardTo(portOf leader)

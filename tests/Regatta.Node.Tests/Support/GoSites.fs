@@ -18,7 +18,7 @@ let fastPolling = [ "replication.poll-interval", "10ms"; "replication.reconcile-
 /// A leader site with the table `t`, the way to it, and a directory for a follower.
 let withLeader (body: GoLeader -> Relay -> Scratch -> Task<unit>) =
     task {
-        use followerDir = new Scratch()
+        use followerDir = new TempDirectory()
         use relay = new Relay()
         use! leader = GoLeader.Start()
         relay.ForwardTo(Some leader.Port)

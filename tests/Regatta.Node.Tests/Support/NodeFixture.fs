@@ -49,14 +49,6 @@ type RecordingLoggers() =
                           Category = category
                           Message = if isNull error then text else $"{text} {error}" } }
 
-/// A data directory that goes away with the test.
-type Scratch() =
-    let path = Path.Combine(Path.GetTempPath(), "regatta-node-" + Guid.NewGuid().ToString "N")
-    member _.Path = path
-
-    interface IDisposable with
-        member _.Dispose() = if Directory.Exists path then OpenFiles.deleteDirectory path
-
 /// Clients of one node.
 type Clients(node: RegattaNode) =
     let channelTo (address: ListenAddress) =
@@ -212,7 +204,7 @@ module Nodes =
     /// A node of its own for one test.
     let using (settings: (string * string) list) (body: RunningNode -> Task<unit>) =
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use! node = start scratch.Path settings
             do! body node
         }

@@ -62,7 +62,7 @@ module SharedNodes =
             match nodes.TryGetValue setting with
             | true, (node, _) -> return node
             | _ ->
-                let scratch = new Scratch()
+                let scratch = new TempDirectory()
                 let names = if setting = SmallLimits then "t,big" else "t"
 
                 let prepareHost (host: FaultyHost) = if setting = Damaged then host.Damage("t", "the file 000001.sst is damaged")

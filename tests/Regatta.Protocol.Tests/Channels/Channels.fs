@@ -89,7 +89,7 @@ let private calls (invoker: CallInvoker) count =
 let tests =
     testList
         "connections"
-        [ testCaseTask "that are closed at once, repeatedly, block no call: each call ends, and the next one connects again" (fun () ->
+        [ taskCase "that are closed at once, repeatedly, block no call: each call ends, and the next one connects again" (fun () ->
               withClosingServer (fun address ->
                   underCpuLoad (fun () ->
                       task {

@@ -19,7 +19,7 @@ let noCancel = CancellationToken.None
 let phaseTimeout = TimeSpan.FromSeconds 3.
 
 /// Fails instead of hanging.
-let case name (body: unit -> Task<unit>) = testCaseTask name (fun () -> body().WaitAsync(TimeSpan.FromMinutes 2.))
+let case name (body: unit -> Task<unit>) = taskCase name (fun () -> body().WaitAsync(TimeSpan.FromMinutes 2.))
 
 type Clock() =
     inherit FakeTimeProvider()

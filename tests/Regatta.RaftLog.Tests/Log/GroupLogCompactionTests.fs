@@ -14,7 +14,7 @@ let private cutting =
         [ taskCase "never goes above the commit index"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 1L 5L
                   let! _ = awaitResult (log.AppendAsLeader(1L, payload 6L))
@@ -25,7 +25,7 @@ let private cutting =
           taskCase "deletes entries and stores the snapshot index in one group commit"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let gate = WriteGate()
 
                   do!
@@ -42,7 +42,7 @@ let private cutting =
                       }
 
                   use failStop = new FailStop()
-                  use store = openStore (directory.Sub "log") failStop None
+                  use store = openStore (directory.PathOf "log") failStop None
                   let left = ResizeArray()
 
                   store.Scan(
@@ -62,7 +62,7 @@ let private cutting =
           taskCase "retains the requested bytes"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! await (log.UpdateTerm 1L)
 
@@ -80,7 +80,7 @@ let private cutting =
           taskCase "an empty log has no bytes"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 1L 5L
                   Expect.isGreaterThan log.Entries.Bounds.Bytes 0L "five entries"

@@ -17,7 +17,7 @@ let private appending =
         [ taskCase "a late message does not truncate entries with matching terms"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! await (log.UpdateTerm 1L)
                   do! await (log.AppendFromLeader(1L, [ for i in 1L .. 5L -> 1L, payload i ]))
@@ -30,7 +30,7 @@ let private appending =
           taskCase "an entry of another term replaces the tail, in one group commit"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let gate = WriteGate()
 
                   do!
@@ -54,7 +54,7 @@ let private appending =
           taskCase "callers of a replaced proposal are told that it is lost"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! await (log.UpdateTerm 1L)
                   let waiters = RecordingWaiters()
@@ -70,7 +70,7 @@ let private appending =
           taskCase "a committed entry is never replaced"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 1L 3L
                   do! await (log.UpdateTerm 2L)
@@ -95,7 +95,7 @@ let private appending =
           taskCase "a gap is refused and does not change the log"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 1L 3L
                   let! _ = failure (log.AppendFromLeader(5L, [ 1L, payload 5L ]))
@@ -106,7 +106,7 @@ let private appending =
           taskCase "entries with decreasing terms, or terms above the group's, are refused"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 2L 3L
                   let! _ = failure (log.AppendFromLeader(4L, [ 1L, payload 4L ]))
@@ -118,7 +118,7 @@ let private appending =
           taskCase "an entry before the first term is refused, so a group with entries always has a term record"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   let! _ = failure (log.AppendFromLeader(1L, [ 0L, payload 1L ]))
                   let! _ = failure (log.AppendAsLeader(0L, payload 1L))
@@ -129,7 +129,7 @@ let private appending =
           taskCase "a proposal with an old term is refused without any effect"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 2L 1L
                   let proposal = ProposedEntry(RecordingWaiters())

@@ -49,7 +49,7 @@ let private random =
             let random = Random Seed.current
 
             for run in 1 .. Scale.pick 12 200 do
-                use directory = new TemporaryDirectory()
+                use directory = new TempDirectory()
                 let model = ResizeArray<int64 * byte array>()
                 let mutable commit = 0L
                 let mutable snapshotIndex = 0L

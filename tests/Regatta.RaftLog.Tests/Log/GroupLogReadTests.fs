@@ -16,7 +16,7 @@ let private reading =
         [ taskCase "an empty range is an empty list"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 1L 3L
                   let! read = awaitResult (log.Read(4L, 3L))
@@ -26,7 +26,7 @@ let private reading =
           taskCase "a read may return entries after the range, so that a lagging member gets them in one message"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 1L 9L
                   let! read = awaitResult (log.Read(3L, 4L))
@@ -36,7 +36,7 @@ let private reading =
           taskCase "a range beyond the end is refused"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 1L 3L
                   let mutable refused = false
@@ -53,7 +53,7 @@ let private reading =
           taskCase "at or below the snapshot index there is one snapshot entry with that index and its term"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   do!
                       task {
@@ -76,7 +76,7 @@ let private reading =
           taskCase "a read returns at most about 4 MiB, and at least one entry"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let options = RaftLogOptions(TailCacheBytes = 1L, MaxPendingBytes = 100_000_000L)
                   use log = new GroupFixture(directory.Path, None, options, nothingApplied)
                   do! await (log.UpdateTerm 1L)
@@ -101,7 +101,7 @@ let private reading =
           taskCase "the term of an entry can be read from memory, from disk and at the snapshot index"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let options = RaftLogOptions(TailCacheBytes = 1L)
                   use log = new GroupFixture(directory.Path, None, options, nothingApplied)
 
@@ -121,7 +121,7 @@ let private reading =
           taskCase "entries that left memory are read from disk"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let options = RaftLogOptions(TailCacheBytes = 2_000L)
                   use log = new GroupFixture(directory.Path, None, options, nothingApplied)
                   do! await (log.UpdateTerm 1L)
@@ -143,7 +143,7 @@ let private reading =
           taskCase "waiting for apply ends when the entry is applied, not when it is committed"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 1L 3L
                   let second = log.PersistentState.WaitForApplyAsync(2L, CancellationToken.None).AsTask()
@@ -160,7 +160,7 @@ let private reading =
           taskCase "waiting for apply can be cancelled, and fails when the group stops"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   use source = new CancellationTokenSource()
                   let cancelled = log.PersistentState.WaitForApplyAsync(5L, source.Token).AsTask()

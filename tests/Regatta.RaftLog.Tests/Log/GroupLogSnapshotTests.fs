@@ -12,7 +12,7 @@ let private snapshots =
         [ taskCase "is accepted only if its state is on this node's disk"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! await (log.UpdateTerm 3L)
                   log.Flushed <- 9L
@@ -30,7 +30,7 @@ let private snapshots =
           taskCase "keeps later entries if the log has the snapshot's last entry"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   do!
                       task {
@@ -50,7 +50,7 @@ let private snapshots =
           taskCase "drops later entries if the terms at the snapshot index differ"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   do!
                       task {
@@ -72,7 +72,7 @@ let private snapshots =
           taskCase "that disagrees with a committed entry is refused"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 3L 8L
                   do! await (log.UpdateTerm 4L)

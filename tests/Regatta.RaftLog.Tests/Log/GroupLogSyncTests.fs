@@ -12,7 +12,7 @@ open Regatta.RaftLog.Tests.GroupLogEntries
 /// A leader's first entry could not be synced, and its commit has failed for that.
 let private afterFailedSync (body: GroupFixture -> exn -> Task<unit>) =
     task {
-        use directory = new TemporaryDirectory()
+        use directory = new TempDirectory()
         let gate = WriteGate()
         use log = new GroupFixture(directory.Path, Some gate)
         do! await (log.UpdateTerm 1L)
@@ -30,7 +30,7 @@ let private appending =
         [ taskCase "a follower's append returns only when its entries are synced"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let gate = WriteGate()
                   use log = new GroupFixture(directory.Path, Some gate)
                   do! await (log.UpdateTerm 1L)
@@ -46,7 +46,7 @@ let private appending =
           taskCase "an append without entries acknowledges the previous entry, so it waits for its sync"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let gate = WriteGate()
                   use log = new GroupFixture(directory.Path, Some gate)
                   do! await (log.UpdateTerm 1L)
@@ -63,7 +63,7 @@ let private appending =
           taskCase "existing entries are acknowledged only when they are synced"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let gate = WriteGate()
                   use log = new GroupFixture(directory.Path, Some gate)
                   do! await (log.UpdateTerm 1L)
@@ -81,7 +81,7 @@ let private appending =
           taskCase "a leader's entry can be sent at once, and is committed only after its own sync"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let gate = WriteGate()
                   use log = new GroupFixture(directory.Path, Some gate)
                   do! await (log.UpdateTerm 1L)
@@ -121,7 +121,7 @@ let private appending =
           taskCase "appends wait while too many bytes are queued for the disk"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let gate = WriteGate()
                   let tight = RaftLogOptions(MaxPendingBytes = 1000L)
                   use log = new GroupFixture(directory.Path, Some gate, tight, nothingApplied)

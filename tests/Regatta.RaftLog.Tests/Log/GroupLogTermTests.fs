@@ -12,7 +12,7 @@ let private terms =
         [ taskCase "are visible only after they are synced"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let gate = WriteGate()
                   use log = new GroupFixture(directory.Path, Some gate)
                   gate.Close()
@@ -30,7 +30,7 @@ let private terms =
           taskCase "are preserved by a restart"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   do!
                       task {
@@ -51,7 +51,7 @@ let private terms =
           taskCase "do not decrease"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! await (log.UpdateTerm 7L)
                   let! _ = failure (log.UpdateTerm 6L)

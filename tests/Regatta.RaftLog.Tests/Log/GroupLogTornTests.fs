@@ -59,10 +59,10 @@ let private crashes =
             let mutable complete = false
 
             while not complete do
-                use directory = new TemporaryDirectory()
-                let! durableTerms, ended = follow (directory.Sub "log") groupCommits
+                use directory = new TempDirectory()
+                let! durableTerms, ended = follow (directory.PathOf "log") groupCommits
                 use failStop = new FailStop()
-                use store = openStore (directory.Sub "log") failStop None
+                use store = openStore (directory.PathOf "log") failStop None
                 let entries = EntryLog(store, 7L)
                 // Refuses terms that go down.
                 entries.Open nothingApplied

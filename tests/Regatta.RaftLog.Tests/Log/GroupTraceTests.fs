@@ -33,7 +33,7 @@ let tests =
               let lines = Encoding.ASCII.GetString(disk.ToArray()).TrimEnd('\n').Split '\n'
               Expect.equal (lines |> Seq.map RaftTrace.Line.parse |> numbers) [ 1L ] "whole lines, and none behind a gap")
           testCase "is read without a last line that a kill has truncated" (fun () ->
-              use directory = new TemporaryDirectory()
+              use directory = new TempDirectory()
               let path = Path.Combine(directory.Path, "node-1-1.trace")
 
               for text, whole in
@@ -60,7 +60,7 @@ let tests =
                   [ "1 node 1: Began (3L, 0L)"; "2 node 2: Began (3L, 0L)"; "3 node 1: Won (7L, 1L)"; "6 node 2: Committed (7L, 2L)" ]
                   "of group 7")
           testCase "has a file per run, which are merged in the order of time" (fun () ->
-              use directory = new TemporaryDirectory()
+              use directory = new TempDirectory()
 
               for _ in 1..3 do
                   use trace = RaftEventTrace.Open(directory.Path, 2L, 3)

@@ -35,7 +35,7 @@ let tests =
         [ taskCase "are read again after a restart"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   do! withLargeEntries directory.Path nothing
                   do! withStore directory.Path (fun store -> task { Expect.isTrue (scan store 7L = entries 3 100_000) "group 7" })
               }
@@ -43,7 +43,7 @@ let tests =
           taskCase "of a dropped group leave the disk at a rewrite, although they share a file with live ones"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   do!
                       withLargeEntries directory.Path (fun store ->
@@ -60,7 +60,7 @@ let tests =
           taskCase "that are damaged fail the check of the running log"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   do! withLargeEntries directory.Path nothing
                   let file = Array.exactlyOne (blobFiles directory.Path)
                   File.WriteAllBytes(file, File.ReadAllBytes file |> Array.mapi (fun at value -> if at = 150_000 then ~~~value else value))
@@ -72,7 +72,7 @@ let tests =
           taskCase "whose file is missing make the log refuse to open"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   do! withLargeEntries directory.Path nothing
                   Array.iter File.Delete (blobFiles directory.Path)
                   use failStop = new FailStop()

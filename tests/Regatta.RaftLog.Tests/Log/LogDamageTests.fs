@@ -14,8 +14,8 @@ open Regatta.RaftLog.Tests.StoredEntries
 /// True if the log is refused. Before the file is damaged, group 7 has 40 entries of `size` bytes.
 let private damagedWith (size: int) (inTable: bool) (pattern: string) (name: string) (damage: string -> unit) =
     task {
-        use directory = new TemporaryDirectory()
-        let path = directory.Sub "log"
+        use directory = new TempDirectory()
+        let path = directory.PathOf "log"
         do! withStore path (fun store -> fill store 7L 40 size)
 
         if inTable then
@@ -145,8 +145,8 @@ let private damage =
           taskCase "the counter of synced group commits has its disk space before the first write"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
-                  let path = directory.Sub "log"
+                  use directory = new TempDirectory()
+                  let path = directory.PathOf "log"
                   let! length = withStore path (fun _ -> Task.FromResult(FileInfo(Path.Combine(path, "SYNCED")).Length))
                   Expect.equal length 16L "bytes"
               }
@@ -172,7 +172,7 @@ let private damage =
           taskCase "a truncated manifest is refused and no file is deleted, although the write-ahead log has the latest sync"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   for group in [ 7L; 8L ] do
                       do! withStore directory.Path (fun store -> fill store group 2 10)
@@ -190,7 +190,7 @@ let private damage =
           taskCase "a check of the running log finds damage in entries that are deleted"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   do! withStore directory.Path (fun store -> fill store 7L 12 200_000)
                   use failStop = new FailStop()
                   use store = openStore directory.Path failStop None

@@ -17,7 +17,7 @@ let private rounds =
         [ taskCase "synced records of all groups exist after reopening"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   do!
                       withStore directory.Path (fun store ->
@@ -40,7 +40,7 @@ let private rounds =
           taskCase "all queued records of all groups are written in one group commit"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use failStop = new FailStop()
                   let gate = WriteGate()
                   use store = openStore directory.Path failStop (Some gate)
@@ -61,7 +61,7 @@ let private rounds =
 
           testCase "records that are queued while the writer finds its queue empty are written before they are acknowledged"
           <| fun () ->
-              use directory = new TemporaryDirectory()
+              use directory = new TempDirectory()
               use failStop = new FailStop()
               use store = openStore directory.Path failStop None
               use finished = new CancellationTokenSource()
@@ -88,7 +88,7 @@ let private rounds =
           taskCase "a deletion and the records that replace it are applied in order"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   do!
                       withStore directory.Path (fun store ->
@@ -109,7 +109,7 @@ let private rounds =
           taskCase "a dropped group leaves no records, and does not affect its neighbours"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   do!
                       withStore directory.Path (fun store ->
@@ -132,7 +132,7 @@ let private rounds =
           taskCase "closing writes what is queued"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use failStop = new FailStop()
                   let gate = WriteGate()
                   let store = openStore directory.Path failStop (Some gate)
@@ -156,7 +156,7 @@ let private failing =
         [ taskCase "fails all queued and later writes, and stops the node once"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use failStop = new FailStop()
                   let gate = WriteGate()
                   let store = openStore directory.Path failStop (Some gate)
@@ -188,7 +188,7 @@ let private failing =
           taskCase "releases its bytes of the budget"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use failStop = new FailStop()
                   let gate = WriteGate()
                   use store = openStore directory.Path failStop (Some gate)
@@ -208,7 +208,7 @@ let private closing =
     taskCase "reads that run while it is closed end with their result, and later ones with ObjectDisposedException"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
 
             for _ in 1..20 do
                 use failStop = new FailStop()
@@ -237,7 +237,7 @@ let private fileCount =
     taskCase "ascending entries that are flushed at each of 40 restarts leave fewer than 20 data files"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
 
             for index in 1L .. 40L do
                 do!

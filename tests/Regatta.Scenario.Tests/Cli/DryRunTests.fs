@@ -60,7 +60,7 @@ let private expectNoChange (fleet: Fleet) (leader: Node) (followers: Node list) 
         let! before = state ()
 
         for node in leader :: followers do
-            do! Trees.waitForOutput "2" node.Run "kv get a -t plain"
+            do! untilPrints "2" (fun () -> node.Run "kv get a -t plain")
 
             for command in forwardedChanges fleet @ (if node = leader then leaderSiteChanges else []) do
                 let! outcome = node.Run $"{command} --dry-run"
@@ -142,7 +142,7 @@ let private partialRights =
             let asRoot (line: string) = leader.Run $"{line} --token={root}"
             do! runAll asRoot [ "access grant root * admin"; "access grant team * read"; "access grant team default write --prefix a" ]
             let! team = asRoot "access token create team" |> output
-            do! Trees.waitForOutput "1" follower.Run $"kv get z --token={team}"
+            do! untilPrints "1" (fun () -> follower.Run $"kv get z --token={team}")
 
             for node in [ leader; follower ] do
                 for keys, reason in [ [ "a" ], "cannot delete key z"; [ "a"; "b"; "z" ], "line 2" ] do

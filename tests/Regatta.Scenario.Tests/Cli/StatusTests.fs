@@ -11,9 +11,9 @@ let private silentSite =
             let! home = fleet.Leader(named "home")
             let! former = fleet.Follower(home, named "shop")
             do! Trees.waitForAddresses former [ "home" ]
-            do! Trees.waitForOutput "Healthy: 2 sites" home.Run "status"
+            do! untilPrints "Healthy: 2 sites" (fun () -> home.Run "status")
             do! former.Stop()
-            do! Trees.waitForOutput "is down" home.Run "status"
+            do! untilPrints "is down" (fun () -> home.Run "status")
             let! waited = home.Run "status --wait 1m30s"
             Expect.equal (Regex.Count(waited.Output + waited.Errors, "is down")) 1 waited.Output
 

@@ -125,7 +125,7 @@ let private read (archive: string) (fleet: Fleet) =
     }
 
 let private readsEveryVersion =
-    testCaseTask "baseline: the data directories and backups of every version are read" (fun () ->
+    taskCase "baseline: the data directories and backups of every version are read" (fun () ->
         task {
             let currentArchive = Path.Combine(Directory.CreateDirectory(archives).FullName, Baseline.version + ".zip")
             if Baseline.isAccepting && not (File.Exists currentArchive) then do! withFleet OwnProcesses (write currentArchive)

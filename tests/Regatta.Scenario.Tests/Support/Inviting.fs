@@ -22,9 +22,6 @@ let expectFailure (text: string) (running: Task<Outcome>) : Task =
         Expect.stringContains outcome.Errors text "the error"
     }
 
-let waitForOutput (text: string) (command: unit -> Task<Outcome>) : Task =
-    eventually $"a command prints {text}" (fun outcome -> outcome.Output.Contains text) command
-
 let connect (port: int) (files: CertificateFiles) = dial port (Some(CertificateStore(files, TimeProvider.System, NullLogger.Instance)))
 
 /// The status of a request for the list of tables at a node's replication port.

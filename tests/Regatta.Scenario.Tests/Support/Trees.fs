@@ -51,13 +51,11 @@ let waitForInterruption (reason: string) (node: Node) =
             return following.Tables |> Seq.exists (fun table -> table.Following.Reason.Contains reason)
         })
 
-let waitForOutput (text: string) (run: string -> Task<Outcome>) (line: string) = untilPrints text (fun () -> run line)
-
 /// Waits until a node has the addresses of these sites.
 let waitForAddresses (node: Node) (sites: string list) =
     task {
         for site in sites do
-            do! waitForOutput $"site {site} answers" node.Run "site promote --force --dry-run"
+            do! untilPrints $"site {site} answers" (fun () -> node.Run "site promote --force --dry-run")
     }
 
 /// Writes at one site, and waits until the others have it.

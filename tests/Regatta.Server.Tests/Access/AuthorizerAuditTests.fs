@@ -33,8 +33,8 @@ let private readEntries (path: string) (offset: int64) =
 
 /// The entries that the calls add to an audit log that is half full.
 let private recordedWith includesWrites records (makeCalls: Authorizer -> unit) =
-    use directory = new TemporaryDirectory()
-    let path = directory.Sub "audit"
+    use directory = new TempDirectory()
+    let path = directory.PathOf "audit"
     using (File.Create path) _.SetLength(halfFull)
     let log = new AuditLog(path, includesWrites, NullLogger<AuditLog>.Instance)
 

@@ -28,8 +28,8 @@ let tests =
           for part, variant in variants do
               testCase $"of two nodes differs if the {part} does" (fun () -> Expect.isFalse (original().Equals variant) "equal")
           testCase "of a directory is unknown, and not that of a copy, if its marker is missing or names no file" (fun () ->
-              use scratch = new Scratch()
-              Expect.isFalse (DirectoryCopyDetector.IsCopy scratch.Root) "no marker"
+              use scratch = new TempDirectory()
+              Expect.isFalse (DirectoryCopyDetector.IsCopy scratch.Path) "no marker"
               // A file system without file identities leaves this marker.
-              File.WriteAllText(scratch.Path "place", "\n\n")
-              Expect.isFalse (DirectoryCopyDetector.IsCopy scratch.Root) "an empty marker") ]
+              File.WriteAllText(scratch.PathOf "place", "\n\n")
+              Expect.isFalse (DirectoryCopyDetector.IsCopy scratch.Path) "an empty marker") ]

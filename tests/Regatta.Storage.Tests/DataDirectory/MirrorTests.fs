@@ -19,8 +19,8 @@ let private write (path: string) (name: string) =
 
 let private test name body =
     testCase name (fun () ->
-        use scratch = new Scratch()
-        let path = scratch.Path "data"
+        use scratch = new TempDirectory()
+        let path = scratch.PathOf "data"
         start path ignore
         body path)
 

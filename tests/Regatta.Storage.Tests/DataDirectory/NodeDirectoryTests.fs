@@ -18,14 +18,14 @@ let private open' path = NodeDirectory.Open(path, NodeRole.Leader, 1L, Nullable(
 
 let private test name body =
     testCase name (fun () ->
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         body scratch)
 
 let private directories =
     testList
         "node directory"
         [ test "the first start creates it, and the next one finds the same node" (fun scratch ->
-              let path = scratch.Path "a/b/data"
+              let path = scratch.PathOf "a/b/data"
 
               let first =
                   using (open' path) (fun directory ->
@@ -49,18 +49,18 @@ let private directories =
 
           test "the leader site's history is adopted" (fun scratch ->
               let history = Guid.NewGuid()
-              use directory = NodeDirectory.Open(scratch.Path "data", NodeRole.Follower, 2L, Nullable history)
+              use directory = NodeDirectory.Open(scratch.PathOf "data", NodeRole.Follower, 2L, Nullable history)
               Expect.equal (directory.Identity.Role, directory.Identity.HistoryId) (NodeRole.Follower, history) "identity")
 
           test "other users cannot enter it, even if they could before" (fun scratch ->
               Regatta.Testing.Needs.unix "permissions"
-              let path, others = scratch.Path "data", UnixFileMode.OtherRead ||| UnixFileMode.OtherExecute
+              let path, others = scratch.PathOf "data", UnixFileMode.OtherRead ||| UnixFileMode.OtherExecute
               File.SetUnixFileMode(Directory.CreateDirectory(path).FullName, File.GetUnixFileMode path ||| others)
               use _directory = open' path
               Expect.equal (File.GetUnixFileMode path &&& others) UnixFileMode.None "the rights of others")
 
           test "another role, node or history is refused with a message" (fun scratch ->
-              let path = scratch.Path "data"
+              let path = scratch.PathOf "data"
               let identity = using (open' path) _.Identity
 
               let refused role node history =
@@ -74,11 +74,9 @@ let private directories =
 
           test "a copy is reported until it is accepted, and a moved directory is not a copy" (fun scratch ->
               Needs.unix "the command cp"
-              let path, copied, moved = scratch.Path "data", scratch.Path "copy", scratch.Path "moved"
+              let path, copied, moved = scratch.PathOf "data", scratch.PathOf "copy", scratch.PathOf "moved"
               (open' path).Dispose()
-              let start = ProcessStartInfo("cp", [ "-a"; path; copied ])
-              use copying = Process.Start start |> nonNull
-              copying.WaitForExit()
+              Expect.equal (Process.Run("cp", [ "-a"; path; copied ]).ExitCode) 0 "cp"
               Directory.Move(path, moved)
               use original = open' moved
               Expect.isFalse original.IsCopy "moved"
@@ -92,7 +90,7 @@ let private directories =
               Expect.isFalse again.IsCopy "taken before")
 
           test "a second user is refused while the first one has it open" (fun scratch ->
-              let path = scratch.Path "data"
+              let path = scratch.PathOf "data"
               let first = open' path
               let text = Failing.message<StorageRefusedException, _>(fun () -> open' path)
               Expect.stringContains text $"in use by process {Environment.ProcessId}" "sentence"
@@ -101,7 +99,7 @@ let private directories =
 
           test "another process's lock is respected, and ends with the process" (fun scratch ->
               Needs.linux "the command flock"
-              let path = scratch.Path "data"
+              let path = scratch.PathOf "data"
               (open' path).Dispose()
               let start = ProcessStartInfo("flock", [ "--nonblock"; Path.Combine(path, "lock"); "--command"; "echo locked; read line" ])
               start.RedirectStandardOutput <- true
@@ -114,7 +112,7 @@ let private directories =
               (open' path).Dispose())
 
           test "a lost or damaged identity without a mirror is not replaced by a new one" (fun scratch ->
-              let path = scratch.Path "data"
+              let path = scratch.PathOf "data"
               (open' path).Dispose()
               let file = Path.Combine(path, "node.json")
               let text = File.ReadAllText file
@@ -135,11 +133,11 @@ let private directories =
               (open' path).Dispose())
 
           test "a directory with other files is refused" (fun scratch ->
-              File.WriteAllText(scratch.Path "letter.txt", "")
-              Expect.stringContains (Failing.message<StorageRefusedException, _>(fun () -> open' scratch.Root)) "letter.txt" "refused")
+              File.WriteAllText(scratch.PathOf "letter.txt", "")
+              Expect.stringContains (Failing.message<StorageRefusedException, _>(fun () -> open' scratch.Path)) "letter.txt" "refused")
 
           test "drops and creations that a crash interrupted are completed" (fun scratch ->
-              let path = scratch.Path "data"
+              let path = scratch.PathOf "data"
 
               using (open' path) (fun directory ->
                   use environment = Store.environment StorageOptions.Default
@@ -159,13 +157,13 @@ let private files =
     testList
         "durable file"
         [ test "is replaced atomically" (fun scratch ->
-              let file = scratch.Path "file"
+              let file = scratch.PathOf "file"
 
               for text in [ "first"; "the second, which is longer"; "3rd" ] do
                   DurableFile.Replace(file, ReadOnlySpan(Encoding.UTF8.GetBytes text))
                   Expect.equal (File.ReadAllText file) text "content"
 
-              Expect.equal (Directory.GetFiles scratch.Root) [| file |] "nothing else is left")
+              Expect.equal (Directory.GetFiles scratch.Path) [| file |] "nothing else is left")
 
           test "a failed sync is an error" (fun scratch ->
               Expect.stringContains
@@ -175,14 +173,13 @@ let private files =
 
               Needs.linux "a file that cannot be synced"
               // A pipe can be opened and written to, but not synced.
-              let pipe = scratch.Path "pipe"
-              use mkfifo = Process.Start("mkfifo", pipe)
-              mkfifo.WaitForExit()
+              let pipe = scratch.PathOf "pipe"
+              Expect.equal (Process.Run("mkfifo", [ pipe ]).ExitCode) 0 "mkfifo"
               use handle = File.OpenHandle(pipe, FileMode.Open, FileAccess.ReadWrite)
               Expect.stringContains (Failing.message<SyncFailedException, _>(fun () -> DurableFile.Sync(handle, pipe))) "errno 22" "a pipe")
 
           test "a node keeps its store id from the first start on, and joins its site once" (fun scratch ->
-              let path = scratch.Path "node"
+              let path = scratch.PathOf "node"
               let openInSite () = NodeDirectory.OpenOrCreate(path, NodeRole.Leader, 2L)
               let history = Guid.NewGuid()
               let store = using (openInSite ()) (fun directory -> directory.Identity.StoreId)
@@ -197,7 +194,7 @@ let private files =
                   Expect.equal (directory.Identity.HistoryId, directory.Identity.State) (history, NodeState.Member) "stored"))
 
           test "a node whose store id is not a founder's recovers first" (fun scratch ->
-              let path = scratch.Path "node"
+              let path = scratch.PathOf "node"
               let openInSite () = NodeDirectory.OpenOrCreate(path, NodeRole.Leader, 2L)
 
               using (openInSite ()) (fun directory ->
@@ -212,7 +209,7 @@ let private files =
 
           test "a directory that cannot be synced is an error" (fun scratch ->
               Needs.unix "syncs of directories"
-              let missing = scratch.Path "missing"
+              let missing = scratch.PathOf "missing"
 
               Expect.stringContains
                   (Failing.message<IOException, _>(fun () -> DurableFile.SyncDirectory missing))
@@ -230,11 +227,11 @@ let private files =
               Expect.throwsT<IOException> (fun () -> RandomAccess.Write(full, ReadOnlySpan "x"B, 0L)) "no space")
 
           test "free space is reported by file system" (fun scratch ->
-              Expect.isGreaterThan (FreeSpace.BytesAvailable scratch.Root) 0L "here"
+              Expect.isGreaterThan (FreeSpace.BytesAvailable scratch.Path) 0L "here"
               if OperatingSystem.IsLinux() then Expect.equal (FreeSpace.BytesAvailable "/proc") 0L "on a file system without any"
 
               Expect.stringContains
-                  (Failing.message<DirectoryNotFoundException, _>(fun () -> FreeSpace.BytesAvailable(scratch.Path "missing")))
+                  (Failing.message<DirectoryNotFoundException, _>(fun () -> FreeSpace.BytesAvailable(scratch.PathOf "missing")))
                   "does not exist"
                   "missing") ]
 

@@ -15,9 +15,9 @@ open Regatta.Storage.Tests
 let private a1, private b2 = UInt128.MaxValue, UInt128.MaxValue - UInt128.One
 
 /// A group's directory in a scratch directory, and states to add.
-type private Group(scratch: Scratch) =
+type private Group(scratch: TempDirectory) =
     let environment = Store.environment StorageOptions.Default
-    member _.Root = scratch.Path "tables/7"
+    member _.Root = scratch.PathOf "tables/7"
     member group.States = TableCopyStore group.Root
     member _.Environment = environment
 
@@ -31,7 +31,7 @@ type private Group(scratch: Scratch) =
         store.Flush()
 
     member private group.CreateTempTable(revision: int) =
-        let path = scratch.Path $"made-{Guid.NewGuid():N}"
+        let path = scratch.PathOf $"made-{Guid.NewGuid():N}"
         group.CreateTable(path, revision)
         path
 
@@ -50,7 +50,7 @@ type private Group(scratch: Scratch) =
 
 let private test name body =
     testCase name (fun () ->
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         use group = new Group(scratch)
         body scratch group)
 
@@ -128,20 +128,20 @@ let private cancellation =
 
           for _ in 1..2 do
               group.States.Drop()
-              Expect.isEmpty (Directory.GetFileSystemEntries(scratch.Path "tables")) "nothing is left")
+              Expect.isEmpty (Directory.GetFileSystemEntries(scratch.PathOf "tables")) "nothing is left")
 
       test "a drop that a crash interrupted is completed at the next start" (fun scratch _ ->
           let half =
-              using (NodeDirectory.Open(scratch.Path "node", NodeRole.Leader, 1L, Nullable())) (fun directory ->
+              using (NodeDirectory.Open(scratch.PathOf "node", NodeRole.Leader, 1L, Nullable())) (fun directory ->
                   let half = Path.Combine(directory.TablesPath, "7.dropped")
                   Directory.CreateDirectory(Path.Combine(half, "1")) |> ignore
                   half)
 
-          use _ = NodeDirectory.Open(scratch.Path "node", NodeRole.Leader, 1L, Nullable())
+          use _ = NodeDirectory.Open(scratch.PathOf "node", NodeRole.Leader, 1L, Nullable())
           Expect.isFalse (Directory.Exists half) "gone")
 
       test "all states move together" (fun scratch group ->
-          let target = scratch.Path "elsewhere"
+          let target = scratch.PathOf "elsewhere"
           group.States.MoveTo target
           Expect.isFalse (Directory.Exists target) "there were none"
           group.CreateTable(group.States.PathOf TableCopyStore.InitialCopyId, 1)
@@ -152,7 +152,7 @@ let private cancellation =
 
 let private rebasing =
     [ test "a snapshot gets its index in another log, once or twice, and is otherwise unchanged" (fun scratch group ->
-          let path = scratch.Path "state"
+          let path = scratch.PathOf "state"
           group.CreateTable(path, 5)
           let before = TableStore.ReadFlushed path
 
@@ -170,7 +170,7 @@ let private rebasing =
           Expect.equal (store.Applied.Index, store.Applied.Revision) (3L, 6L) "and goes on")
 
       test "an interrupted change of the index is repeated" (fun scratch group ->
-          let path = scratch.Path "state"
+          let path = scratch.PathOf "state"
           group.CreateTable(path, 5)
           let flushed = File.ReadAllBytes(Path.Combine(path, "FLUSHED"))
           TableStore.SetAppliedIndexAndTerm(path, 2L, 1L, group.Environment)
@@ -180,7 +180,7 @@ let private rebasing =
           Expect.equal (store.Applied.Index, store.Applied.Revision) (2L, 5L) "in place")
 
       test "hard-linked files are not changed" (fun scratch group ->
-          let path, shared = scratch.Path "state", scratch.Path "shared"
+          let path, shared = scratch.PathOf "state", scratch.PathOf "shared"
           group.CreateTable(path, 5)
           DurableFile.LinkFiles(path, shared)
           let read () = [ for file in Directory.GetFiles shared |> Array.sort -> file, File.ReadAllBytes file ]
@@ -195,7 +195,7 @@ let private rebasing =
 
 let private closing =
     [ test "a store is closed after its last reader" (fun scratch group ->
-          let store = Store.openAt (scratch.Path "state") group.Environment
+          let store = Store.openAt (scratch.PathOf "state") group.Environment
           let view = store.OpenView()
           store.Dispose()
           Expect.isFalse store.IsClosed "a view is open"
@@ -203,7 +203,7 @@ let private closing =
           Expect.isTrue store.IsClosed "closed")
 
       test "readers of a store are cancelled, and its directory can be opened after that" (fun scratch group ->
-          let path = scratch.Path "state"
+          let path = scratch.PathOf "state"
           let store = Store.openAt path group.Environment
           Store.put store "a" "1"
           Store.put store "b" "2"

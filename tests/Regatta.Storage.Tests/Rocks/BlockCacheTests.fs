@@ -23,9 +23,9 @@ let private fill (store: TableStore) count =
     store.Flush()
     Store.compact store
 
-let private opened (scratch: Scratch) body =
+let private opened (scratch: TempDirectory) body =
     use environment = Store.environment StorageOptions.Default
-    use store = Store.openAt (scratch.Path "table") environment
+    use store = Store.openAt (scratch.PathOf "table") environment
     body store
 
 /// The bytes that a get reads from the files when nothing is cached.
@@ -41,14 +41,14 @@ let tests =
     testList
         "block cache"
         [ testCase "a get reads only a piece of a file's filter and index" (fun () ->
-              use scratch = new Scratch()
+              use scratch = new TempDirectory()
               opened scratch (fun store -> fill store keys)
               Expect.isLessThan (coldReadBytes scratch) maxColdReadBytes "bytes")
 
           testCase "the blocks of replaced files leave the cache" (fun () ->
-              use scratch = new Scratch()
+              use scratch = new TempDirectory()
               use environment = Store.environment (StorageOptions(BlockCacheBytes = (1L <<< 30)))
-              use store = Store.openAt (scratch.Path "table") environment
+              use store = Store.openAt (scratch.PathOf "table") environment
 
               let usage =
                   [ for _ in 1..8 do

@@ -60,10 +60,10 @@ let private simulateMonth name (key: int -> string) tables perFlush =
         let limits = ChangelogLimits(1_000_000L, 1L <<< 30, TimeSpan.FromDays 7.0)
         let value = Array.zeroCreate<byte> 128
         Random(Seed.current).NextBytes value
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         let clock = FakeTimeProvider()
         use environment = new StorageEnvironment(StorageOptions.Default, clock)
-        let stores = [ for table in 1..tables -> Store.openAt (scratch.Path $"table-%d{table}") environment ]
+        let stores = [ for table in 1..tables -> Store.openAt (scratch.PathOf $"table-%d{table}") environment ]
 
         try
             for first in 1..perFlush..minutes do
@@ -118,8 +118,8 @@ let tests =
 
           testCase "a table with a pile of files opens within a low limit of open files, and merges them" (fun () ->
               Needs.linux "/proc"
-              use scratch = new Scratch()
-              let directory = scratch.Path "table"
+              use scratch = new TempDirectory()
+              let directory = scratch.PathOf "table"
               flushWithoutMerging directory 60
               // Room for 4 tables, and 25 files to lend.
               use environment = Store.environment (StorageOptions(OpenFiles = OpenFileLimit 500L))
@@ -141,12 +141,12 @@ let tests =
 
           testCase "tables that outgrow the limit of open files keep only their share open, and a closed table returns it" (fun () ->
               Needs.linux "/proc"
-              use scratch = new Scratch()
+              use scratch = new TempDirectory()
               use environment = Store.environment (StorageOptions(OpenFiles = OpenFileLimit 500L))
 
               do
-                  use first = Store.openAt (scratch.Path "first") environment
-                  use second = Store.openAt (scratch.Path "second") environment
+                  use first = Store.openAt (scratch.PathOf "first") environment
+                  use second = Store.openAt (scratch.PathOf "second") environment
 
                   // Without merges, so that the files stand for those of large tables.
                   for number in 1..30 do
@@ -159,21 +159,21 @@ let tests =
                   expectAll first 30
                   expectAll second 30
                   Expect.isGreaterThan (dataFiles first.Directory) 60 "data files"
-                  Expect.isLessThanOrEqual (openDataFiles scratch.Root) (10 + 10 + 25) "open files"
+                  Expect.isLessThanOrEqual (openDataFiles scratch.Path) (10 + 10 + 25) "open files"
 
-              flushWithoutMerging (scratch.Path "third") 12
-              use third = Store.openAt (scratch.Path "third") environment
-              Expect.equal (openDataFiles scratch.Root) (dataFiles third.Directory) "the next table keeps all its files open")
+              flushWithoutMerging (scratch.PathOf "third") 12
+              use third = Store.openAt (scratch.PathOf "third") environment
+              Expect.equal (openDataFiles scratch.Path) (dataFiles third.Directory) "the next table keeps all its files open")
 
           testCase "with the highest limit of tables, each keeps two data files open and can read all others" (fun () ->
               Needs.linux "/proc"
-              use scratch = new Scratch()
+              use scratch = new TempDirectory()
               let limit = OpenFileLimit(420L, ConfiguredMaxTables = 100)
               Expect.equal (limit.MaxTables, limit.MaxConnections) (2, 4) "tables and connections"
-              flushWithoutMerging (scratch.Path "table") 20
+              flushWithoutMerging (scratch.PathOf "table") 20
               use environment = Store.environment (StorageOptions(OpenFiles = limit))
-              use _ = Store.openAt (scratch.Path "other") environment
-              use store = Store.openAt (scratch.Path "table") environment
+              use _ = Store.openAt (scratch.PathOf "other") environment
+              use store = Store.openAt (scratch.PathOf "table") environment
               expectAll store 20
               Expect.isLessThanOrEqual (openDataFiles store.Directory) 2 "open files")
 
@@ -191,14 +191,14 @@ let tests =
               Expect.isLessThanOrEqual (tables + limit.MaxConnections + reservedFiles) 20_000 "open files")
 
           testCase "restarts leave no files behind" (fun () ->
-              use scratch = new Scratch()
+              use scratch = new TempDirectory()
               use environment = Store.environment StorageOptions.Default
 
               let filesAfter restarts =
                   for _ in 1..restarts do
-                      (Store.openAt (scratch.Path "table") environment).Dispose()
+                      (Store.openAt (scratch.PathOf "table") environment).Dispose()
 
-                  Directory.GetFiles(scratch.Path "table").Length
+                  Directory.GetFiles(scratch.PathOf "table").Length
 
               let few = filesAfter 3
               Expect.equal (filesAfter 10) few "files") ]

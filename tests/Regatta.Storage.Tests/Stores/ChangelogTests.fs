@@ -22,10 +22,10 @@ let private bytes limit = ChangelogLimits(Nullable(), Nullable limit, Nullable()
 let private age (limit: TimeSpan) = ChangelogLimits(Nullable(), Nullable(), Nullable limit)
 
 let private withStore body =
-    use scratch = new Scratch()
+    use scratch = new TempDirectory()
     let clock = FakeTimeProvider()
     use environment = new StorageEnvironment(options, clock)
-    body (scratch.Path "table") environment clock
+    body (scratch.PathOf "table") environment clock
 
 let private test name body = testCase name (fun () -> withStore body)
 

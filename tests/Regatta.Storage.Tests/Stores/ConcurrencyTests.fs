@@ -111,10 +111,10 @@ let tests =
     testList
         "readers during writes"
         [ testCase "every answer is the state at the revision it names" (fun () ->
-              use scratch = new Scratch()
+              use scratch = new TempDirectory()
               // Small buffers: flushes and compactions take part.
               use environment = Store.environment (StorageOptions(WriteBufferBytes = (1L <<< 20), TableWriteBufferBytes = (1L <<< 18)))
-              use store = Store.openAt (scratch.Path "table") environment
+              use store = Store.openAt (scratch.PathOf "table") environment
               let reads = Scale.pick 300_000 60_000_000
               use written = new CancellationTokenSource()
               let counted = [| 0L; 0L |]

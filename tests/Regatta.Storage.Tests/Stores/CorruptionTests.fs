@@ -129,16 +129,16 @@ type private DetectedAt =
 
 /// Damages one file of a copy in each trial, and tells what came of it by kind of file.
 let private sweep trials (damage: Random -> string -> string) =
-    use scratch = new Scratch()
+    use scratch = new TempDirectory()
     use environment = Store.environment StorageOptions.Default
-    let intact = scratch.Path "sound"
+    let intact = scratch.PathOf "sound"
     build intact environment
     let expected = readAll intact environment
     // Opening has written a new manifest; this is the state that is damaged.
     let random = Random Seed.current
 
     [ for trial in 1..trials do
-          let directory = scratch.Path $"trial-{trial}"
+          let directory = scratch.PathOf $"trial-{trial}"
           copy intact directory
           let files = Directory.GetFiles directory |> Array.filter (fun file -> FileInfo(file).Length > 0L) |> Array.sort
           // Kinds first, files second: the many table files must not crowd out the few that hold it all together.
@@ -238,9 +238,9 @@ let tests =
                       $"every missing {name} is found at once")
 
           testCase "a damaged table file is named in the error, although RocksDB names another one" (fun () ->
-              use scratch = new Scratch()
+              use scratch = new TempDirectory()
               use environment = Store.environment StorageOptions.Default
-              let intact = scratch.Path "sound"
+              let intact = scratch.PathOf "sound"
               build intact environment
               readAll intact environment |> ignore
               let file = Directory.GetFiles(intact, "*.sst") |> Array.minBy (fun file -> FileInfo(file).Length) |> nameOf
@@ -249,7 +249,7 @@ let tests =
               let mutable refusals = 0
 
               for at in 0 .. Scale.pick 40 3 .. length - 1 do
-                  let directory = scratch.Path $"byte-{at}"
+                  let directory = scratch.PathOf $"byte-{at}"
                   copy intact directory
                   let bytes = File.ReadAllBytes(Path.Combine(directory, file))
                   bytes[at] <- bytes[at] ^^^ 0xffuy
@@ -264,16 +264,16 @@ let tests =
                       refusals <- refusals + 1
                       Expect.stringContains e.Message file $"byte {at} of {length}"
 
-                  let names = Directory.GetFileSystemEntries(scratch.Path ".") |> Array.map nameOf
+                  let names = Directory.GetFileSystemEntries(scratch.PathOf ".") |> Array.map nameOf
                   Expect.isFalse (names |> Array.exists _.Contains("links")) "nothing is left of the search"
                   Directory.Delete(directory, true)
 
               Expect.isGreaterThan refusals 0 "some are refused")
 
           testCase "a manifest with a changed record type is refused, although RocksDB would read it for ever" (fun () ->
-              use scratch = new Scratch()
+              use scratch = new TempDirectory()
               use environment = Store.environment StorageOptions.Default
-              let intact = scratch.Path "sound"
+              let intact = scratch.PathOf "sound"
               build intact environment
               let expected = readAll intact environment
               let manifest = Directory.GetFiles(intact, "MANIFEST*") |> Array.exactlyOne
@@ -282,7 +282,7 @@ let tests =
               let at = 7 + int (BitConverter.ToUInt16(bytes, 4)) + 6
 
               for value in List.except [ bytes[at] ] [ 0uy .. 255uy ] do
-                  let directory = scratch.Path $"type-{value}"
+                  let directory = scratch.PathOf $"type-{value}"
                   copy intact directory
                   File.WriteAllBytes(Path.Combine(directory, nameOf manifest), Array.updateAt at value bytes)
 
@@ -293,21 +293,21 @@ let tests =
                   Directory.Delete(directory, true))
 
           testCase "a forged backup cannot hide a changed record type" (fun () ->
-              use scratch = new Scratch()
+              use scratch = new TempDirectory()
               let record (kind: byte) = [| 0uy; 0uy; 0uy; 0uy; 1uy; 0uy; kind; 42uy |]
 
               for trick, current, kinds in
                   [ "a slash in CURRENT", "/MANIFEST-000005\n", [ 1uy; 5uy ]
                     "a record of type 0", "MANIFEST-000005\n", [ 1uy; 0uy; 5uy ] ] do
-                  let directory = Directory.CreateDirectory(scratch.Path trick).FullName
+                  let directory = Directory.CreateDirectory(scratch.PathOf trick).FullName
                   File.WriteAllText(Path.Combine(directory, "CURRENT"), current)
                   File.WriteAllBytes(Path.Combine(directory, "MANIFEST-000005"), kinds |> List.map record |> Array.concat)
                   Expect.stringContains (string (WalHeaderCheck.FindDamage directory)) "MANIFEST-000005" trick)
 
           testCase "what a power loss may leave is not taken for a changed record type" (fun () ->
-              use scratch = new Scratch()
+              use scratch = new TempDirectory()
               use environment = Store.environment StorageOptions.Default
-              let directory = scratch.Path "table"
+              let directory = scratch.PathOf "table"
               build directory environment
               let expected = readAll directory environment
               let manifest = Directory.GetFiles(directory, "MANIFEST*") |> Array.exactlyOne
@@ -323,9 +323,9 @@ let tests =
               | other -> failtestf "%A" other)
 
           testCase "a truncated manifest is refused, although RocksDB accepts it" (fun () ->
-              use scratch = new Scratch()
+              use scratch = new TempDirectory()
               use environment = Store.environment StorageOptions.Default
-              let directory = scratch.Path "table"
+              let directory = scratch.PathOf "table"
               let mutable manifest, early = "", 0L
 
               using (Store.openAt directory environment) (fun store ->

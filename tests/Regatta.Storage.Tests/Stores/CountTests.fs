@@ -75,9 +75,9 @@ let private scanned (view: ITableView) range =
 
 let private withKeys size name (body: TableStore -> unit) =
     testCase name (fun () ->
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         use environment = Store.environment StorageOptions.Default
-        use store = Store.openAt (scratch.Path "table") environment
+        use store = Store.openAt (scratch.PathOf "table") environment
         store.OpenHistory()
         write store (List.init size put)
         body store)
@@ -185,12 +185,12 @@ let private inTransaction =
 
 let private replaced =
     testCase "a store shares no counts with an earlier one of the same directory, incarnation and revision" (fun () ->
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         use environment = Store.environment StorageOptions.Default
 
         // Closing a store drops its unflushed writes.
         for size in [ 300; 400 ] do
-            use store = Store.openAt (scratch.Path "table") environment
+            use store = Store.openAt (scratch.PathOf "table") environment
             write store (List.init size put)
             use view = store.OpenView()
             Expect.equal (view.Revision, count view (from 0)) (1L, int64 size) "revision and count")

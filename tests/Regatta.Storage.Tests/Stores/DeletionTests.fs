@@ -26,9 +26,9 @@ let private delete range = DeleteRangeCommand(range, false, false) :> TableComma
 
 /// A table with 20,000 records in its files, and one after them.
 let private filled body =
-    use scratch = new Scratch()
+    use scratch = new TempDirectory()
     use environment = Store.environment StorageOptions.Default
-    use store = Store.openAt (scratch.Path "table") environment
+    use store = Store.openAt (scratch.PathOf "table") environment
     apply store [ for number in 0..records -> put number "value" ]
     store.Flush()
     body store

@@ -13,6 +13,6 @@ let tests =
         use environment = Store.environment StorageOptions.Default
 
         Property.check "etcd's API" (Scale.pick 25 3_000) EtcdModel.scripts EtcdModel.shrink (fun steps ->
-            use scratch = new Scratch()
-            use table = new RestartingTable(scratch.Path "table", environment)
+            use scratch = new TempDirectory()
+            use table = new RestartingTable(scratch.PathOf "table", environment)
             EtcdModel.run (fun () -> table.Store) table.Apply table.Restart steps))

@@ -12,9 +12,9 @@ open Regatta.Storage.Tests
 open Regatta.Testing
 
 let private withStore body =
-    use scratch = new Scratch()
+    use scratch = new TempDirectory()
     use environment = Store.environment StorageOptions.Default
-    body (scratch.Path "table") environment
+    body (scratch.PathOf "table") environment
 
 let private test name body = testCase name (fun () -> withStore body)
 

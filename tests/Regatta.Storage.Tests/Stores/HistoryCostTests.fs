@@ -24,9 +24,9 @@ let private overwrite (store: TableStore) (count: int) =
     TableStateMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(store.Applied.Index + 1L, 1L, writer.ToPayload(), null) |])
 
 let private withVersions (count: int) (body: TableStore -> int64) =
-    use scratch = new Scratch()
+    use scratch = new TempDirectory()
     use environment = Store.environment StorageOptions.Default
-    use store = Store.openAt (scratch.Path "table") environment
+    use store = Store.openAt (scratch.PathOf "table") environment
     store.OpenHistory()
     overwrite store count
     body store

@@ -89,10 +89,10 @@ type RestartingTable(directory: string, environment: StorageEnvironment) =
         member _.Dispose() = store.Dispose()
 
 let private checkRandomHistory (random: Random) =
-    use scratch = new Scratch()
+    use scratch = new TempDirectory()
     use environment = Store.environment StorageOptions.Default
-    use leader = new RestartingTable(scratch.Path "leader", environment)
-    use follower = new RestartingTable(scratch.Path "follower", environment)
+    use leader = new RestartingTable(scratch.PathOf "leader", environment)
+    use follower = new RestartingTable(scratch.PathOf "follower", environment)
     let contents = Dictionary<int64, _>()
 
     let recordContent () =
@@ -141,9 +141,9 @@ let private limits revisions = ChangelogLimits(Nullable revisions, Nullable(), N
 
 let private compacted =
     testCase "what compactions have deleted is refused, also with greater limits after a restart" (fun () ->
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         use environment = Store.environment StorageOptions.Default
-        use table = new RestartingTable(scratch.Path "table", environment)
+        use table = new RestartingTable(scratch.PathOf "table", environment)
         table.Store.UpdateValueSaveCutoff(limits 20_000L)
 
         for number in 1..45_000 do
@@ -177,11 +177,11 @@ let private compacted =
 
 let private others =
     [ testCase "a table without a history refuses earlier revisions, and begins a new one when it gets one again" (fun () ->
-          use scratch = new Scratch()
+          use scratch = new TempDirectory()
           use environment = Store.environment StorageOptions.Default
 
           let using' (keeps: bool) body =
-              use store = Store.openAt (scratch.Path "table") environment
+              use store = Store.openAt (scratch.PathOf "table") environment
               if keeps then store.OpenHistory()
               body store (TableStateMachine(store, Guid.Empty))
               store.Flush()
@@ -207,9 +207,9 @@ let private others =
               Expect.equal [ for _, _, value in Store.content past -> value ] [ "3" ] "since then all are there"))
 
       testCase "checkpoints of leases and their count survive a restart, and a tracker sees each grant and removal" (fun () ->
-          use scratch = new Scratch()
+          use scratch = new TempDirectory()
           use environment = Store.environment StorageOptions.Default
-          use table = new RestartingTable(scratch.Path "table", environment)
+          use table = new RestartingTable(scratch.PathOf "table", environment)
           let tracker = table.Store.TrackLeaseChanges()
           let scope = table.Store.Applied.GetLeaseScope()
           let deadlines = Collections.Immutable.ImmutableArray.Create(LeaseDeadline(-1L, 1L, 901L), LeaseDeadline(8L, 2L, 5L))
@@ -230,9 +230,9 @@ let private others =
           Expect.equal table.Store.LeaseCount 2 "the count")
 
       testCase "a scan of a lease's keys skips ahead as asked, and stays within the lease" (fun () ->
-          use scratch = new Scratch()
+          use scratch = new TempDirectory()
           use environment = Store.environment StorageOptions.Default
-          use table = new RestartingTable(scratch.Path "table", environment)
+          use table = new RestartingTable(scratch.PathOf "table", environment)
 
           for lease, keys in [ 7L, [ 1uy .. 6uy ]; 8L, [ 9uy ] ] do
               table.Apply(GrantLeaseCommand(lease, 50L)) |> ignore
@@ -256,9 +256,9 @@ let private others =
           Expect.equal (scan (fun _ -> [||])) [ 1uy ] "after an empty key")
 
       testCase "the expiry of a lease does not end a later lease with the same id, also after a restart" (fun () ->
-          use scratch = new Scratch()
+          use scratch = new TempDirectory()
           use environment = Store.environment StorageOptions.Default
-          use table = new RestartingTable(scratch.Path "table", environment)
+          use table = new RestartingTable(scratch.PathOf "table", environment)
 
           let grant () =
               table.Apply(GrantLeaseCommand(7L, 5L)) |> ignore
@@ -274,9 +274,9 @@ let private others =
           Expect.isTrue (expires second) "the second lease")
 
       testCase "a key of some megabytes can be looked for" (fun () ->
-          use scratch = new Scratch()
+          use scratch = new TempDirectory()
           use environment = Store.environment StorageOptions.Default
-          use table = new RestartingTable(scratch.Path "table", environment)
+          use table = new RestartingTable(scratch.PathOf "table", environment)
           table.Apply(PutCommand(bytes "k", bytes "1", false)) |> ignore
           use past = nonNull (table.Store.OpenViewAt 1L)
           let mutable header = RecordHeader()

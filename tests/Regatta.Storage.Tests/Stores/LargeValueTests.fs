@@ -22,9 +22,9 @@ let private blobBytes (store: TableStore) = store.Database.ListBlobFiles() |> Se
 
 let private withTable name (body: RestartingTable -> unit) =
     test name {
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         use environment = Store.environment StorageOptions.Default
-        use table = new RestartingTable(scratch.Path "table", environment)
+        use table = new RestartingTable(scratch.PathOf "table", environment)
         body table
     }
 
@@ -200,16 +200,16 @@ let private checks =
           Expect.throwsT<StorageCorruptionException> (fun () -> table.Restart false) "opening")
 
       test "a loaded table keeps only the last large value of a key" {
-          use scratch = new Scratch()
+          use scratch = new TempDirectory()
           use environment = Store.environment StorageOptions.Default
           let record key revision length = ImportedRecord(KeyRecord(bytes key, RecordHeader(1L, revision, 1L), noise (Random 1) length), 0L)
 
-          using (new TableBulkLoader(scratch.Path "work", Store.incarnation, environment)) (fun loader ->
+          using (new TableBulkLoader(scratch.PathOf "work", Store.incarnation, environment)) (fun loader ->
               loader.Add [ record "a" 1L 20_000; record "b" 1L 20_000; record "c" 1L 20_000; record "a" 1L 5; record "b" 2L 20_000 ]
               loader.Add [ record "b" 3L 30_000; record "c" 1L 40_000; record "d" 1L 20_000; record "d" 2L 1 ]
-              loader.Complete(3L, SiteEpoch(), HistoryBreak(), scratch.Path "table"))
+              loader.Complete(3L, SiteEpoch(), HistoryBreak(), scratch.PathOf "table"))
 
-          use store = Store.openAt (scratch.Path "table") environment
+          use store = Store.openAt (scratch.PathOf "table") environment
           Expect.equal (storedValues store) (set [ 3L, "b"; 1L, "c" ]) "the stored values"
           let lengths = [ for key in [ "a"; "b"; "c"; "d" ] -> store.Get(ReadOnlySpan(Bytes.ofText key), true).Value.Length ]
           Expect.equal (lengths, store.Applied.FormatVersion) ([ 5; 30_000; 40_000; 1 ], 13) "the lengths and the version"

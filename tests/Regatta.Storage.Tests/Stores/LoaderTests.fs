@@ -12,16 +12,16 @@ let private utf8 (text: string) = Encoding.UTF8.GetBytes text
 
 /// Loads and scrubs a table, and checks that it has the last record of each key. Returns the sizes of its files.
 let private load (records: (string * byte array) list) =
-    use scratch = new Scratch()
+    use scratch = new TempDirectory()
     use environment = Store.environment StorageOptions.Default
 
-    using (new TableBulkLoader(scratch.Path "work", Store.incarnation, environment)) (fun loader ->
+    using (new TableBulkLoader(scratch.PathOf "work", Store.incarnation, environment)) (fun loader ->
         for page in List.chunkBySize 3 records do
             loader.Add [ for key, value in page -> ImportedRecord(KeyRecord(utf8 key, RecordHeader(2L, 3L, 1L), value), 0L) ]
 
-        loader.Complete(3L, SiteEpoch(), HistoryBreak(), scratch.Path "table"))
+        loader.Complete(3L, SiteEpoch(), HistoryBreak(), scratch.PathOf "table"))
 
-    use store = Store.openAt (scratch.Path "table") environment
+    use store = Store.openAt (scratch.PathOf "table") environment
     use view = (store :> ITableReader).OpenView()
     use cursor = view.Scan(KeyRange.From ReadOnlyMemory.Empty)
 
@@ -30,7 +30,7 @@ let private load (records: (string * byte array) list) =
         Expect.isTrue (cursor.Value.SequenceEqual(ReadOnlySpan value)) $"the value of {key}"
 
     Expect.isFalse (cursor.MoveNext()) "further keys"
-    [ for number in store.VerifyMetadataAndListSsts() -> store.VerifyFile(number, scratch.Path "scrub") ]
+    [ for number in store.VerifyMetadataAndListSsts() -> store.VerifyFile(number, scratch.PathOf "scrub") ]
 
 let tests =
     testList

@@ -16,9 +16,9 @@ open Regatta.Testing.Tables
 /// with a copy of the files that were on disk while the store was open.
 [<Sealed>]
 type private RocksEnvironment(environment: StorageEnvironment, incarnation: Incarnation) =
-    let scratch = new Scratch()
-    let table = scratch.Path "table"
-    let kept = scratch.Path "kept"
+    let scratch = new TempDirectory()
+    let table = scratch.PathOf "table"
+    let kept = scratch.PathOf "kept"
     let openTable () = TableStore.Open(table, incarnation, environment)
     let mutable store = openTable ()
     let mutable crashes = 0
@@ -71,7 +71,7 @@ type private RocksEnvironment(environment: StorageEnvironment, incarnation: Inca
                 store.Dispose()
                 store <- openTable ()
             else
-                let copy = scratch.Path "still-open"
+                let copy = scratch.PathOf "still-open"
                 CrashImage.copy table copy
                 replaceBy copy
 

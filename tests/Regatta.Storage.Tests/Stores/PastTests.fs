@@ -67,16 +67,16 @@ let private follow (draw: Random) (leader: TableStore) (follower: TableStore) =
 
 let private breaks =
     testCase "history breaks keep the changelog readable across compactions and restarts, and skipped revisions have no content" (fun () ->
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         use environment = Store.environment StorageOptions.Default
-        use follower = Store.openAt (scratch.Path "follower") environment
+        use follower = Store.openAt (scratch.PathOf "follower") environment
         let draw = Random Seed.current
         let limits = ChangelogLimits(40L, Nullable(), Nullable())
         let states = ResizeArray [ 0L, Map.empty ]
         let mutable latest = HistoryBreak()
 
         for _ in 1 .. Scale.pick 12 300 do
-            use store = Store.openAt (scratch.Path "leader") environment
+            use store = Store.openAt (scratch.PathOf "leader") environment
             Expect.equal store.Break latest "the break after a restart"
 
             for step in 0 .. draw.Next 15 do
@@ -132,9 +132,9 @@ let tests =
         [ breaks
 
           testCase "half of the changelog's revisions can always be restored, and the others exactly or not at all" (fun () ->
-              use scratch = new Scratch()
+              use scratch = new TempDirectory()
               use environment = Store.environment StorageOptions.Default
-              use store = TableStore.Open(scratch.Path "table", Store.incarnation, environment)
+              use store = TableStore.Open(scratch.PathOf "table", Store.incarnation, environment)
               let machine = TableStateMachine(store, Guid.Empty)
               let draw = Random Seed.current
               let limits = ChangelogLimits(60L, Nullable(), Nullable())

@@ -28,9 +28,9 @@ let private purge (store: TableStore) through =
 /// The table is at revision 2, and has the secret in a file of the last level.
 let private withSecret name (body: RestartingTable -> unit) =
     test name {
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         use environment = Store.environment StorageOptions.Default
-        use table = new RestartingTable(scratch.Path "table", environment)
+        use table = new RestartingTable(scratch.PathOf "table", environment)
         put table key value
         put table "kept" "1"
         Store.compact table.Store

@@ -73,12 +73,12 @@ let private expectSamePast (table: TableStore) (inline': TableStore) (contents: 
         | past -> using past (fun past -> Expect.isTrue (content past = contents[revision]) $"the content at revision {revision}")
 
 let private check (random: Random) =
-    use scratch = new Scratch()
+    use scratch = new TempDirectory()
     let options = StorageOptions(MinSeparateValueBytes = threshold)
     use environment = Store.environment options
     use oldEnvironment = new StorageEnvironment(options, TimeProvider.System, GetWriteVersion = Func<int>(fun () -> 12))
-    use table = new RestartingTable(scratch.Path "table", environment)
-    use inline' = new RestartingTable(scratch.Path "inline", oldEnvironment)
+    use table = new RestartingTable(scratch.PathOf "table", environment)
+    use inline' = new RestartingTable(scratch.PathOf "inline", oldEnvironment)
     let contents = Dictionary()
 
     for step in 1..60 do

@@ -27,9 +27,9 @@ let private countDataFiles (store: TableStore) =
 
 /// Flushes many small writes to a table of 20 MB, whose compactions may use `spareBytes`.
 let private afterFlushes (spareBytes: int64) (check: TableStore -> unit) =
-    use scratch = new Scratch()
+    use scratch = new TempDirectory()
     use environment = new StorageEnvironment(StorageOptions.Default, TimeProvider.System, CanAbortCompactions = false)
-    use store = Store.openAt (scratch.Path "table") environment
+    use store = Store.openAt (scratch.PathOf "table") environment
     flushPuts store 20_000 1_000
     store.AllowCompactions spareBytes
 

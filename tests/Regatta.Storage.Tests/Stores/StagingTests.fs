@@ -25,11 +25,11 @@ let private hidden (view: ITableView) = [ for id in 0L .. 2L -> Bytes.toText (vi
 /// Runs `prepare`, and then `check` on the reopened store.
 let private acrossRestart name (prepare: TableStore -> unit) (check: TableStore -> unit) =
     testCase name (fun () ->
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         use environment = Store.environment (StorageOptions())
 
         for step in [ prepare; check ] do
-            use store = Store.openAt (scratch.Path "table") environment
+            use store = Store.openAt (scratch.PathOf "table") environment
             step store
             store.Flush())
 

@@ -12,9 +12,9 @@ open Regatta.Storage.Tests
 open Regatta.Testing
 
 let private withStore body =
-    use scratch = new Scratch()
+    use scratch = new TempDirectory()
     use environment = Store.environment StorageOptions.Default
-    let directory = scratch.Path "table"
+    let directory = scratch.PathOf "table"
     body directory environment
 
 let private test name body = testCase name (fun () -> withStore body)
@@ -69,9 +69,9 @@ let tests =
               Expect.equal store.Flushed.Index 1L "written again")
 
           testCase "data, changelog and applied state reach the disk together at every flush by RocksDB" (fun () ->
-              use scratch = new Scratch()
+              use scratch = new TempDirectory()
               use environment = Store.environment (StorageOptions(TableWriteBufferBytes = (64L <<< 10)))
-              use store = Store.openAt (scratch.Path "table") environment
+              use store = Store.openAt (scratch.PathOf "table") environment
               let key revision = $"key/%06d{revision}"
               let mutable onDisk = Set.empty
 
@@ -80,7 +80,7 @@ let tests =
                       let first = store.Revision
                       Store.apply store [ for added in 1L .. 5L -> [ Store.Put(key (first + added), Array.zeroCreate 100) ] ]
 
-                  let copy = scratch.Path $"killed-{kill}"
+                  let copy = scratch.PathOf $"killed-{kill}"
                   CrashImage.copy store.Directory copy
                   use left = Store.openAt copy environment
                   let found = Store.content left.LatestView |> List.map (fun (key, _, _) -> key)

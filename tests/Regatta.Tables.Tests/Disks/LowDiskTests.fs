@@ -45,7 +45,7 @@ let tests =
         [ taskCase "below the low-water mark deletes are applied, and commands that may put are refused"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
 
@@ -69,7 +69,7 @@ let tests =
           taskCase "replicated puts are applied below the low-water mark, and refused below a quarter of it"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
 
@@ -88,7 +88,7 @@ let tests =
           taskCase "a site with one low disk accepts writes, and that node's leaderships move to others"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let mark = markAboveFreeSpace directory.Path
                   use site = new HostedSite(directory.Path, LowWaterBytes = (fun id -> if id = 1L then mark else 0L))
                   do! site.Start 7L
@@ -104,7 +104,7 @@ let tests =
           taskCase "a site with low disks on a majority refuses puts and accepts deletes"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let mark = markAboveFreeSpace directory.Path
                   use site = new HostedSite(directory.Path, LowWaterBytes = (fun id -> if id = 1L then 0L else mark))
                   do! site.Start 7L

@@ -62,7 +62,7 @@ let tests =
         [ taskCase "an applier gives up its thread after 256 KiB, and applies the rest without being scheduled again"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! fill log
                   let isOnPool = ConcurrentQueue()
@@ -77,7 +77,7 @@ let tests =
           taskCase "an applier that waits for room in the memtables holds no thread, and continues when there is room"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! fill log
                   use state = new MemoryState(Disk())

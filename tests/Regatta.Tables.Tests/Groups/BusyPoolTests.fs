@@ -15,7 +15,7 @@ let tests =
     taskCase "while the thread pool runs nothing, heartbeats are answered, a large entry commits, and a leader can be elected"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use site = new HostedSite(directory.Path)
             do! site.Start 2L
             let! leaderId = site.WaitForLeader(2L, site.Ids)

@@ -40,7 +40,7 @@ let private lagging =
         [ taskCase "gets one message after the other, not one per heartbeat"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
                   let payload = Array.zeroCreate<byte> 1_200_000
                   do! fake.SeedLog(1L, [ for _ in 1..30 -> payload ])
@@ -57,7 +57,7 @@ let private lagging =
           taskCase "that refuses a message gets an earlier one at once"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
                   do! fake.SeedLog(1L, [ for number in 1..40 -> [| byte number |] ])
                   do! fake.Start()
@@ -85,7 +85,7 @@ let private behindACut =
         [ taskCase "accepts the entries after its snapshot index, although the leader's message starts below it"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
                   do! fake.Start()
                   let nothing: byte array = [||]
@@ -112,7 +112,7 @@ let private elections =
               taskCase $"among {count} does not wait for a minority that does not answer"
               <| fun () ->
                   task {
-                      use directory = new TemporaryDirectory()
+                      use directory = new TempDirectory()
                       use fake = new GroupWithFakePeers(directory.Path, count, noTimerOptions)
 
                       for silent in int64 (count - count / 2) + 1L .. int64 count do

@@ -94,7 +94,7 @@ let private median =
               taskCase $"{count}: a batch cut short commits nothing that less than a majority has"
               <| fun () ->
                   task {
-                      use directory = new TemporaryDirectory()
+                      use directory = new TempDirectory()
                       use fake = new GroupWithFakePeers(directory.Path, count, noTimerOptions)
                       do! fake.Start()
                       do! fake.BecomeLeader()
@@ -110,7 +110,7 @@ let private ownTerm =
         [ taskCase "are not committed by counting replicas, although a member reports them as entries of the current term"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
                   let payload = Array.zeroCreate<byte> 1_200_000
                   do! fake.SeedLog(1L, [ for _ in 1..9 -> payload ])
@@ -143,7 +143,7 @@ let private ownTerm =
           taskCase "are reported as entries of the leader's term by DotNext's follower, so that answer is not used"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
                   do! fake.Start()
                   let! first = fake.Append(2L, 1L, (0L, 0L), 0L, [ 1L, [| 1uy |] ])
@@ -162,7 +162,7 @@ let private staleTail =
         [ taskCase "never exceeds the last entry that matches the leader's message"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
                   do! fake.Start()
                   let nothing: byte array = [||]

@@ -31,7 +31,7 @@ let private commitCase name (steps: (EntryLog -> ValueTask) list) expected =
     taskCase name
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             let! opened = follower directory.Path
             use log = opened
 
@@ -77,7 +77,7 @@ let tests =
           taskCase "are sent if neither an entry nor a heartbeat follows"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
                   do! fake.Start()
                   do! fake.BecomeLeader()

@@ -41,7 +41,7 @@ let tests =
         [ taskCase "a member without a leader for the minimum election timeout votes, even if its own timeout is longer"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   let longTimeouts =
                       GroupOptions(

@@ -83,7 +83,7 @@ let private alone =
         [ taskCase "a view has the requested revision, however many entries are waiting to be applied"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   let requested = [ 3L; 2L; 5L; 3L ]
@@ -98,7 +98,7 @@ let private alone =
           taskCase "a revision within an entry gives a view at the entry's end"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   use _ = run.Gate.OpenAtEnd()
@@ -121,7 +121,7 @@ let private alone =
           taskCase "a past revision is refused, and the newest one is not"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   let! empty = stateAt group 0L
@@ -137,7 +137,7 @@ let private alone =
           taskCase "a cancelled request ends, and its view is not opened"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   use source = new CancellationTokenSource()
@@ -158,7 +158,7 @@ let private alone =
           taskCase "waiting requests end when the group stops"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   let waiting = openAt group 99L
@@ -175,7 +175,7 @@ let private together =
         [ taskCase "during writes all nodes open views with the same revision, history and content"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   // Slow at applying, one node finds many entries at a time, and comes to the moment last.
                   let slow = ref 0L
                   let applied node _ _ = if node = slow.Value then Thread.Sleep 3

@@ -35,7 +35,7 @@ let private heartbeatOf (fake: GroupWithFakePeers) = Heartbeat(group, fake.Group
 /// Node 1 is leader and has committed a write, and both followers have answered. Each later message to node 2 is reported.
 let private asLeader (test: GroupWithFakePeers -> (unit -> Task) -> Task<unit>) () =
     task {
-        use directory = new TemporaryDirectory()
+        use directory = new TempDirectory()
         use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
         do! fake.SeedLog(3L, [ [||] ])
         do! fake.Start()
@@ -281,7 +281,7 @@ let private receive (fake: GroupWithFakePeers) from (heartbeats: Heartbeat list)
 /// Node 1 has two entries of term 3, of which none is known to be committed.
 let private asFollower (test: GroupWithFakePeers -> Task<unit>) () =
     task {
-        use directory = new TemporaryDirectory()
+        use directory = new TempDirectory()
         use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
         do! fake.SeedLog(3L, [ [||]; [||] ])
         do! fake.Start()
@@ -329,9 +329,9 @@ let private members =
           taskCase "that is stuck does not delay the others"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
-                  use fake = new GroupWithFakePeers(directory.Sub "stuck", 3, noTimerOptions)
-                  use other = new GroupWithFakePeers(directory.Sub "free", 3, noTimerOptions)
+                  use directory = new TempDirectory()
+                  use fake = new GroupWithFakePeers(directory.PathOf "stuck", 3, noTimerOptions)
+                  use other = new GroupWithFakePeers(directory.PathOf "free", 3, noTimerOptions)
 
                   for each in [ fake; other ] do
                       do! each.SeedLog(3L, [ [||]; [||] ])
@@ -385,7 +385,7 @@ let private keepsItsLeader =
     taskCase "an idle site keeps its leaders by heartbeats for much longer than an election timeout"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use site = new HostedSite.HostedSite(directory.Path, 3L, DotNextEngine.Instance)
 
             do! site.Start 7L

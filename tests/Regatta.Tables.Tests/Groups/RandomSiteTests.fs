@@ -84,7 +84,7 @@ let private finalChecks (site: Site) (checks: SafetyChecks) (workload: Workload)
 
 let private run engine (nodes: int) (steps: int) (seed: int) =
     task {
-        use directory = new TemporaryDirectory()
+        use directory = new TempDirectory()
         let checks = SafetyChecks()
         let mutable logOf = fun _ _ -> None
         let network = FaultyNetwork(seed, MessageChecker(checks, (fun node group -> logOf node group)))

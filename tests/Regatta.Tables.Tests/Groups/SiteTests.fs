@@ -34,7 +34,7 @@ let private requests engine =
         [ taskCase "a put on any node is applied there and, within a round trip, everywhere"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
                   let! _ = site.WaitForLeader(7L, site.Ids)
@@ -61,7 +61,7 @@ let private requests engine =
           taskCase "a linearizable read on any node sees every write acknowledged before it"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
 
@@ -76,7 +76,7 @@ let private requests engine =
           taskCase "only the leader has a time of last quorum contact, which does not advance without a majority"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
                   let! leader = site.WaitForLeader(7L, site.Ids)
@@ -102,7 +102,7 @@ let private requests engine =
           taskCase "without a majority nothing is acknowledged, and calls fail in time"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 1.))
                   do! site.Start()
                   let! leader = site.WaitForLeader(7L, site.Ids)
@@ -126,7 +126,7 @@ let private failover engine =
         [ taskCase "the loss of any node loses no acknowledged write, and writes continue"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
                   let mutable written = 0L
@@ -157,7 +157,7 @@ let private failover engine =
           taskCase "calls to an unresponsive leader end when another one is elected"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromMinutes 10.))
                   do! site.Start()
                   let! leader = site.WaitForLeader(7L, site.Ids)
@@ -178,7 +178,7 @@ let private failover engine =
           taskCase "a write that arrives after the leader stopped responding waits for the next one, and its outcome is known"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromMinutes 10.))
                   do! site.Start()
                   let! leader = site.WaitForLeader(7L, site.Ids)
@@ -197,7 +197,7 @@ let private failover engine =
           taskCase "a disconnected leader acknowledges no write and confirms no read, and its entries are replaced"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 30.))
                   do! site.Start()
                   let! leader = site.WaitForLeader(7L, site.Ids)
@@ -236,7 +236,7 @@ let private transfer engine =
         [ taskCase "leadership can be transferred between any nodes during writes, none of which is lost or has an unknown outcome"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
                   let! _ = site.WaitForLeader(7L, site.Ids)
@@ -271,7 +271,7 @@ let private transfer engine =
           taskCase "a leader whose table hangs in a write still transfers its leadership"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let hung, released = ref 0L, TaskCompletionSource()
                   let hang node _ (applied: AppliedState) = if node = hung.Value && applied.Revision > 0L then released.Task.Wait()
                   let watch = { noObserver with Applied = hang }
@@ -295,7 +295,7 @@ let private transfer engine =
           taskCase "leadership is not transferred to an unreachable node, and the leader continues"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 2.))
                   do! site.Start()
                   let! leader = site.WaitForLeader(7L, site.Ids)
@@ -321,7 +321,7 @@ let private durability engine =
         [ taskCase "a write is acknowledged only after a majority has synced it"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
                   let! leader = site.WaitForLeader(7L, site.Ids)
@@ -350,7 +350,7 @@ let private durability engine =
           taskCase "a group that stops waits for its queued log writes, so that its log can be opened again at once"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
                   let! leader = site.WaitForLeader(7L, site.Ids)
@@ -371,7 +371,7 @@ let private durability engine =
           taskCase "the leader's own sync counts like any other: a commit does not wait for it if others are a majority"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
                   let! leader = site.WaitForLeader(7L, site.Ids)

@@ -33,7 +33,7 @@ let tests =
         [ taskCase "a write that arrives during a step-down is not appended with the new leader's term"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let mutable fake: GroupWithFakePeers option = None
                   let mutable write: Task<ProposalOutcome> option = None
 

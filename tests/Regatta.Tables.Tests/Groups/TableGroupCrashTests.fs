@@ -45,7 +45,7 @@ let private crashing =
             let random = Random Seed.current
 
             for run in 1 .. Scale.pick 8 300 do
-                use directory = new TemporaryDirectory()
+                use directory = new TempDirectory()
                 let disk = Disk()
                 let acknowledged = List<struct (string * string * int64)>()
 

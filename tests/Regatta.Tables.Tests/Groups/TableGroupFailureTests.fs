@@ -23,7 +23,7 @@ let private failing =
         [ taskCase "after a failed sync nothing is acknowledged, all callers get an error, and the next start has all acknowledged writes"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let disk = Disk()
 
                   do!
@@ -69,7 +69,7 @@ let private failing =
           taskCase "a table that cannot be written stops the node, and its callers get an unknown outcome"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   let! _ = put group "a" "1"
@@ -85,7 +85,7 @@ let private failing =
           taskCase "a failure in the background of a table's database stops the node"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   run.State.Error <- "compaction failed"
@@ -97,7 +97,7 @@ let private failing =
           taskCase "below the low-water mark writes are refused and reads are served, and writes resume automatically"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   let! _ = put group "a" "1"
@@ -118,9 +118,9 @@ let private failing =
           taskCase "a leader that does not commit synced entries is reported after a while"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use failStop = new FailStop()
-                  use store = openStore (directory.Sub "log") failStop None
+                  use store = openStore (directory.PathOf "log") failStop None
                   let entries = EntryLog(store, 7L)
                   entries.Open nothingApplied
                   let! _ = entries.SetTermAsync(fun hardState -> HardState(1L, hardState.Vote, 0L, 0L))
@@ -146,7 +146,7 @@ let private failing =
           taskCase "a group whose loop has failed reports it, and blocks no caller"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let time = FakeTimeProvider()
                   use run = new GroupRun(directory.Path, Disk(), GroupOptions(Engine = DotNextEngine.Instance), time, WriteGate())
                   let! group = run.Start()
@@ -194,7 +194,7 @@ let private refusedStart engine =
     taskCase $"a start whose first write fails is refused, and leaves no files ({engine})"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use run = new GroupRun(directory.Path, Disk(), GroupOptions(Engine = engine), TimeProvider.System, WriteGate())
             run.Gate.Fail(IOException "read-only")
             let mutable message = ""
@@ -207,7 +207,7 @@ let private refusedStart engine =
 
             Expect.stringContains message "read-only" "the cause"
             let! _ = awaitResult run.FailStop.Failure
-            let scratch = Directory.CreateDirectory(directory.Sub "scratch")
+            let scratch = Directory.CreateDirectory(directory.PathOf "scratch")
             Expect.isEmpty (scratch.GetDirectories()) "no shell is left"
         }
 

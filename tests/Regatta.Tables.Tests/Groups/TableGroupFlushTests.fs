@@ -16,7 +16,7 @@ let private cutting =
         [ taskCase "a table is flushed when its unflushed log is large, and the log is compacted to the flushed index"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let disk = Disk()
                   let options = GroupOptions(FlushThresholdBytes = 200_000L)
                   use run = new GroupRun(directory.Path, disk, options, FakeTimeProvider(), WriteGate())
@@ -45,7 +45,7 @@ let private cutting =
           taskCase "a table with many deleted records in memory is flushed at once"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let disk = Disk()
                   use run = new GroupRun(directory.Path, disk, GroupOptions(), FakeTimeProvider(), WriteGate())
                   let! group = run.Start()
@@ -60,7 +60,7 @@ let private cutting =
           taskCase "an idle table is flushed once after a time"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let disk = Disk()
                   let time = FakeTimeProvider()
                   let options = GroupOptions(MaxUnflushedAge = TimeSpan.FromMinutes 5.)
@@ -82,7 +82,7 @@ let private cutting =
           taskCase "after a flush by RocksDB the log is compacted up to its index, and not further"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let disk = Disk()
                   use run = new GroupRun(directory.Path, disk, GroupOptions(FlushThresholdBytes = 65_536L), FakeTimeProvider(), WriteGate())
                   let! group = run.Start()
@@ -105,7 +105,7 @@ let private cutting =
           taskCase "a clean stop flushes, so that the next start has nothing to replay"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let disk = Disk()
 
                   do!

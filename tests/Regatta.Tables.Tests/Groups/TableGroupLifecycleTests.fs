@@ -30,7 +30,7 @@ let private replay =
         [ taskCase "a table that lost its unflushed state has it again when the start completes"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let disk = Disk()
 
                   let! before =
@@ -58,7 +58,7 @@ let private replay =
           taskCase "a single-node group is leader when its start completes"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   Expect.equal group.LeaderNodeId 1L "leader"
@@ -73,7 +73,7 @@ let private stopping =
         [ taskCase "applies what is in the log and refuses the rest"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   run.Gate.Close()

@@ -17,7 +17,7 @@ let private linearizable =
         [ taskCase "after a successful read barrier every write acknowledged before its request is visible"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   let mutable acknowledged = 0L
@@ -55,7 +55,7 @@ let private linearizable =
           taskCase "a read barrier waits for the entry that the leader is syncing, which followers may have applied"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let applier = WriteGate()
                   let slow = ref 0L
                   let watch = { noObserver with Applied = fun node _ _ -> if node = slow.Value then applier.Pass() }
@@ -84,7 +84,7 @@ let private linearizable =
           taskCase "waiting for a revision ends when it is visible to readers"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   let third = group.WaitForRevisionAsync(3L, CancellationToken.None).AsTask()

@@ -61,7 +61,7 @@ let rec private waitForTerm (group: TableGroup) term : Task =
 /// Every node is asked for its vote in that term.
 let private survives term =
     task {
-        use directory = new TemporaryDirectory()
+        use directory = new TempDirectory()
         use site = new Site(directory.Path, 3, [ group ], fastDotNextOptions)
         do! site.Start()
         let! leader = waitForWrite site site.Ids "before"
@@ -82,7 +82,7 @@ let tests =
           taskCase "a node that missed millions of elections can join"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new Site(directory.Path, 3, [ group ], fastDotNextOptions)
                   do! site.Start()
                   let! _ = waitForWrite site site.Ids "before"
@@ -105,7 +105,7 @@ let tests =
           taskCase "the node with the longest log is elected, although the other one has a later term"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new Site(directory.Path, 3, [ group ], fastDotNextOptions)
                   do! site.Start()
                   let! _ = waitForWrite site site.Ids "before"
@@ -126,7 +126,7 @@ let tests =
           taskCase "a slow follower with a later term deposes its leader"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use fake = new GroupWithFakePeers(directory.Path, 3, fastDotNextOptions)
                   do! fake.Start()
                   do! fake.BecomeLeader()
@@ -155,7 +155,7 @@ let tests =
           taskCase "an answer with the maximum term does not depose a leader"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use fake = new GroupWithFakePeers(directory.Path, 3, fastDotNextOptions)
                   do! fake.Start()
                   do! fake.BecomeLeader()

@@ -96,8 +96,8 @@ let tests =
         <| fun () ->
             task {
                 Tlc.skipIfMissing ()
-                use directory = new TemporaryDirectory()
-                let! events = record (directory.Sub "site")
+                use directory = new TempDirectory()
+                let! events = record (directory.PathOf "site")
                 Expect.isTrue (isBehaviour (run directory.Path events)) "as it was"
                 let lost = events |> List.findIndex isPut
                 Expect.isFalse (isBehaviour (run directory.Path (List.removeAt lost events))) "without the first entry of all"

@@ -76,7 +76,7 @@ let tests =
               taskCase $"does not hold up a new leader whose other member {lacks}"
               <| fun () ->
                   task {
-                      use directory = new TemporaryDirectory()
+                      use directory = new TempDirectory()
                       use! fake = fake directory.Path
                       fake.SetPeer(2L, follower terms)
                       fake.SetPeer(3L, silent)
@@ -87,7 +87,7 @@ let tests =
           taskCase "does not delay a leader that was elected before it stopped responding"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use! fake = fake directory.Path
                   fake.SetPeer(2L, follower [ 3L; 3L; 3L; 3L; 3L ])
                   fake.SetPeer(3L, follower [ 3L; 3L; 3L; 3L; 3L ])
@@ -101,7 +101,7 @@ let tests =
           taskCase "does not delay that leader if the other member lagged by many messages at that time"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use! fake = fake directory.Path
                   let resume = TaskCompletionSource()
                   let behind = follower [ 3L; 3L; 3L; 3L; 3L ]
@@ -140,7 +140,7 @@ let tests =
           taskCase "does not delay that leader if the other member returns with a new disk and fewer entries"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use! fake = fake directory.Path
                   do! await (fake.BecomeLeader())
                   let! _ = put fake.Group "before" "value"
@@ -153,7 +153,7 @@ let tests =
           taskCase "together with another one: a read without confirmation in time fails because there is no leader, and not as cancelled"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use fake = new GroupWithFakePeers(directory.Path, 3, optionsWithCheckTimeout (TimeSpan.FromMilliseconds 100.))
                   do! fake.Start()
                   do! await (fake.BecomeLeader())

@@ -19,9 +19,9 @@ let private group = 7L
 let private all = [ 1L; 2L; 3L ]
 
 /// A site of three whose data directories are copied and put back while its nodes are down.
-type private Operator(directory: TemporaryDirectory) =
+type private Operator(directory: TempDirectory) =
     let site = new HostedSite(directory.Path, 3L)
-    let pathOf (copy: string) (id: int64) = directory.Sub $"copy-{copy}-{id}"
+    let pathOf (copy: string) (id: int64) = directory.PathOf $"copy-{copy}-{id}"
     do site.HasDurableDisks <- false
     member _.Site = site
 
@@ -129,7 +129,7 @@ let private majority elections =
     taskCase $"on two of three nodes: the third one says what is lost, and takes their state ({elections} elections since the copy)"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use operator = new Operator(directory)
             let! before = copied operator elections
             operator.Restore("old", [ 2L; 3L ])
@@ -159,7 +159,7 @@ let private oneOfThree =
     taskCase "on one of three nodes: it does not vote for a node that lacks entries it had acknowledged"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use operator = new Operator(directory)
             // To the specification this is a node with a new disk.
             operator.Site.HasDurableDisks <- true
@@ -190,7 +190,7 @@ let private minority isDetected =
     taskCase $"on one of three nodes, which the node notices: {isDetected}: nothing is lost while the others are there"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use operator = new Operator(directory)
             operator.Site.HasDurableDisks <- isDetected
             let! _ = copied operator 1
@@ -209,7 +209,7 @@ let private differentMoments =
     taskCase "of three different times, on all three nodes: they end with one history"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use operator = new Operator(directory)
             let draw = Random Seed.current
 
@@ -235,7 +235,7 @@ let private laterEntries =
     taskCase "a linearizable read on a follower also compares entries from before its leader's term"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
 
             use fake =
                 new Regatta.Tables.Tests.FakePeers.GroupWithFakePeers(directory.Path, 3, Regatta.Tables.Tests.FakePeers.noTimerOptions)
@@ -263,7 +263,7 @@ let private failedFetch =
     taskCase "a node whose log alone has diverged asks for a snapshot again, although its leader is idle"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
 
             use fake =
                 new Regatta.Tables.Tests.FakePeers.GroupWithFakePeers(directory.Path, 3, Regatta.Tables.Tests.FakePeers.noTimerOptions)
@@ -284,7 +284,7 @@ let private needlessFetch =
     taskCase "a node that no longer differs when its fetch ends goes on serving the table"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use operator = new Operator(directory)
             let site = operator.Site
             do! operator.Start all

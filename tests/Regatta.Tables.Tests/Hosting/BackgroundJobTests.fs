@@ -85,7 +85,7 @@ let tests =
           taskCase "a table that has become idle is flushed, and its changelog is compacted by age"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use data = NodeDirectory.Open(directory.Path, NodeRole.Leader, 1L, Nullable history)
                   let time = FakeTimeProvider()
                   let limits = ChangelogLimits(Nullable(), Nullable(), TimeSpan.FromMinutes 20.)

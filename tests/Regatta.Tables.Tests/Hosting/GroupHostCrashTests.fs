@@ -21,7 +21,7 @@ let private crashes =
             let random = Random Seed.current
 
             for run in 1 .. Scale.pick 2 60 do
-                use directory = new TemporaryDirectory()
+                use directory = new TempDirectory()
                 let ids = [ 10001L; 10002L; 10003L ]
                 let acknowledged = Collections.Concurrent.ConcurrentDictionary<struct (int64 * string), struct (string * int64)>()
 

@@ -22,7 +22,7 @@ open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.NodeGroups
 
 /// Runs a node, writes one put to group 10001, and stops it cleanly.
-let private runOnce (directory: TemporaryDirectory) =
+let private runOnce (directory: TempDirectory) =
     task {
         use node = new Node(directory.Path)
         let! group = node.Start 10001L
@@ -59,7 +59,7 @@ let private lifecycle =
         [ taskCase "starting a group twice, also concurrently, returns the same group"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use node = new Node(directory.Path)
                   let! groups = Task.WhenAll [| for _ in 1..8 -> node.Start 10001L |]
                   Expect.allEqual groups groups[0] "one group"
@@ -70,7 +70,7 @@ let private lifecycle =
           taskCase "another incarnation of a table is refused, and the right one starts after it"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   do! runOnce directory
 
@@ -85,7 +85,7 @@ let private lifecycle =
           taskCase "a damaged table is refused by name, and the others are served"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   do!
                       task {
@@ -99,7 +99,7 @@ let private lifecycle =
                                   ()
                       }
 
-                  let table = directory.Sub "tables/10001/0"
+                  let table = directory.PathOf "tables/10001/0"
 
                   for file in Directory.GetFiles(table, "*.sst") do
                       use stream = File.Open(file, FileMode.Open, FileAccess.ReadWrite)
@@ -116,7 +116,7 @@ let private lifecycle =
           taskCase "a damaged log is refused when the node opens it"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   do!
                       task {
@@ -128,7 +128,7 @@ let private lifecycle =
                               ()
                       }
 
-                  let log = directory.Sub "log"
+                  let log = directory.PathOf "log"
                   let file = Directory.GetFiles(log, "*.log") |> Array.maxBy (fun file -> FileInfo(file).Length)
 
                   do
@@ -144,7 +144,7 @@ let private lifecycle =
           taskCase "a log without its seal is created again at the first start, and refused at a later one"
           <| fun () ->
               task {
-                  use path = new TemporaryDirectory()
+                  use path = new TempDirectory()
                   let options = GroupHostOptions(Log = smallLog)
 
                   let startWithHalfLog () =
@@ -166,7 +166,7 @@ let private lifecycle =
           <| fun () ->
               task {
                   Regatta.Testing.Needs.unix "changing an open file"
-                  use path = new TemporaryDirectory()
+                  use path = new TempDirectory()
                   use directory = NodeDirectory.Open(path.Path, NodeRole.Follower, 1L, Nullable history)
                   directory.SetPromotedEpoch 0L
                   do! StoredEntries.withStore directory.LogPath (fun store -> StoredEntries.fill store 7L 4 100_000)
@@ -189,7 +189,7 @@ let private lifecycle =
           taskCase "a drop that a crash interrupted is completed, and the group cannot be started"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   do! runOnce directory
 
@@ -197,7 +197,7 @@ let private lifecycle =
                       task {
                           // The log is gone, the crash came before the directory went.
                           use failStop = new FailStop()
-                          use log = openStore (directory.Sub "log") failStop None
+                          use log = openStore (directory.PathOf "log") failStop None
                           do! await (log.DropAsync 10001L)
                       }
 
@@ -212,7 +212,7 @@ let private lifecycle =
           taskCase "a snapshot that was fetched for a group is deleted when the group is dropped after a restart"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   do!
                       task {
@@ -221,7 +221,7 @@ let private lifecycle =
                       }
 
                   for fetched in [ "10001"; "10002.staged" ] do
-                      let parts = Directory.CreateDirectory(directory.Sub $"snapshots/{fetched}/parts")
+                      let parts = Directory.CreateDirectory(directory.PathOf $"snapshots/{fetched}/parts")
                       File.WriteAllText(Path.Combine(parts.FullName, "000001.sst"), "a part")
 
                   use node = new Node(directory.Path)
@@ -231,13 +231,13 @@ let private lifecycle =
                       do! await (node.Host.DropAsync(group, CancellationToken.None).AsTask())
 
                   Expect.isEmpty node.Host.GroupsOnDisk "dropped"
-                  Expect.isEmpty (Directory.GetFileSystemEntries(directory.Sub "snapshots")) "and gone"
+                  Expect.isEmpty (Directory.GetFileSystemEntries(directory.PathOf "snapshots")) "and gone"
               }
 
           taskCase "a lost state is rebuilt from the log, unless the log was compacted"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let eager = GroupHostOptions(Log = smallLog, Groups = GroupOptions(FlushThresholdBytes = 1L))
 
                   do!
@@ -250,7 +250,7 @@ let private lifecycle =
                               ()
                       }
 
-                  Directory.Delete(directory.Sub "tables/10001", true)
+                  Directory.Delete(directory.PathOf "tables/10001", true)
 
                   do!
                       task {
@@ -261,7 +261,7 @@ let private lifecycle =
                           Expect.equal group.Status.FirstIndex (group.Status.LastIndex + 1L) "now the log is cut"
                       }
 
-                  Directory.Delete(directory.Sub "tables/10001", true)
+                  Directory.Delete(directory.PathOf "tables/10001", true)
                   use node = new Node(directory.Path)
                   let! cause = refusal (fun () -> node.Start 10001L)
                   Expect.isTrue (cause :? InvalidDataException) $"{cause.GetType().Name}: {cause.Message}"
@@ -271,7 +271,7 @@ let private lifecycle =
           taskCase "when memtables use too much memory, the largest ones are flushed and the others are not"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use node = new Node(directory.Path, lowMemoryOptions)
                   let! groups = fill node
                   do! await (node.Host.Maintenance.FlushMemtablesAsync())
@@ -286,7 +286,7 @@ let private lifecycle =
           taskCase "a node that must stop does not wait for free memtable memory"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use node = new Node(directory.Path, lowMemoryOptions)
                   let! groups = fill node
                   crash node
@@ -297,7 +297,7 @@ let private lifecycle =
           taskCase "below the low-water mark of the real disk writes are refused"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use node = new Node(directory.Path, GroupHostOptions(Log = smallLog, LowWaterBytes = Int64.MaxValue / 2L))
                   let! group = node.Start 10001L
                   let! outcome = propose group "a" "1"
@@ -308,7 +308,7 @@ let private lifecycle =
           taskCase "a node that must stop logs it once, and its groups refuse writes"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use node = new Node(directory.Path)
                   let! group = node.Start 10001L
                   Expect.isFalse node.Host.FatalFailure.IsCompleted "all is well"

@@ -22,7 +22,7 @@ let private basics =
         [ taskCase "an acknowledged put is applied and has its own revision"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use node = new Node(directory.Path)
                   let! group = node.Start 10001L
 
@@ -40,7 +40,7 @@ let private basics =
           taskCase "a duplicate batch that arrives after a purge is purged again"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use node = new Node(directory.Path)
                   let! group = node.Start 10001L
                   let secret, purges = Secrets.create "duplicate", node.Host.Purges
@@ -61,7 +61,7 @@ let private basics =
           taskCase "after a restart all data exists, in a new term"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
 
                   let! before =
                       task {
@@ -89,7 +89,7 @@ let private basics =
           taskCase "maintenance merges the files of a table that is flushed after every put"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let everyPut = GroupOptions(FlushThresholdBytes = 1L)
                   use node = new Node(directory.Path, GroupHostOptions(Log = smallLog, Groups = everyPut))
                   let! group = node.Start 10001L
@@ -99,14 +99,14 @@ let private basics =
                       do! await (node.Host.MaintainAsync())
 
                   Expect.equal group.Status.FlushedIndex group.Status.LastIndex "all is flushed"
-                  let files = Directory.GetFiles(directory.Sub "tables", "*.sst", SearchOption.AllDirectories)
+                  let files = Directory.GetFiles(directory.PathOf "tables", "*.sst", SearchOption.AllDirectories)
                   Expect.isLessThan files.Length 40 "data files; without merges two for each put"
               }
 
           taskCase "LeaderChanged is raised when a group that has elected this node can be found"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use node = new Node(directory.Path)
                   let led = TaskCompletionSource<int64>(TaskCreationOptions.RunContinuationsAsynchronously)
 
@@ -123,7 +123,7 @@ let private basics =
           taskCase "a dropped group and its directory are deleted"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use node = new Node(directory.Path)
                   let! first = node.Start 10001L
                   let! second = node.Start 10002L
@@ -133,7 +133,7 @@ let private basics =
                   do! await (node.Host.DropAsync(10001L, CancellationToken.None).AsTask())
                   Expect.sequenceEqual node.Host.GroupsOnDisk [ 10002L ] "what is left"
                   Expect.equal (Seq.length node.Host.Groups.Slots) 1 "the host remembers nothing of the dropped group"
-                  Expect.isFalse (Directory.Exists(directory.Sub "tables/10001")) "the directory is gone"
+                  Expect.isFalse (Directory.Exists(directory.PathOf "tables/10001")) "the directory is gone"
                   let! outcome = propose first "a" "2"
                   Expect.equal outcome.Failure GroupFailure.Stopped "the old handle says so"
                   Expect.equal (get second "b") (Some("2", 1L)) "the other one goes on"
@@ -145,7 +145,7 @@ let private many =
         [ taskCase "share the log and its syncs, and lose nothing in a crash"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let ids = [| for number in 1L .. 100L -> 10000L + number |]
                   let rounds = Scale.pick 2 50
 

@@ -66,7 +66,7 @@ let private restarted =
     taskCase "a group whose loop has failed is restarted, and its handle works again"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use node = new Node(directory.Path, options)
             let! group = node.Start 7L
             let! _ = put group "before" "1"
@@ -89,7 +89,7 @@ let private restartedBesideReads =
     taskCase "a restart does not disturb readers, and new reads go on meanwhile"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use node = new Node(directory.Path, options)
             let! group = node.Start 7L
             let! _ = put group "before" "1"
@@ -110,7 +110,7 @@ let private leadershipCheck =
     taskCase "a leadership check succeeds while a read barrier waits for a committed write to be applied"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use node = new Node(directory.Path, options)
             let! group = node.Start 7L
             let! _ = put group "before" "1"

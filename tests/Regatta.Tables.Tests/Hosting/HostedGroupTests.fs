@@ -21,7 +21,7 @@ let private replacedOr
     (test: RestartableGroup -> Task -> (unit -> unit) -> Task<unit>)
     =
     task {
-        use directory = new TemporaryDirectory()
+        use directory = new TempDirectory()
         use run = new GroupRun(directory.Path, Disk())
         let! first = run.Start()
         let hosted = RestartableGroup first
@@ -87,7 +87,7 @@ let tests =
           taskCase "reports a failed disk to waiting callers, also to late ones"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use site = new HostedSite(directory.Path)
                   do! site.Start 7L
                   let! first = awaitResult (site.StartGroup(1L, 7L))

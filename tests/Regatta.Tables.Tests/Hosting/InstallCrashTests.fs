@@ -43,14 +43,14 @@ let private nodeWithWrites (path: string) =
     }
 
 /// The disk at three moments: staged, applied, and what the installation was, with its place in the log.
-let private crashImages (directory: TemporaryDirectory) (remote: RemoteSite) =
+let private crashImages (directory: TempDirectory) (remote: RemoteSite) =
     task {
-        let path = directory.Sub "node"
+        let path = directory.PathOf "node"
         let! node, _ = nodeWithWrites path
         let! install = stage node.Host group remote CancellationToken.None
         crash node
         do! (node :> IAsyncDisposable).DisposeAsync()
-        copyDirectory path (directory.Sub "staged")
+        copyDirectory path (directory.PathOf "staged")
         let node = nodeWithoutTimer path
         let! table = node.Start group
         let! outcome = propose table install
@@ -58,7 +58,7 @@ let private crashImages (directory: TemporaryDirectory) (remote: RemoteSite) =
         let applied = table.Status.Applied
         crash node
         do! (node :> IAsyncDisposable).DisposeAsync()
-        copyDirectory path (directory.Sub "applied")
+        copyDirectory path (directory.PathOf "applied")
         return install, applied
     }
 
@@ -98,7 +98,7 @@ let private crashes =
         [ taskCase "at any point of an installation leaves the old or the new state, and the next start completes it"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use remote = remoteFarAhead ()
                   let! install, applied = crashImages directory remote
                   let snapshot path = (TableCopyStore(Path.Combine(path, "tables/10001"))).PathOf install.FilesHash
@@ -109,9 +109,9 @@ let private crashes =
                   /// The log has the entry and names the former state.
                   let before path (change: string -> unit) =
                       task {
-                          copyDirectory (directory.Sub "applied") path
+                          copyDirectory (directory.PathOf "applied") path
                           Directory.Delete(Path.Combine(path, "tables"), true)
-                          copyDirectory (directory.Sub "staged/tables") (Path.Combine(path, "tables"))
+                          copyDirectory (directory.PathOf "staged/tables") (Path.Combine(path, "tables"))
                           use failStop = new FailStop()
                           use log = openStore (Path.Combine(path, "log")) failStop None
                           let hardState = log.ReadHardState(group).Value
@@ -123,7 +123,7 @@ let private crashes =
 
                   let behind path (change: string -> unit) =
                       task {
-                          copyDirectory (directory.Sub "applied") path
+                          copyDirectory (directory.PathOf "applied") path
                           change (Path.Combine(path, "tables/10001/0"))
                       }
 
@@ -146,7 +146,7 @@ let private crashes =
                         "the former state deleted", behind, (fun path -> Directory.Delete(path, true)) ]
 
                   for number, (what, make, change) in List.indexed points do
-                      let path = directory.Sub $"point-{number}"
+                      let path = directory.PathOf $"point-{number}"
                       do! make path change
                       do! expectInstalled what remote applied path
               }
@@ -154,11 +154,11 @@ let private crashes =
           taskCase "between staging and the proposal keeps the staged snapshot for the next proposal"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use remote = remoteFarAhead ()
                   let! install, _ = crashImages directory remote
                   let reads = remote.ReadCount
-                  use node = new Node(directory.Sub "staged")
+                  use node = new Node(directory.PathOf "staged")
                   let! table = node.Start group
                   Expect.equal table.Reader.Revision 5L "not installed"
                   let! again = stage node.Host group remote CancellationToken.None
@@ -182,7 +182,7 @@ let private refusals =
 
     let refused (prepare: RemoteSite -> unit) (message: string) =
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use remote = remoteFarAhead ()
             let! node, table = nodeWithWrites directory.Path
             use _ = node
@@ -191,7 +191,7 @@ let private refusals =
             Expect.isTrue (cause :? InvalidDataException) $"{cause}"
             Expect.stringContains cause.Message message "why"
             nothingStaged node
-            Expect.isFalse (File.Exists(directory.Sub "scratch/try10001")) "nor left over"
+            Expect.isFalse (File.Exists(directory.PathOf "scratch/try10001")) "nor left over"
             // The next one is whole.
             remote.Corrupt <- ignore
             remote.RewriteReply <- fun _ reply -> reply
@@ -216,7 +216,7 @@ let private refusals =
         [ taskCase "by chunk if it is damaged on the way, and fetched again"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use remote = remoteFarAhead ()
                   let! node, table = nodeWithWrites directory.Path
                   use _ = node
@@ -281,7 +281,7 @@ let private refusals =
           taskCase "if it is lost and no other node has it: the node stops, and names its former directory"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use remote = remoteFarAhead ()
 
                   let tablePath = Path.Combine(directory.Path, "tables", string group)
@@ -300,7 +300,7 @@ let private refusals =
           taskCase "if the log entry has another history: the node stops, and the table is unchanged"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use remote = remoteFarAhead ()
 
                   let forging _ (install: InstallCommand) =
@@ -309,7 +309,7 @@ let private refusals =
                   do! stops directory.Path remote forging "should hold"
 
                   use failStop = new FailStop()
-                  use log = openStore (directory.Sub "log") failStop None
+                  use log = openStore (directory.PathOf "log") failStop None
 
                   Expect.equal
                       (log.ReadHardState(group).Value).TableCopyId
@@ -323,7 +323,7 @@ let private endings =
         [ taskCase "that is dropped while a snapshot is fetched leaves no files, and the fetch ends"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use remote = remoteFarAhead ()
                   let! node, _ = nodeWithWrites directory.Path
                   use _ = node
@@ -351,7 +351,7 @@ let private endings =
           taskCase "that is dropped with staged snapshots leaves no files, also while its former store is read"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use remote = remoteFarAhead ()
                   let! node, table = nodeWithWrites directory.Path
                   use _ = node
@@ -365,10 +365,10 @@ let private endings =
           taskCase "that is quarantined after an installation is quarantined once and completely"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use remote = remoteFarAhead ()
                   let! install, applied = crashImages directory remote
-                  let path = directory.Sub "applied"
+                  let path = directory.PathOf "applied"
 
                   do!
                       task {
@@ -386,10 +386,10 @@ let private endings =
           taskCase "whose files are missing is refused and not treated as new"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use remote = remoteFarAhead ()
                   let! install, _ = crashImages directory remote
-                  let path = directory.Sub "applied"
+                  let path = directory.PathOf "applied"
                   Directory.Delete((TableCopyStore(Path.Combine(path, "tables/10001"))).PathOf install.FilesHash, true)
                   use node = new Node(path)
                   let! cause = exceptionOf (node.Start group)
@@ -400,10 +400,10 @@ let private endings =
           taskCase "whose staged snapshot is damaged fetches it again"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use remote = remoteFarAhead ()
                   let! install, _ = crashImages directory remote
-                  let path = directory.Sub "staged"
+                  let path = directory.PathOf "staged"
                   flipByte (Path.Combine((TableCopyStore(Path.Combine(path, "tables/10001"))).PathOf install.FilesHash, "FLUSHED"))
                   use node = new Node(path)
                   let! table = node.Start group

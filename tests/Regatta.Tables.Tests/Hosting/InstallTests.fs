@@ -25,7 +25,7 @@ let private incarnation = GroupRuns.incarnation
 /// A follower site whose table has a few revisions, and a leader site that is far ahead.
 let private withLaggingSite (body: HostedSite -> RemoteSite -> int64 -> Task<unit>) =
     task {
-        use directory = new TemporaryDirectory()
+        use directory = new TempDirectory()
         use remote = new RemoteSite(incarnation, Seed.current)
         remote.Write 30
         use site = new HostedSite(directory.Path, Role = Regatta.Storage.DataDirectory.NodeRole.Follower)
@@ -319,7 +319,7 @@ let private staging =
           taskCase "not any more if the table has reached its revision meanwhile"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use remote = new RemoteSite(incarnation, Seed.current)
                   remote.Write 1
                   use site = new HostedSite(directory.Path)
@@ -355,7 +355,7 @@ let private hungDownload =
                     let paths = SnapshotDownloadPaths.ForStaging(site.Node(leader).Directory, table)
                     // Opening a pipe blocks until its other end is opened.
                     let pipe = Path.Combine(paths.PartialFilesDirectory, "CURRENT")
-                    let createPipe = lazy (using (Diagnostics.Process.Start("mkfifo", [ pipe ])) _.WaitForExit())
+                    let createPipe = lazy (Diagnostics.Process.Run("mkfifo", [ pipe ]) |> ignore)
                     remote.BeforeReply <- fun method _ -> task { if method = PeerMethod.SnapshotRead then createPipe.Force() }
                     let staging = Task.Run<InstallCommand>(fun () -> stage host table remote CancellationToken.None)
                     do! pollUntil (fun () -> host.GetCurrentApplyDuration table > TimeSpan.FromMilliseconds 500.)

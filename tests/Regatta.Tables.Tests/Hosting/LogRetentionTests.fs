@@ -13,7 +13,7 @@ let tests =
     taskCase "a node that has just served a snapshot to a peer retains more of its log"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use site = new HostedSite(directory.Path, Groups = GroupOptions(RetainedLogBytes = 1L))
             do! site.Start 2L
             do! site.Stop 3L

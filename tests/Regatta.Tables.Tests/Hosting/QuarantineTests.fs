@@ -16,7 +16,7 @@ open Regatta.Tables.Tests.NodeGroups
 let private quarantine (node: Node) = awaitResult (node.Host.QuarantineAsync(10001L, 0L, null, CancellationToken.None).AsTask())
 
 /// A node that has crashed with 20 puts in group 10001, some of them flushed and compacted.
-let private crashed (directory: TemporaryDirectory) =
+let private crashed (directory: TempDirectory) =
     task {
         use node = new Node(directory.Path, GroupHostOptions(Log = smallLog, Groups = GroupOptions(FlushThresholdBytes = 1L)))
         let! group = node.Start 10001L
@@ -57,8 +57,8 @@ let tests =
         [ taskCase "keeps state and log, and its number can be used again"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
-                  use other = new TemporaryDirectory()
+                  use directory = new TempDirectory()
+                  use other = new TempDirectory()
                   do! crashed directory
 
                   let! quarantined =
@@ -71,15 +71,15 @@ let tests =
                           return quarantined
                       }
 
-                  Expect.equal quarantined (directory.Sub "quarantine/10001") "where it is"
-                  restoreQuarantined quarantined (other.Sub "back")
-                  do! expectIntact (other.Sub "back")
+                  Expect.equal quarantined (directory.PathOf "quarantine/10001") "where it is"
+                  restoreQuarantined quarantined (other.PathOf "back")
+                  do! expectIntact (other.PathOf "back")
               }
 
           taskCase "is listed with its unflushed writes if it is discarded after a crash"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   do! crashed directory
                   use node = new Node(directory.Path)
                   let spec = Regatta.Tables.GroupSpec(10001L, "table10001", Regatta.Core.Incarnation(history, 10001L))
@@ -93,7 +93,7 @@ let tests =
           taskCase "does not replace an earlier one with the same number"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   do! crashed directory
 
                   do!
@@ -107,8 +107,8 @@ let tests =
 
                   use node = new Node(directory.Path)
                   let! second = quarantine node
-                  Expect.equal second (directory.Sub "quarantine/10001-2") "beside the first"
-                  Expect.isTrue (Directory.Exists(directory.Sub "quarantine/10001/states")) "which is still there"
+                  Expect.equal second (directory.PathOf "quarantine/10001-2") "beside the first"
+                  Expect.isTrue (Directory.Exists(directory.PathOf "quarantine/10001/states")) "which is still there"
               }
 
           taskCase "is complete after a crash at any point"
@@ -116,11 +116,11 @@ let tests =
               task {
                   // 1: the log is copied, and not deleted yet. 2: it is deleted, and the state not moved yet.
                   for point in 1..2 do
-                      use directory = new TemporaryDirectory()
-                      use other = new TemporaryDirectory()
+                      use directory = new TempDirectory()
+                      use other = new TempDirectory()
                       do! crashed directory
-                      let state = directory.Sub "tables/10001"
-                      let copy = other.Sub "log"
+                      let state = directory.PathOf "tables/10001"
+                      let copy = other.PathOf "log"
 
                       do!
                           task {
@@ -138,8 +138,8 @@ let tests =
                           }
 
                       if point = 1 then
-                          Directory.Delete(directory.Sub "log", true)
-                          Directory.Move(copy, directory.Sub "log")
+                          Directory.Delete(directory.PathOf "log", true)
+                          Directory.Move(copy, directory.PathOf "log")
 
                       let! quarantined =
                           task {
@@ -150,14 +150,14 @@ let tests =
                               return quarantined
                           }
 
-                      restoreQuarantined quarantined (other.Sub "back")
-                      do! expectIntact (other.Sub "back")
+                      restoreQuarantined quarantined (other.PathOf "back")
+                      do! expectIntact (other.PathOf "back")
               }
 
           taskCase "is stopped first if it is running"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use node = new Node(directory.Path)
                   let! group = node.Start 10001L
                   let! _ = put group "a" "1"

@@ -146,7 +146,7 @@ let tests =
                   Expect.isTrue (holds small (List.last node.Log)) "it is in the log at once"
                   Expect.equal (logBytes node / large) 1 "large writes before it")
 
-          testCaseTask "a backlog of large writes is refused after three seconds, apart from each client's last one" (fun () ->
+          taskCase "a backlog of large writes is refused after three seconds, apart from each client's last one" (fun () ->
               task {
                   let node = flooded [ 1 ] slowDisk
                   let writes = [ fromClient large; fromClient large; fromClient large; fromOther large ]

@@ -21,7 +21,7 @@ let private deposed =
     taskCase "sent to a leader that is deposed have an unknown outcome, and are not sent again or applied twice"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use site = new Site(directory.Path, 3, [ 7L ], fastOptionsWith (TimeSpan.FromSeconds 60.))
             do! site.Start()
             let! leader = site.WaitForLeader(7L, site.Ids)
@@ -72,7 +72,7 @@ let private held =
     taskCase "that wait for a transfer of the leadership go on when a third node is elected"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             // No time limit ends the transfer.
             let options = fastOptionsWithCampaign (TimeSpan.FromHours 1.) ConsensusEngine.Raft (TimeSpan.FromSeconds 60.)
             use site = new Site(directory.Path, 3, [ 7L ], options)
@@ -104,7 +104,7 @@ let private refused =
     taskCase "that no leader accepts are refused with the reason"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
 
             let shortTimeouts =
                 GroupOptions(
@@ -138,7 +138,7 @@ let private stopped =
     taskCase "that wait for a leader in a group that stops are returned, because a restarted group may take over"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
             do! fake.Start()
             let waiting = fake.Group.ProposeAsync(PutCommand(bytes "key", bytes "1", false), CancellationToken.None).AsTask()
@@ -151,7 +151,7 @@ let private reelected =
     taskCase "that wait for a transfer of the leadership go on when the same node is elected again"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             // No time limit ends the transfer.
             let options = fastOptionsWithCampaign (TimeSpan.FromHours 1.) ConsensusEngine.Raft (TimeSpan.FromSeconds 60.)
             use site = new Site(directory.Path, 3, [ 7L ], options)

@@ -18,7 +18,7 @@ let private replicated engine =
     taskCase $"a value of 20 MiB gets to all nodes, and so do later writes ({engine})"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use site = new HostedSite(directory.Path, 3L, engine)
             do! site.Start group
             let large = String('x', 20 <<< 20)

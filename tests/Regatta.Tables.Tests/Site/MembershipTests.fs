@@ -21,7 +21,7 @@ let private table = 10001L
 /// A site with a table.
 let private site first (body: ChangingSite -> Task<unit>) =
     task {
-        use directory = new TemporaryDirectory()
+        use directory = new TempDirectory()
         use site = new ChangingSite(directory.Path, first)
         do! site.Start()
         do! site.Create table
@@ -253,7 +253,7 @@ let private changes =
       taskCase "a change that no majority confirms in time is not reported as refused"
       <| fun () ->
           task {
-              use directory = new TemporaryDirectory()
+              use directory = new TempDirectory()
               use site = new ChangingSite(directory.Path, [ 1L; 2L; 3L ], leaderTimeout = TimeSpan.FromMilliseconds 500.)
               do! site.Start()
               let catalogue = site.Group(1L, 1L)

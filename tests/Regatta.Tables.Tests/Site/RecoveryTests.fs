@@ -94,11 +94,11 @@ let private laterTerm =
     taskCase "does not take a state that has entries of a later term than its leader's, because the lost disk may have voted in that term"
     <| fun () ->
         task {
-            use path = new TemporaryDirectory()
+            use path = new TempDirectory()
             use failStop = new FailStop()
             use sourceNode = new SourceNode(Seed.current)
-            use directory = NodeDirectory.Open(path.Sub "node", NodeRole.Leader, 1L, Nullable NodeGroups.history)
-            use log = openStore (path.Sub "log") failStop None
+            use directory = NodeDirectory.Open(path.PathOf "node", NodeRole.Leader, 1L, Nullable NodeGroups.history)
+            use log = openStore (path.PathOf "log") failStop None
             let peer = ReelectedPeer sourceNode
             let recovery = recovery directory log (SiteMembers(1L, [ 1L; 3L ], (fun _ -> peer)))
             let spec = GroupSpec(SnapshotFixtures.group, "table", SnapshotFixtures.incarnation)
@@ -113,10 +113,10 @@ let tests =
         [ taskCase "must fetch everything that was committed until its leader was confirmed, not only earlier entries"
           <| fun () ->
               task {
-                  use path = new TemporaryDirectory()
+                  use path = new TempDirectory()
                   use failStop = new FailStop()
-                  use directory = NodeDirectory.Open(path.Sub "node", NodeRole.Leader, 3L, Nullable history)
-                  use log = openStore (path.Sub "log") failStop None
+                  use directory = NodeDirectory.Open(path.PathOf "node", NodeRole.Leader, 3L, Nullable history)
+                  use log = openStore (path.PathOf "log") failStop None
                   let fetched = TaskCompletionSource<int64>(TaskCreationOptions.RunContinuationsAsynchronously)
                   let members = SiteMembers(3L, [ 1L; 2L; 3L ], others fetched)
 

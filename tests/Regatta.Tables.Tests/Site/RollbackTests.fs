@@ -77,7 +77,7 @@ let private lostRevisions (site: HostedSite) =
 let private onSite (name: string) (engine: ConsensusEngine) (test: HostedSite -> Task<unit>) =
     taskCase $"{name} ({engine})" (fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use site = new HostedSite(directory.Path, 3L, engine)
             do! site.Start group
             let! _ = write site all "old"
@@ -229,8 +229,8 @@ let private exchange peer disk position = PeerDiskMemory.ExchangeAsync(peer, dis
 let private replacedDisk =
     taskCase "a peer takes every state of a disk for old, once its node has reported another disk" (fun () ->
         task {
-            use directory = new TemporaryDirectory()
-            use file = new PositionFile(directory.Sub "peers")
+            use directory = new TempDirectory()
+            use file = new PositionFile(directory.PathOf "peers")
             let memory = PeerDiskMemory file
             let from node = peerAnswering (fun request -> memory.Handle(node, request))
             let! _ = exchange (from 1L) 10L 5L

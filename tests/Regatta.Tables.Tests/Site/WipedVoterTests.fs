@@ -47,7 +47,7 @@ let private recovers =
     taskCase "then B does not vote before it has A's entries, and the entry survives"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use site = new HostedSite(directory.Path, 3L, DotNextEngine.Instance)
             let! a, b, c, _ = committedOnTwo site
             do! site.StartNode c
@@ -76,7 +76,7 @@ let private votes =
     taskCase "and if B voted at once, the entry would be lost"
     <| fun () ->
         task {
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             use site = new HostedSite(directory.Path, 3L, DotNextEngine.Instance)
             let! _, b, c, (history, founders) = committedOnTwo site
             site.ExpectedViolation <- Some RaftTraceCheck.TakesPartWithoutItsDisk
@@ -109,7 +109,7 @@ let private votes =
 /// In a site of so many nodes that runs: the site, the node that leads, and the revision of a write.
 let private inSite (count: int64) (test: HostedSite -> int64 -> int64 -> Task<unit>) () =
     task {
-        use directory = new TemporaryDirectory()
+        use directory = new TempDirectory()
         use site = new HostedSite(directory.Path, count)
         do! site.Start 7L
         let! leader = site.WaitForLeader(7L, site.Ids)

@@ -22,7 +22,7 @@ let tests =
         [ taskCase "by cancellation at any call leaves no call running, and the next fetch continues"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use sourceNode = new SourceNode(21)
                   let peer = DirectPeer(sourceNode, 2L)
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
@@ -53,7 +53,7 @@ let tests =
           taskCase "because a call is not answered in time names the call"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let time = FakeTimeProvider()
                   use node = new FetchingNode(directory.Path, time)
                   let requested = TaskCompletionSource()
@@ -85,7 +85,7 @@ let tests =
           taskCase "because the other node has another incarnation fetches nothing"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use sourceNode = new SourceNode(22)
                   let peer = DirectPeer(sourceNode, 2L)
                   use node = NodeDirectory.Open(directory.Path, NodeRole.Leader, 1L, Nullable history)
@@ -109,7 +109,7 @@ let tests =
           taskCase "because the other node does not know the group has that node's message"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use sourceNode = new SourceNode(23)
                   use node = NodeDirectory.Open(directory.Path, NodeRole.Leader, 1L, Nullable history)
 
@@ -131,7 +131,7 @@ let tests =
           taskCase "after a refusal has its kind and reason"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use sourceNode = new SourceNode(9)
                   let peer = DirectPeer(sourceNode, 2L)
                   use node = new FetchingNode(directory.Path, TimeProvider.System)

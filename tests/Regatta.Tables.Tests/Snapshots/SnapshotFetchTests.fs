@@ -70,7 +70,7 @@ let private broken =
           <| fun () ->
               task {
                   for round in 1 .. Scale.pick 5 300 do
-                      use directory = new TemporaryDirectory()
+                      use directory = new TempDirectory()
                       let random = Random(Seed.current + round)
                       use sourceNode = new SourceNode(Seed.current + round)
                       let peer = DirectPeer(sourceNode, 2L)
@@ -93,7 +93,7 @@ let private broken =
           <| fun () ->
               task {
                   for round in 1 .. Scale.pick 5 300 do
-                      use directory = new TemporaryDirectory()
+                      use directory = new TempDirectory()
                       let random = Random(Seed.current - round)
                       use sourceNode = new SourceNode(Seed.current - round)
                       let peer = DirectPeer(sourceNode, 2L)
@@ -124,7 +124,7 @@ let private resumed =
         [ taskCase "by another process continues with the same snapshot at the same place"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use sourceNode = new SourceNode(1)
                   let peer = DirectPeer(sourceNode, 2L)
                   peer.Delivery <- fun method -> if method = PeerMethod.SnapshotRead && peer.Calls method > 30 then CutBefore else Answered
@@ -153,7 +153,7 @@ let private resumed =
           taskCase "after the snapshot was deleted reuses files that the next one has, too"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use sourceNode = new SourceNode(2)
                   let peer = DirectPeer(sourceNode, 2L)
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
@@ -175,7 +175,7 @@ let private resumed =
           taskCase "from another node does not mix files of the two, though they have the same names"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use firstSource = new SourceNode(30)
                   use other = new SourceNode(30)
                   let peer = DirectPeer(firstSource, 2L)
@@ -189,7 +189,7 @@ let private resumed =
           taskCase "when it is complete is not fetched again"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use sourceNode = new SourceNode(3)
                   let peer = DirectPeer(sourceNode, 2L)
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
@@ -203,12 +203,12 @@ let private resumed =
           taskCase "with a damaged manifest starts again"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use sourceNode = new SourceNode(4)
                   let peer = DirectPeer(sourceNode, 2L)
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
                   let! first = node.Fetch peer
-                  flipByte (directory.Sub $"snapshots/{group}/manifest")
+                  flipByte (directory.PathOf $"snapshots/{group}/manifest")
                   flipByte (Path.Combine(first.Paths.CompleteFilesDirectory, "CURRENT"))
                   let! again = node.Fetch peer
                   expectComplete sourceNode again
@@ -220,7 +220,7 @@ let private damaged =
         [ taskCase "on the way is detected in the chunk, which is read again"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use sourceNode = new SourceNode(5)
                   let peer = DirectPeer(sourceNode, 2L)
                   let mutable flips = 0
@@ -247,7 +247,7 @@ let private damaged =
           taskCase "repeatedly ends the fetch with a message, and the next one continues"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use sourceNode = new SourceNode(6)
                   let peer = DirectPeer(sourceNode, 2L)
                   peer.Delivery <- fun method -> if method = PeerMethod.SnapshotRead && peer.Calls method > 20 then Flipped 50 else Answered
@@ -268,11 +268,11 @@ let private damaged =
           taskCase "on this node's disk before it was complete is fetched again"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use sourceNode = new SourceNode(7)
                   let peer = DirectPeer(sourceNode, 2L)
                   let small file = FileInfo(file).Length < int64 (2 * chunkBytes)
-                  let parts () = Directory.GetFiles(directory.Sub $"snapshots/{group}/parts")
+                  let parts () = Directory.GetFiles(directory.PathOf $"snapshots/{group}/parts")
                   let mutable limit = 10
 
                   peer.Delivery <-
@@ -300,7 +300,7 @@ let private damaged =
           taskCase "at the source ends the fetch after a few tries"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use sourceNode = new SourceNode(8)
                   let peer = DirectPeer(sourceNode, 2L)
 

@@ -17,14 +17,14 @@ open Regatta.Tables.Tests.SnapshotFixtures
 open Regatta.Tables.Tests.SnapshotInstallFixtures
 
 /// Copies of a node's disk at moments of an installation, with whether the new state was recorded by then.
-let private crashImages (directory: TemporaryDirectory) (sourceNode: SourceNode) priorLog (replaced: ReplacedHistory | null) =
+let private crashImages (directory: TempDirectory) (sourceNode: SourceNode) priorLog (replaced: ReplacedHistory | null) =
     task {
-        let node = directory.Sub "node"
+        let node = directory.PathOf "node"
         let! fetched = prepare node sourceNode priorLog
         let points = List<string * bool>()
 
         let point isNew =
-            let copy = directory.Sub $"{points.Count}"
+            let copy = directory.PathOf $"{points.Count}"
             copyDirectory node copy
             points.Add(copy, isNew)
 
@@ -36,7 +36,7 @@ let private crashImages (directory: TemporaryDirectory) (sourceNode: SourceNode)
         point true
 
         // The next start was interrupted while it deleted the former state.
-        let half = directory.Sub "half"
+        let half = directory.PathOf "half"
         copyDirectory node half
         File.Delete(Path.Combine(half, "tables", string group, "0", "CURRENT"))
         points.Add(half, true)
@@ -52,7 +52,7 @@ let private crashes =
                   use sourceNode = new SourceNode(1)
 
                   for name, priorLog, bounds in priorLogs do
-                      use directory = new TemporaryDirectory()
+                      use directory = new TempDirectory()
                       let! points = crashImages directory sourceNode priorLog null
 
                       for path, isNew in points do
@@ -74,7 +74,7 @@ let private crashes =
                   use sourceNode = new SourceNode(2)
                   let priorLog = { Terms = repeated 80 3L; Term = 3L }
                   let replaced = ReplacedHistory("table", 3L, 9L, 2L, DateTimeOffset.UnixEpoch)
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let! points = crashImages directory sourceNode priorLog replaced
 
                   for path, isNew in points do
@@ -100,10 +100,10 @@ let private crashes =
           <| fun () ->
               task {
                   use sourceNode = new SourceNode(6)
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let! fetched = prepare directory.Path sourceNode { Terms = repeated 80 3L; Term = 3L }
                   // The table's state came from a leader site, and has more revisions than the one that replaces it.
-                  let states = TableCopyStore(directory.Sub "tables/10001")
+                  let states = TableCopyStore(directory.PathOf "tables/10001")
                   Directory.Move(states.PathOf TableCopyStore.InitialCopyId, states.PathOf UInt128.MaxValue)
 
                   do!
@@ -152,10 +152,10 @@ let private crashes =
           <| fun () ->
               task {
                   use sourceNode = new SourceNode(3)
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let _, priorLog, _ = priorLogs.Head
                   let! fetched = prepare directory.Path sourceNode priorLog
-                  copyDirectory fetched.Paths.CompleteFilesDirectory (directory.Sub "obsolete")
+                  copyDirectory fetched.Paths.CompleteFilesDirectory (directory.PathOf "obsolete")
 
                   do!
                       withState directory.Path null (fun state log ->
@@ -165,7 +165,7 @@ let private crashes =
                               Expect.isTrue (SnapshotInstall.Run(state, log, fetched, null)) "installed"
                               Expect.equal state.Store.Revision (sourceNode.ContentAt 60L).Applied.Revision "new reads see the new state"
                               Expect.equal view.Revision before "the view does not"
-                              state.StageSnapshot(UInt128.MaxValue, directory.Sub "obsolete")
+                              state.StageSnapshot(UInt128.MaxValue, directory.PathOf "obsolete")
                               Expect.equal (countStates directory.Path) 3 "a snapshot that is not newer than the table"
                               state.RemoveObsolete()
                               Expect.equal (countStates directory.Path) 2 "somebody reads the former state, and nobody needs the snapshot"
@@ -179,7 +179,7 @@ let private crashes =
           <| fun () ->
               task {
                   use sourceNode = new SourceNode(4)
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let! fetched = prepare directory.Path sourceNode { Terms = []; Term = 0L }
 
                   do!
@@ -204,13 +204,13 @@ let private refusals =
           <| fun () ->
               task {
                   use sourceNode = new SourceNode(5)
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let! fetched = prepare directory.Path sourceNode { Terms = repeated 80 3L; Term = 3L }
 
                   do!
                       task {
                           use environment = environment ()
-                          use store = TableStore.Open(directory.Sub "tables/10001/0", incarnation, environment)
+                          use store = TableStore.Open(directory.PathOf "tables/10001/0", incarnation, environment)
                           fill store (Random 1) 50
                           store.Flush()
                       }
@@ -220,7 +220,7 @@ let private refusals =
                   let! found = start directory.Path
                   Expect.equal (found.Content.Applied.Index, found.First, found.Last) (60L, 1L, 80L) "as it was"
                   Expect.notEqual found.Content (sourceNode.ContentAt 60L) "its own state"
-                  Expect.isEmpty (Directory.GetFileSystemEntries(directory.Sub "snapshots")) "nothing is left over"
+                  Expect.isEmpty (Directory.GetFileSystemEntries(directory.PathOf "snapshots")) "nothing is left over"
               }
 
           taskCase "if the log starts after it, or it differs from its description"
@@ -230,7 +230,7 @@ let private refusals =
 
                   let refused (change: FetchedSnapshot -> FetchedSnapshot) (hardState: HardState option) =
                       task {
-                          use directory = new TemporaryDirectory()
+                          use directory = new TempDirectory()
                           let! fetched = prepare directory.Path sourceNode { Terms = repeated 20 3L; Term = 3L }
 
                           match hardState with
@@ -240,7 +240,7 @@ let private refusals =
                           | None -> ()
 
                           let! cause = exceptionOf (install directory.Path (change fetched) null null)
-                          Expect.equal (contentOf (directory.Sub "tables/10001/0")).Applied.Index 10L "the table is as it was"
+                          Expect.equal (contentOf (directory.PathOf "tables/10001/0")).Applied.Index 10L "the table is as it was"
                           return cause
                       }
 
@@ -256,7 +256,7 @@ let private after =
     <| fun () ->
         task {
             use sourceNode = new SourceNode(9)
-            use directory = new TemporaryDirectory()
+            use directory = new TempDirectory()
             let! fetched = prepare directory.Path sourceNode { Terms = []; Term = 0L }
             let! _ = install directory.Path fetched null null
             use node = new NodeGroups.Node(directory.Path)

@@ -81,10 +81,10 @@ let private sharing =
           taskCase "two nodes fetch the same snapshot concurrently"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   use sourceNode = new SourceNode(2)
-                  use first = new FetchingNode(directory.Sub "one", TimeProvider.System)
-                  use other = new FetchingNode(directory.Sub "other", TimeProvider.System)
+                  use first = new FetchingNode(directory.PathOf "one", TimeProvider.System)
+                  use other = new FetchingNode(directory.PathOf "other", TimeProvider.System)
                   let! fetched = Task.WhenAll [| first.Fetch(DirectPeer(sourceNode, 4L)); other.Fetch(DirectPeer(sourceNode, 5L)) |]
                   Expect.equal sourceNode.Checkpoints 1 "one checkpoint"
 
@@ -138,7 +138,7 @@ let private sharing =
           taskCase "a failed checkpoint is reported, and the next request tries again"
           <| fun () ->
               task {
-                  use directory = new TemporaryDirectory()
+                  use directory = new TempDirectory()
                   let mutable tries = 0
 
                   let origin =

@@ -25,10 +25,10 @@ let requesterId = -1L
 
 /// One node of a leader site, with one table. What it answers can be changed on the way.
 type RemoteSite(incarnation: Incarnation, seed: int) =
-    let directory = new TemporaryDirectory()
+    let directory = new TempDirectory()
     let environment = environment ()
     let random = Random seed
-    let store = TableStore.Open(directory.Sub "table", incarnation, environment)
+    let store = TableStore.Open(directory.PathOf "table", incarnation, environment)
     let mutable reads = 0
 
     let mutable corrupt: string -> unit = ignore
@@ -41,7 +41,7 @@ type RemoteSite(incarnation: Incarnation, seed: int) =
 
     let source =
         new SnapshotSource(
-            directory.Sub "scratch",
+            directory.PathOf "scratch",
             origin,
             SnapshotSourceOptions(),
             TimeProvider.System,

@@ -98,20 +98,20 @@ let environment () = new StorageEnvironment(StorageOptions.Default, TimeProvider
 
 /// What a directory holds, opened as a table elsewhere: opening changes files.
 let contentOf (directory: string) =
-    use copy = new TemporaryDirectory()
-    copyDirectory directory (copy.Sub "table")
+    use copy = new TempDirectory()
+    copyDirectory directory (copy.PathOf "table")
     use environment = environment ()
-    use store = TableStore.Open(copy.Sub "table", incarnation, environment)
+    use store = TableStore.Open(copy.PathOf "table", incarnation, environment)
     store.Verify()
     content store
 
 /// A node that has tables with some thousand keys on several files, and serves snapshots of them.
 type SourceNode(seed: int, options: SnapshotSourceOptions) =
-    let directory = new TemporaryDirectory()
+    let directory = new TempDirectory()
     let environment = environment ()
     let time = FakeTimeProvider()
     let random = Random seed
-    let store = TableStore.Open(directory.Sub "tables/10001", incarnation, environment)
+    let store = TableStore.Open(directory.PathOf "tables/10001", incarnation, environment)
     let contents = Dictionary<int64, TableContent>()
     let mutable checkpoints = 0
 
@@ -127,7 +127,7 @@ type SourceNode(seed: int, options: SnapshotSourceOptions) =
         else
             Unchecked.defaultof<_>
 
-    let source = new SnapshotSource(directory.Sub "scratch", find, options, time, NullLogger<SnapshotSource>.Instance)
+    let source = new SnapshotSource(directory.PathOf "scratch", find, options, time, NullLogger<SnapshotSource>.Instance)
 
     do
         for _ in 1..6 do
@@ -139,7 +139,7 @@ type SourceNode(seed: int, options: SnapshotSourceOptions) =
     member _.Source = source
     member _.Time = time
     member _.Checkpoints = checkpoints
-    member _.Scratch = directory.Sub "scratch"
+    member _.Scratch = directory.PathOf "scratch"
 
     /// Snapshots that are on disk.
     member node.SnapshotsOnDisk = if Directory.Exists node.Scratch then Directory.GetDirectories(node.Scratch).Length else 0

@@ -212,7 +212,7 @@ let private atFollower =
         Expect.equal (leader.Output(1, $"diff --to-endpoints {follower.Endpoint}")) "~ a\n    - 2\n    + 1\n" "the sites differ")
 
 let private unknownOutcome =
-    testCaseTask "reports a lost reply as an unknown outcome, and does not repeat the write" (fun () ->
+    taskCase "reports a lost reply as an unknown outcome, and does not repeat the write" (fun () ->
         task {
             use scratch = new TempDirectory()
             use! site = FakeSite.start ()

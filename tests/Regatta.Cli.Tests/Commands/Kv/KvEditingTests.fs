@@ -35,7 +35,7 @@ let private expectExit code (reason: string) (running: Task<Run.Result>) =
         Expect.equal result.Code code reason
     }
 
-let private withShell name (body: Shell -> Task<unit>) = testCaseTask name (fun () -> withNode (Shell >> body))
+let private withShell name (body: Shell -> Task<unit>) = taskCase name (fun () -> withNode (Shell >> body))
 
 let private conditions =
     withShell "a conditional put writes only if its condition holds" (fun shell ->
@@ -95,8 +95,7 @@ let private editing =
 
                 // This editor reads its text from a pipe, so it runs until the test closes the pipe.
                 let pipe = Path.Combine(directory, "pipe")
-                use mkfifo = Diagnostics.Process.Start("mkfifo", [ pipe ])
-                do! mkfifo.WaitForExitAsync()
+                let! _ = Diagnostics.Process.RunAsync("mkfifo", [ pipe ])
                 let editor = shell.Edit("a", $"cat {pipe} >")
                 let! typed = Task.Run(fun () -> File.OpenWrite pipe).WaitAsync timeout
                 do! shell.Do [ "kv put a theirs" ]

@@ -10,14 +10,14 @@ open CommandOutput
 let private get =
     testList
         "kv get"
-        [ testCaseTask "prints the exact bytes of the value and a line feed" (fun () ->
+        [ taskCase "prints the exact bytes of the value and a line feed" (fun () ->
               task {
                   use! site = withKeys ()
                   let! result = Run.at site [ "kv"; "get"; "b" ]
                   Expect.equal (result.Code, result.Bytes) (ExitCode.Ok, [| 0xFFuy; 0uy; 10uy |]) "bytes"
               })
 
-          testCaseTask "--raw prints the bytes of the value and nothing else, and refuses any other output" (fun () ->
+          taskCase "--raw prints the bytes of the value and nothing else, and refuses any other output" (fun () ->
               task {
                   use! site = withKeys ()
                   let! result = Run.at site [ "kv"; "get"; "b"; "--raw" ]
@@ -31,7 +31,7 @@ let private get =
                       Expect.stringContains refused.Errors "--raw writes only the value of one key" arguments
               })
 
-          testCaseTask "repeats a count that timed out, unless one key times out too, or the user has set the timeout" (fun () ->
+          taskCase "repeats a count that timed out, unless one key times out too, or the user has set the timeout" (fun () ->
               task {
                   for failures, extraArgs, expected in [ 1, [], (true, 3); 2, [], (false, 2); 1, [ "--timeout"; "1m" ], (false, 1) ] do
                       use! site = withKeys ()
@@ -47,7 +47,7 @@ let private get =
                       Expect.equal (result.Code = ExitCode.Ok, ranges ()) expected $"success and calls after {failures} failures"
               })
 
-          testCaseTask "sends the bound on staleness, and prints the answer's site and staleness" (fun () ->
+          taskCase "sends the bound on staleness, and prints the answer's site and staleness" (fun () ->
               task {
                   use! site = withKeys ()
                   site.State.Trailers <- [ "regatta-staleness-ms", "84"; "regatta-site", "far%20away" ]
@@ -65,7 +65,7 @@ let private get =
                       Expect.stringContains refused.Errors $"--max-staleness: \"{wrong}\" is not a duration from 1ms to 365d" wrong
               })
 
-          testCaseTask "escapes control characters in values on a terminal" (fun () ->
+          taskCase "escapes control characters in values on a terminal" (fun () ->
               task {
                   use! site = withKeys ()
                   site.State.Put(ByteString.CopyFromUtf8 "evil", ByteString.CopyFromUtf8 "\u001b[2J\tback\\slash\nline") |> ignore
@@ -80,7 +80,7 @@ let private get =
                       expectOutput "\\x1b[2J\tback\\slash\nline\n" result
               })
 
-          testCaseTask "of a missing key is exit code 3, with nothing on standard output" (fun () ->
+          taskCase "of a missing key is exit code 3, with nothing on standard output" (fun () ->
               task {
                   use! site = withKeys ()
 
@@ -101,7 +101,7 @@ let private get =
                       "a range"
               })
 
-          testCaseTask "prints one pair in every format" (fun () ->
+          taskCase "prints one pair in every format" (fun () ->
               task {
                   use! site = withKeys ()
                   let! table = Run.at site [ "kv"; "get"; "b"; "-o"; "table" ]
@@ -134,7 +134,7 @@ let private get =
 let private range =
     testList
         "kv get of a range"
-        [ testCaseTask "prints all pages in every format" (fun () ->
+        [ taskCase "prints all pages in every format" (fun () ->
               task {
                   use! site = withKeys ()
                   let! simple = Run.at site [ "kv"; "get"; "--all" ]
@@ -168,7 +168,7 @@ let private range =
                       jsonl
               })
 
-          testCaseTask "selects by prefix, by bounds, or from a key on" (fun () ->
+          taskCase "selects by prefix, by bounds, or from a key on" (fun () ->
               task {
                   use! site = withKeys ()
 
@@ -181,7 +181,7 @@ let private range =
                       expectOutput (String.concat "" [ for key in expected -> key + "\n" ]) result
               })
 
-          testCaseTask "prints an empty range as an empty one" (fun () ->
+          taskCase "prints an empty range as an empty one" (fun () ->
               task {
                   use! site = withKeys ()
                   let! json = Run.at site [ "kv"; "get"; "x"; "y"; "-o"; "json" ]
@@ -190,7 +190,7 @@ let private range =
                   Expect.equal (table.Code, table.Output) (ExitCode.NotFound, "KEY   CREATED   MODIFIED   VERSION   VALUE\n") "a table"
               })
 
-          testCaseTask "counts without reading" (fun () ->
+          taskCase "counts without reading" (fun () ->
               task {
                   use! site = withKeys ()
                   let! simple = Run.at site [ "kv"; "get"; "--all"; "--count-only" ]
@@ -201,7 +201,7 @@ let private range =
                   expectOutput "{\"count\":4}\n" jsonl
               })
 
-          testCaseTask "repeats the heading of a table after a thousand rows, and buffers no more than that" (fun () ->
+          taskCase "repeats the heading of a table after a thousand rows, and buffers no more than that" (fun () ->
               task {
                   use! site = start ()
 

@@ -9,7 +9,7 @@ open CommandOutput
 let private writes =
     testList
         "kv put and kv del"
-        [ testCaseTask "take the value from the command line, standard input or a file, to the last byte" (fun () ->
+        [ taskCase "take the value from the command line, standard input or a file, to the last byte" (fun () ->
               task {
                   use! site = start ()
                   let stored (key: string) = site.State.Keys[Bytes.ofText key].Value.ToByteArray()
@@ -41,7 +41,7 @@ let private writes =
                   Expect.stringContains missing.Errors "/nowhere/file" "names it"
               })
 
-          testCaseTask "print revision and replaced pair in every format" (fun () ->
+          taskCase "print revision and replaced pair in every format" (fun () ->
               task {
                   use! site = withKeys ()
                   let! simple = Run.at site [ "kv"; "put"; "a"; "2"; "--prev-kv" ]
@@ -56,7 +56,7 @@ let private writes =
                   expectOutput (lines [ "REVISION"; "7" ]) table
               })
 
-          testCaseTask "delete one key, a range or a prefix, and count the keys of a range" (fun () ->
+          taskCase "delete one key, a range or a prefix, and count the keys of a range" (fun () ->
               task {
                   use! site = withKeys ()
                   let! singleDelete = Run.at site [ "kv"; "del"; "a" ]

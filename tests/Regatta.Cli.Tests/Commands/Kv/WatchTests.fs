@@ -59,7 +59,7 @@ let private failOnceBefore (key: string) (site: Site) =
 let private client =
     testList
         "The client's watch"
-        [ testCaseTask "continues at the next node at the same event, also within a revision, and only in the same incarnation" (fun () ->
+        [ taskCase "continues at the next node at the same event, also within a revision, and only in the same incarnation" (fun () ->
               task {
                   // Before the first event, nothing shows which incarnation has the start revision.
                   for broken, position in [ "a", "1 0 0"; "b", "2 0 7"; "d", "2 2 7"; "e", "3 0 7" ] do
@@ -75,7 +75,7 @@ let private client =
                       Expect.contains second.State.Calls $"Watch {position}" "where it broke"
               })
 
-          testCaseTask "continues at the next node if the connection ends before the watch was created" (fun () ->
+          taskCase "continues at the next node if the connection ends before the watch was created" (fun () ->
               task {
                   use! site = start ()
                   site.State.Changes <- changes
@@ -86,7 +86,7 @@ let private client =
                   do! closing.Served.WaitAsync longTimeout
               })
 
-          testCaseTask "continues at the next node if one has reached its limit of watches" (fun () ->
+          taskCase "continues at the next node if one has reached its limit of watches" (fun () ->
               task {
                   use! full = start ()
                   use! site = start ()
@@ -98,7 +98,7 @@ let private client =
                   Expect.equal (receivedKeys, error) ([ "a"; "b"; "c"; "d"; "e" ], None) "every event once"
               })
 
-          testCaseTask "continues after revisions without events, which may have been compacted by then" (fun () ->
+          taskCase "continues after revisions without events, which may have been compacted by then" (fun () ->
               task {
                   use! first = start ()
                   use! second = start ()
@@ -110,7 +110,7 @@ let private client =
                   Expect.contains second.State.Calls "Watch 4 0 7" "not after the last event"
               })
 
-          testCaseTask "that starts in the future does not make the session wait for it" (fun () ->
+          taskCase "that starts in the future does not make the session wait for it" (fun () ->
               task {
                   use! site = start ()
                   let session = Session.Begin()
@@ -126,7 +126,7 @@ let private client =
                   do! messages.DisposeAsync()
               })
 
-          testCaseTask "continues at the only node, however often it breaks" (fun () ->
+          taskCase "continues at the only node, however often it breaks" (fun () ->
               task {
                   use! site = start ()
                   site.State.Changes <- changes
@@ -136,7 +136,7 @@ let private client =
                   Expect.equal (receivedKeys, error) ([ "a"; "b"; "c"; "d"; "e" ], None) "every event once"
               })
 
-          testCaseTask "without a start revision keeps its start when it is created again" (fun () ->
+          taskCase "without a start revision keeps its start when it is created again" (fun () ->
               task {
                   use! site = start ()
                   site.State.Changes <- List.truncate 3 changes
@@ -155,7 +155,7 @@ let private client =
                   Expect.equal receivedKeys [ "e" ] "nothing of before"
               })
 
-          testCaseTask "ends with the node's reason when it is refused" (fun () ->
+          taskCase "ends with the node's reason when it is refused" (fun () ->
               task {
                   use! site = start ()
                   site.State.Changes <- changes
@@ -167,7 +167,7 @@ let private client =
                   Expect.equal (error.Status, error.Message) (StatusCode.OutOfRange, "were compacted") "the reason"
               })
 
-          testCaseTask "fails when no node has ever answered" (fun () ->
+          taskCase "fails when no node has ever answered" (fun () ->
               task {
                   use refusingEndpoint = new RefusingEndpoint()
                   use other = new RefusingEndpoint()
@@ -202,7 +202,7 @@ let private runWatch (site: Site) count (arguments: string list) =
     }
 
 let private notKept =
-    testCaseTask "kv watch --prev-kv marks previous values that were compacted" (fun () ->
+    taskCase "kv watch --prev-kv marks previous values that were compacted" (fun () ->
         task {
             use! site = start ()
             let deletedPair = KeyValue(Key = bytes "a", ModRevision = 7L)
@@ -217,7 +217,7 @@ let private notKept =
 let private command =
     testList
         "kv watch"
-        [ testCaseTask "prints every change as a line, from a revision on, until Ctrl-C" (fun () ->
+        [ taskCase "prints every change as a line, from a revision on, until Ctrl-C" (fun () ->
               withTempDirectory (fun directory ->
                   task {
                       let! node = dev directory

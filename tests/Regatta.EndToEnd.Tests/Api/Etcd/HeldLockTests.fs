@@ -19,7 +19,7 @@ let private connect (endpoints: string) = new RegattaClient(LongTimeouts.options
 
 /// Runs a test with the address of a node, and a relay to it.
 let private withNode name (body: string -> Relay -> Task<unit>) =
-    testCaseTask name (fun () ->
+    taskCase name (fun () ->
         Site.SharedSites.using (fun sites ->
             task {
                 let port = sites.Leader.Head.Clients

@@ -160,9 +160,6 @@ type private ImportFixture(etcd: EtcdClient, sites: Sites) =
     interface IDisposable with
         member _.Dispose() = List.iter (fun (client: IDisposable) -> client.Dispose()) [ target; follower ]
 
-let private waitForOutput (program: BackgroundProcess) (line: string) =
-    program.WaitUntil(line, fun () -> program.Lines |> List.exists _.Contains(line))
-
 let private withEtcd (ports: Ports) extraArgs (body: EtcdClient -> Task<unit>) =
     task {
         Machine.needsCommand "importing an etcd" "etcd"
@@ -224,7 +221,7 @@ let private move (keys: int) nodes =
 
                 let stopwatch = Stopwatch.StartNew()
                 use import = fixture.Start "migrate start default"
-                do! waitForOutput import "following etcd"
+                do! import.WaitForLine "following etcd"
                 let copied = stopwatch.Elapsed
                 List.iter expectReadOnly [ fixture.Target; fixture.Follower ]
                 let events = client.Until(revisionOf etcd)
@@ -312,7 +309,7 @@ let private interruptions =
 
             use writer = new Writer(etcd, 500)
             use killed = fixture.Start "migrate start default"
-            do! waitForOutput killed "following etcd"
+            do! killed.WaitForLine "following etcd"
             killed.Kill()
             do! sites.Restart 0
             fixture.Site <- sites.Leader
@@ -320,10 +317,10 @@ let private interruptions =
             firstWay.ForwardTo(Some(Uri($"http://{etcd.Address}").Port))
             fixture.SourceAddress <- $"{firstWay.Address},{etcd.Address}"
             use import = fixture.Start "migrate start default"
-            do! waitForOutput import "following etcd"
+            do! import.WaitForLine "following etcd"
             do! waitForRevision fixture.Target (put etcd "comes by the first way" "")
             firstWay.Close()
-            do! waitForOutput import "etcd at"
+            do! import.WaitForLine "etcd at"
 
             // One of them leads the table, and the command uses one of them.
             for index in 0..2 do
@@ -364,13 +361,13 @@ let private compactions =
             fixture.ExpectRefused("migrate start default", "the migration cannot continue: etcd has compacted")
             fixture.ExpectRefused("migrate finish default", "regatta migrate start --restart")
             use import = fixture.Start "migrate start default --restart"
-            do! waitForOutput import "following etcd"
+            do! import.WaitForLine "following etcd"
             do! fixture.Sites.Nodes[0].Process.Kill()
             put etcd "unnoticed" "" |> ignore
-            do! waitForOutput import "trying again"
+            do! import.WaitForLine "trying again"
             outrun ()
             do! fixture.Sites.Restart 0
-            do! waitForOutput import "copying its newest revision"
+            do! import.WaitForLine "copying its newest revision"
             do! waitForRevision fixture.Follower (revisionOf etcd)
             expectCopy fixture.Follower etcd
 
@@ -379,7 +376,7 @@ let private compactions =
                 put etcd $"{longKey}{number}" "" |> ignore
 
             deletePrefix etcd "kk"
-            do! waitForOutput import "is too large"
+            do! import.WaitForLine "is too large"
             do! waitForRevision fixture.Follower (revisionOf etcd)
             expectCopy fixture.Follower etcd
         })
@@ -546,7 +543,7 @@ let private security =
                         fixture.ExpectRefused($"migrate start default {login}", "invalid user ID or password")
                         File.WriteAllText(file "password", "word\n")
                         use import = fixture.Start $"migrate start default {login}"
-                        do! waitForOutput import "following etcd"
+                        do! import.WaitForLine "following etcd"
 
                         // A new password ends the user's tokens. The command needs one to ask for the lease.
                         let changed =

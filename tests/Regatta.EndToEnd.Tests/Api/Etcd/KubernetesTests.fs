@@ -158,7 +158,7 @@ let private expectCached (expected: string list) (server: ApiServer) (node: Port
     }
 
 let private recovers =
-    testCaseTask "an apiserver runs through a forced promotion and a restore, and its cached lists equal the table" (fun () ->
+    taskCase "an apiserver runs through a forced promotion and a restore, and its cached lists equal the table" (fun () ->
         Machine.needsCommand "Kubernetes" binary
 
         withProcesses (1, 1) [] (fun sites ->

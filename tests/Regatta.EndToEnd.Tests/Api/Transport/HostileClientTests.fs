@@ -124,7 +124,7 @@ let private watchMemory (site: Site) (stop: CancellationToken) =
     }
 
 let private survives =
-    Case.ofLongTask "three nodes with a heap of 512 MB serve others during attacks of a hostile client" (fun () ->
+    longTaskCase "three nodes with a heap of 512 MB serve others during attacks of a hostile client" (fun () ->
         task {
             let limit = $"DOTNET_GCHeapHardLimit={heapBytes:x}"
             // A long election timeout, so that a busy machine does not cause elections.
@@ -180,7 +180,7 @@ let private survives =
         })
 
 let private keepsFiles =
-    Case.ofTask "a node whose process may open 700 files serves others while a client opens 1,000 idle connections" (fun () ->
+    taskCase "a node whose process may open 700 files serves others while a client opens 1,000 idle connections" (fun () ->
         task {
             Machine.needsCommand "a limit of open files" "prlimit"
             use scratch = new TempDirectory()
@@ -227,7 +227,7 @@ let private expectEviction (node: NodeProcess) (port: int) =
     }
 
 let private survivesHttp =
-    Case.ofTask "a node with a heap of 512 MB survives attacks on its HTTP API, and logs no error" (fun () ->
+    taskCase "a node with a heap of 512 MB survives attacks on its HTTP API, and logs no error" (fun () ->
         task {
             use scratch = new TempDirectory()
             use ports = Ports.Take()

@@ -148,7 +148,7 @@ let private listing =
         })
 
 let private monitored =
-    testCaseTask "a real Prometheus has data for every expression of the dashboards, and healthy nodes fire no alert" (fun () ->
+    taskCase "a real Prometheus has data for every expression of the dashboards, and healthy nodes fire no alert" (fun () ->
         task {
             Machine.needsCommand "monitoring" "prometheus"
             use scratch = new TempDirectory()

@@ -30,7 +30,7 @@ let private snapshotSizes (node: NodeProcess) =
 
 /// The files of the table go through a link that breaks once, in their midst.
 let private wholeState =
-    Case.ofLongTask "a table that lags more than the changelog is fetched as a snapshot, which resumes after a broken link" (fun () ->
+    longTaskCase "a table that lags more than the changelog is fetched as a snapshot, which resumes after a broken link" (fun () ->
         task {
             use fleet = Fleet.Real OwnProcesses
             let megabytes = Scale.pick 20 1024

@@ -128,7 +128,7 @@ let private shuffled (random: Random) faults =
     List.ofArray faults
 
 let private survives =
-    Case.ofTask
+    taskCase
         "of three nodes converges, with every revision once and in order, while its puller and the leader site's nodes are killed and its links are cut"
         (fun () ->
             task {
@@ -138,7 +138,7 @@ let private survives =
             })
 
 let private returns =
-    Case.ofLongTask "of three nodes that repeatedly needs snapshots converges while its nodes are killed and its links are cut" (fun () ->
+    longTaskCase "of three nodes that repeatedly needs snapshots converges while its nodes are killed and its links are cut" (fun () ->
         task {
             let faults _ random = shuffled random snapshotFaults |> List.collect (fun fault -> [ LeaveBehind; fault ])
             let rounds = Scale.pick 1 10
@@ -158,7 +158,7 @@ let private until (follower: Client) state =
     }
 
 let private adopts =
-    Case.ofTask
+    taskCase
         "of three nodes is fenced after its leader site was restored from an older backup, and adopts its state when requested at any node"
         (fun () ->
             task {

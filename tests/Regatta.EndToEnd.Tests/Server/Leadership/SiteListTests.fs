@@ -18,7 +18,7 @@ let private sitesAt (node: Node) () =
 let private until (node: Node) description (condition: SiteReport list -> bool) = eventually description condition (sitesAt node)
 
 let private problems =
-    Case.ofTask "has the problem of a node that is connected, and does not report" (fun () ->
+    taskCase "has the problem of a node that is connected, and does not report" (fun () ->
         task {
             use site = new Site([], hosting = InProcess)
             do! site.StartAll()

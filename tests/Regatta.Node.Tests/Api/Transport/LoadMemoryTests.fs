@@ -171,7 +171,7 @@ let private imports =
 /// Runs the body on a node with a heap of 64 MiB.
 let private withSmallNode (settings: (string * string) list) (body: Clients -> Task<unit>) =
     task {
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         let options = Options.MemoryBudgets.ScaleToMemory(Nodes.options scratch.Path settings, 64L * mebibyte)
 
         use! node =

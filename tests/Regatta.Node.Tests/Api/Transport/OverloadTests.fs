@@ -96,7 +96,7 @@ let tests =
 
           Nodes.test "below the disk's low-water mark writes are refused, reads are served, and /readyz reports it" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
 
                   do!
                       task {
@@ -123,7 +123,7 @@ let tests =
 
           Nodes.test "below the disk's low-water mark keys and tables can be deleted, and status and metrics name the node" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
 
                   do!
                       task {

@@ -21,7 +21,7 @@ let private mebibyte = 1L <<< 20
 /// A node whose limits are those of a small heap.
 let private withHeap (heap: int64) (environment: Startup.NodeEnvironment) (body: Clients -> Task<unit>) () =
     task {
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         let settings = [ "tables.names", "t"; "etcd.listen", "0=t"; "site-name", "lab" ]
         let options = Options.MemoryBudgets.ScaleToMemory(Nodes.options scratch.Path settings, heap * mebibyte)
         use! node = RegattaNode.StartAsync(options, environment, NullLoggerFactory.Instance, TimeProvider.System, noCancel)

@@ -36,7 +36,7 @@ let private settings (certificates: IssuedCertificates) =
 
 let private withNode others (prepare: IssuedCertificates -> unit) (body: IssuedCertificates -> RunningNode -> Task<unit>) =
     task {
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         let certificates = issued scratch.Path
         prepare certificates
         use! node = Nodes.start (Path.Combine(scratch.Path, "data")) (settings certificates @ others)
@@ -155,7 +155,7 @@ let private withoutHttp2 =
 
 let private renewal =
     test "changed files that cannot be used are reported once, and tried again" {
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         let file = Path.Combine(Directory.CreateDirectory(scratch.Path).FullName, "file")
         File.WriteAllText(file, "first")
         let clock = FakeTimeProvider()

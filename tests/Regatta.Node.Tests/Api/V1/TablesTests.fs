@@ -122,7 +122,7 @@ let tests =
 
           Nodes.test "a restart keeps tables, data, revisions and incarnations" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
                   let mutable before = Unchecked.defaultof<StatusResponse>
 
                   do!
@@ -163,7 +163,7 @@ let tests =
 
           Nodes.test "a table whose creation was committed before a crash exists after it" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
 
                   do!
                       task {
@@ -179,7 +179,7 @@ let tests =
 
           Nodes.test "a deletion that was committed before a crash is completed after it" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
                   let mutable group = 0L
 
                   do!
@@ -199,7 +199,7 @@ let tests =
 
           Nodes.test "data of a group that the catalogue does not know is quarantined, and no new table gets it" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
 
                   do!
                       task {
@@ -238,7 +238,7 @@ let tests =
 
           Nodes.test "a node does not start if unknown data cannot be quarantined" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
 
                   do!
                       task {
@@ -260,7 +260,7 @@ let tests =
           Nodes.test "a start reports a failed disk, also while a table waits for other nodes" (fun () ->
               task {
                   for failsWholeNode, expectedReason in [ false, "Input/output error"; true, "the disk is gone" ] do
-                      use scratch = new Scratch()
+                      use scratch = new TempDirectory()
 
                       do!
                           task {
@@ -280,7 +280,7 @@ let tests =
 
           Nodes.test "a start that waits for the catalogue reports a failed disk as the reason" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
 
                   let prepare (host: FaultyHost) =
                       host.Set("catalogue", Refuses(GroupFailure.Stopped, "The table's group has stopped."))
@@ -293,7 +293,7 @@ let tests =
 
           Nodes.test "a creation that waits for other nodes is reported as done when the node stops" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
                   use! node = Nodes.startWith (fun host -> host.BlockedTable <- Some "waits") scratch.Path []
                   let creating = Status.ofCall (node.Create "waits")
                   do! node.Host.StartBlocked.Task
@@ -314,7 +314,7 @@ let tests =
 
           Nodes.test "the start of a table that waits for other nodes ends when the table is deleted" (fun () ->
               task {
-                  use scratch = new Scratch()
+                  use scratch = new TempDirectory()
                   use! node = Nodes.startWith (fun host -> host.BlockedTable <- Some "waits") scratch.Path []
                   let creating = node.Create "waits"
                   do! node.Host.StartBlocked.Task

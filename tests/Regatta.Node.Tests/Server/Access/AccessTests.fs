@@ -405,7 +405,7 @@ let private forwarded =
     Nodes.test "a write at a follower site is decided by the rights of its client" (fun () ->
         withRules (fun leader headers ->
             task {
-                use followerDir = new Scratch()
+                use followerDir = new TempDirectory()
                 use relay = new Relay()
                 relay.ForwardTo(Followers.portOf leader)
                 use! follower = Followers.start followerDir.Path relay.Address []
@@ -480,7 +480,7 @@ let private watches =
 /// A rule with a prefix covers a range exactly if every key of the range begins so.
 let private refusals =
     test "the audit log keeps ten refused calls a second, and counts the others" {
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         let path = Path.Combine(Directory.CreateDirectory(scratch.Path).FullName, "audit")
 
         let entry second reason =

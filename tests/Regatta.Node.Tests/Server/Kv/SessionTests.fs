@@ -304,8 +304,8 @@ let private sites =
 
       Nodes.test "a write that was applied but did not arrive by the deadline is in the session's token" (fun () ->
           task {
-              use leaderDir = new Scratch()
-              use followerDir = new Scratch()
+              use leaderDir = new TempDirectory()
+              use followerDir = new TempDirectory()
               use! leader = Nodes.start leaderDir.Path [ "tables.names", "t" ]
               use! follower = start followerDir.Path (string leader.Node.ReplicationAddress) []
               let! revision = leader.Put("t", "k", "old")
@@ -345,8 +345,8 @@ let private globals =
 
       Nodes.test "without the leader site GLOBAL reads fail with a reason, and other reads are served" (fun () ->
           task {
-              use leaderDir = new Scratch()
-              use followerDir = new Scratch()
+              use leaderDir = new TempDirectory()
+              use followerDir = new TempDirectory()
               let! leader = Nodes.start leaderDir.Path [ "tables.names", "t" ]
               use! follower = start followerDir.Path (string leader.Node.ReplicationAddress) []
               let! revision = leader.Put("t", "k", "v")

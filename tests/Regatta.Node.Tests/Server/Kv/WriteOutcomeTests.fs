@@ -165,8 +165,8 @@ let private severalSteps =
 /// A leader site and a follower site, both with an etcd port for the table, which has revision 2 or more.
 let private withEtcd (body: RunningNode -> RunningNode -> Task<unit>) =
     task {
-        use leaderDir = new Scratch()
-        use followerDir = new Scratch()
+        use leaderDir = new TempDirectory()
+        use followerDir = new TempDirectory()
         use! leader = Nodes.start leaderDir.Path [ "tables.names", "t"; "etcd.listen", "0=t" ]
         use! follower = start followerDir.Path (string leader.Node.ReplicationAddress) [ "etcd.listen", "0=t" ]
         let! _ = leader.Put("t", "k", "1")

@@ -31,7 +31,7 @@ let private expectBreak (node: RunningNode) (table: string) =
 let private refused (group: string) =
     Nodes.test $"that the group '{group}' refuses holds writes, and is retried" (fun () ->
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             do! restored scratch.Path
             use! node = Nodes.startWith _.Set(group, HasFullDisk) scratch.Path []
             let put = PutRequest(Table = Bytes.text "t", Key = Bytes.text "k")
@@ -45,7 +45,7 @@ let private refused (group: string) =
 let private unopened =
     Nodes.test "is made at a later start if the table could not be opened, and only in that table" (fun () ->
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             do! restored scratch.Path
 
             let! before =

@@ -68,7 +68,7 @@ let private manyTables =
 
         Nodes.using [ "tables.names", String.concat "," names ] (fun leader ->
             task {
-                use scratch = new Scratch()
+                use scratch = new TempDirectory()
                 let settings = [ "replication.leader-address", string leader.Node.ReplicationAddress ]
                 let role = Regatta.Storage.DataDirectory.NodeRole.Follower
                 use! _follower = Nodes.startAs role (new RecordingLoggers()) ignore scratch.Path settings

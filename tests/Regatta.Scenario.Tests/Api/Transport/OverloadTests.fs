@@ -26,7 +26,7 @@ let private holdImportMemory (invoker: CallInvoker) =
     }
 
 let private smallNodeTestWith (options: string list) (name: string) (body: Node -> Task<unit>) =
-    testCaseTask name (fun () ->
+    taskCase name (fun () ->
         task {
             use fleet = Fleet.Real OwnProcesses
             let! node = SmallNodeTests.startSmall (fleet.LeaderSite(1, [])) options

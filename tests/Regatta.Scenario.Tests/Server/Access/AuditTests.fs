@@ -70,7 +70,7 @@ let private stranger =
         })
 
 let private files =
-    testCaseTask "only the owner can read existing, rotated and new audit files, and long names hide no site" (fun () ->
+    taskCase "only the owner can read existing, rotated and new audit files, and long names hide no site" (fun () ->
         task {
             use scratch = new TempDirectory()
             let path = Path.Combine(Directory.CreateDirectory(scratch.Path).FullName, "audit")

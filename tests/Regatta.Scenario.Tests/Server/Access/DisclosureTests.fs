@@ -49,7 +49,7 @@ let private bundle =
         })
 
 let private secret =
-    testCaseTask "a node refuses to publish a client secret of another provider than Google" (fun () ->
+    taskCase "a node refuses to publish a client secret of another provider than Google" (fun () ->
         task {
             for option in [ "public-secret"; "console-client-id web --access.oidc-console-public-secret" ] do
                 let check (issuer: string) =

@@ -420,7 +420,7 @@ let private lostWitnesses =
             let links = [ for _ in others -> fleet.Link() ]
             eu[0].Launch [ "--replication.connect-to"; List.map2 viaLink links others |> List.map List.last |> String.concat "," ]
             do! Fleet.Start(eu.Tail @ others)
-            do! waitForOutput "will be" eu[0].Run "site witnesses eu,us,asia --dry-run"
+            do! untilPrints "will be" (fun () -> eu[0].Run "site witnesses eu,us,asia --dry-run")
             do! runAll eu[0].Run [ "site witnesses eu,us,asia --yes"; "table move-leader default --to 1" ]
             links |> List.iter dropPackets
             do! sleepSeconds 15

@@ -34,9 +34,6 @@ let private expectOutcome code (patterns: string list) (running: Task<Outcome>) 
             Expect.isMatch (outcome.Output + outcome.Errors) pattern "the output"
     }
 
-let private waitForOutput (node: Node) (command: string) (pattern: string) =
-    eventually $"`{command}` shows {pattern}" (fun outcome -> Regex.IsMatch(outcome.Output, pattern)) (fun () -> node.Run command)
-
 /// Ten relays with their sites. relay-3 and its sites are silent, and edge-7-20 is low on disk space.
 let private tree (size: int) =
     [ for r in 0..9 do
@@ -102,7 +99,7 @@ let private waits =
             do! Task.WhenAll [| for node in hub -> node.Start() :> Task |]
             let! euSite = fleet.Follower(hub[1], named "eu-1")
             let! two = fleet.Follower(hub[2], named "eu-2")
-            do! waitForOutput euSite "status" "Healthy: 3 sites"
+            do! waitForOutput "Healthy: 3 sites" (fun () -> euSite.Run "status")
 
             for node, value in [ hub[0], "1"; euSite, "2" ] do
                 do! node.Run $"kv put a {value} --wait-for eu-* --wait-timeout 90s" |> succeeds
@@ -126,27 +123,27 @@ let private relayed =
             let unreachable = [ "--replication.connect-to"; $"{System.Uri(hub.ReplicationAddress).Authority}=127.0.0.1:1" ]
             let! edge = fleet.Follower(relay, named "edge" @ unreachable)
             do! push hub [ healthyReport "far" ]
-            do! waitForOutput edge "site list" @"(?s)^(?=.*\nfar ).*relay for 1 .*\n  edge \(here\)"
-            do! waitForOutput hub "site list" @"\n  edge +follower +ok"
+            do! untilMatches @"(?s)^(?=.*\nfar ).*relay for 1 .*\n  edge \(here\)" (fun () -> edge.Run "site list")
+            do! untilMatches @"\n  edge +follower +ok" (fun () -> hub.Run "site list")
             do! hub.Run "kv put a 1 --wait-for edge --wait-timeout 90s" |> succeeds
             do! edge.Run "kv get a" |> expectOutcome ExitCode.Ok [ "^1" ]
-            do! waitForOutput relay "site promote --force --dry-run" "edge"
+            do! waitForOutput "edge" (fun () -> relay.Run "site promote --force --dry-run")
 
             let plan = Path.Combine(Directory.CreateDirectory(fleet.Path "plan").FullName, "plan.yaml")
             File.WriteAllText(plan, "rings: [ { name: canary, sites: [edge], bake: 1h }, { name: world } ]")
             do! hub.Run $"release init default --plan {plan}" |> succeeds
             do! hub.Run "kv put a 2 --table default@draft --wait-for edge --wait-timeout 90s" |> succeeds
             let! _ = Releases.ReleasesClient(hub.V1).StartAsync(StartReleaseRequest(Table = "default"), withTestTimeout ())
-            do! waitForOutput hub "release status default" "1 of 1 sites have the release"
+            do! waitForOutput "1 of 1 sites have the release" (fun () -> hub.Run "release status default")
             let read = Regatta.Protocol.V1.RangeRequest(Table = bytes "default", Key = bytes "a")
             let! response = Regatta.Protocol.V1.KV.KVClient(edge.V1).RangeAsync(read, withTestTimeout ())
             let rejection = AcknowledgeRequest(Table = "default", Application = "shop", Rejected = true, Reason = "no")
             rejection.Revision <- int64 response.Header.Revision
             let! _ = Releases.ReleasesClient(edge.V1).AcknowledgeAsync(rejection, withTestTimeout ())
-            do! waitForOutput hub "release status default" "ring 'canary' failed"
+            do! waitForOutput "ring 'canary' failed" (fun () -> hub.Run "release status default")
 
             do! relay.Stop()
-            do! waitForOutput edge "status --all" @"(?s)\* relay: the site is down.*\* hub: its reports cannot reach"
+            do! untilMatches @"(?s)\* relay: the site is down.*\* hub: its reports cannot reach" (fun () -> edge.Run "status --all")
         })
 
 let private placed =

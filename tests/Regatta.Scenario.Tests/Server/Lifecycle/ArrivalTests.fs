@@ -72,8 +72,6 @@ let private expectRefused (node: Node) (line: string) =
     }
 
 /// Waits until a command prints a text, whether it succeeds or not.
-let waitForOutput (node: Node) (line: string) (text: string) = untilPrints text (fun () -> node.Run $"{line} --timeout 2s")
-
 let private firstFetch =
     onRealNodes "during the first fetch no node of a follower site shows a part of a table, also after a restart" (fun fleet ->
         task {
@@ -86,7 +84,7 @@ let private firstFetch =
             site |> List.iter _.Launch()
 
             for node in site do
-                do! waitForOutput node "status --all" $"'default' {notReplicatedMessage}: the node is at revision {early} of {last}"
+                do! untilPrints $"'default' {notReplicatedMessage}: the node is at revision {early} of {last}" (fun () -> node.Run "status --all --timeout 2s")
                 do! expectUnavailable "a read of etcd's API" (etcdRead node "always")
                 let request = V1.RangeRequest(Table = bytes "default", Key = bytes "always")
                 do! expectUnavailable "a read" (V1.KV.KVClient(node.V1).RangeAsync(request, withTestTimeout ()).ResponseAsync)
@@ -107,7 +105,7 @@ let private firstFetch =
             leader.Link.Close()
             do! node.Stop()
             node.Launch()
-            do! waitForOutput node "kv get always" notReplicatedMessage
+            do! untilPrints notReplicatedMessage (fun () -> node.Run "kv get always --timeout 2s")
 
             allowLargeFrames leader
             leader.Reconnect()
@@ -130,7 +128,7 @@ let private laterTable =
             let! _ = V1.KV.KVClient(leader.V1).PutAsync(put, withTestTimeout ())
             blockLargeFrames leader
             follower.Launch()
-            do! waitForOutput follower "kv get always --table late" notReplicatedMessage
+            do! untilPrints notReplicatedMessage (fun () -> follower.Run "kv get always --table late --timeout 2s")
             do! follower.WaitForReady()
 
             do! leader.Stop()
@@ -138,7 +136,7 @@ let private laterTable =
             do! follower.Start()
             let! empty = follower.Run "kv get always --table empty"
             Expect.equal empty.Code 3 $"no such key: {empty.Errors}"
-            do! waitForOutput follower "kv get always --table late" notReplicatedMessage
+            do! untilPrints notReplicatedMessage (fun () -> follower.Run "kv get always --table late --timeout 2s")
         })
 
 let private replacement =
@@ -161,7 +159,7 @@ let private replacement =
                     let newer = fleet.Path $"new-session-{round}"
                     do! leader.Run $"backup restore {backups} --replace --yes" |> succeeds
                     do! leader.Run $"kv put mine v --session {newer}" |> succeeds
-                    do! waitForOutput follower $"kv get always --session {newer}" $"'default' {notReplicatedMessage}"
+                    do! untilPrints $"'default' {notReplicatedMessage}" (fun () -> follower.Run $"kv get always --session {newer} --timeout 2s")
 
                 let servesTheFormer () =
                     task {

@@ -46,7 +46,7 @@ let private givenUp =
             do! runAll leader.Run [ "table create lost"; $"kv put --table lost large {largeValue ()}"; "kv put a precious --table lost" ]
             blockLargeFrames leader
             next.Launch()
-            do! waitForOutput next "kv get a --table lost" "has not been replicated"
+            do! untilPrints "has not been replicated" (fun () -> next.Run "kv get a --table lost --timeout 2s")
             do! leader.Stop()
             do! next.Run "site promote --force --yes --give-up-tables lost" |> succeeds
             do! expectListedAfterCrash leader

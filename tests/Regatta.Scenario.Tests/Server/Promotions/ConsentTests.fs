@@ -40,14 +40,14 @@ let private start (fleet: Fleet) (asiaOptions: string list) =
         let! eu = fleet.Leader(named "eu")
         let! us = fleet.Follower(eu, named "us")
         let! asia = fleet.Follower(eu, named "asia" @ asiaOptions)
-        do! waitForOutput "site asia" us.Run "site promote --force --dry-run"
+        do! untilPrints "site asia" (fun () -> us.Run "site promote --force --dry-run")
         do! eu.Run "kv put key old --wait-for us,asia" |> succeeds
         return eu, us, asia
     }
 
 let private nameWitnesses (eu: Node) =
     task {
-        do! waitForOutput "will be" eu.Run "site witnesses eu,us,asia --dry-run"
+        do! untilPrints "will be" (fun () -> eu.Run "site witnesses eu,us,asia --dry-run")
         do! eu.Run "site witnesses eu,us,asia --yes" |> succeeds
     }
 
@@ -70,7 +70,7 @@ let private vouching =
             let! _ = force us "--without-witnesses" |> refusal "two sites could accept writes"
             let! advised = force us "" |> refusal "two sites could accept writes"
             Expect.equal advised $"site promote --force --old-leader-stopped --yes --endpoints {us.Endpoint}" "the next command"
-            do! waitForOutput $"--old-leader-stopped --endpoints {us.Endpoint}`" us.Run "site promote --force --dry-run"
+            do! untilPrints $"--old-leader-stopped --endpoints {us.Endpoint}`" (fun () -> us.Run "site promote --force --dry-run")
             do! eu.Stop()
             do! regattaAsTyped advised |> succeeds
 
@@ -159,7 +159,7 @@ let private leaderAhead =
             do! waitForAddresses us [ "eu" ]
             us.SetDiskSpace Regatta.Testing.Simulation.Groups.DiskSpace.Full
             let! _ = eu.Put("key", "unreplicated")
-            do! waitForOutput "will be lost" us.Run "site promote --force --dry-run --skip-sites eu"
+            do! untilPrints "will be lost" (fun () -> us.Run "site promote --force --dry-run --skip-sites eu")
             do! eu.Stop()
             let! _ = vouch us |> refusal "is ahead in 'default'"
             ()
@@ -204,9 +204,9 @@ let private recovery =
             goBack ()
             do! eu.Recover()
             eu.Launch()
-            do! waitForOutput "`regatta site promote --force --old-leader-stopped --accept-loss`" eu.Run "status"
+            do! untilPrints "`regatta site promote --force --old-leader-stopped --accept-loss`" (fun () -> eu.Run "status")
             do! asia.Start()
-            do! waitForOutput "confirmed" eu.Run "kv get key --consistency global"
+            do! untilPrints "confirmed" (fun () -> eu.Run "kv get key --consistency global")
         })
 
 /// Registers nodes of sites that never run. `address` gets each site's number.
@@ -228,7 +228,7 @@ let private largeFleet =
             let! eu, us, _ = start fleet []
             use port = dial eu.Ports.Replication None
             do! register port.Current.Invoker 1000 (fun _ -> "")
-            do! waitForOutput "each of 1000 sites" us.Run "site promote --force --dry-run"
+            do! untilPrints "each of 1000 sites" (fun () -> us.Run "site promote --force --dry-run")
             do! eu.Stop()
             do! sleep 10_000.
             let elapsed = stopwatch ()
@@ -279,7 +279,7 @@ let private reminder =
             for node in [ eu; us ] do
                 do! expectAsks true node
 
-            do! waitForOutput "there are no witnesses" eu.Run "site witnesses"
+            do! untilPrints "there are no witnesses" (fun () -> eu.Run "site witnesses")
             do! eu.Run "site witnesses --off --yes" |> succeeds
             do! expectAsks false us
             do! nameWitnesses eu

@@ -7,10 +7,10 @@ open Regatta.Scenario.Tests.ArrivalTests
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let private waitForReachable (node: Node) (site: string) = waitForOutput node "site promote --force --dry-run" $"site {site} answers"
+let private waitForReachable (node: Node) (site: string) = untilPrints $"site {site} answers" (fun () -> node.Run "site promote --force --dry-run --timeout 2s")
 
 let private waitForValue (node: Node) (table: string) (key: string) (value: string) =
-    waitForOutput node $"kv get {key} --table {table}" value
+    untilPrints value (fun () -> node.Run $"kv get {key} --table {table} --timeout 2s")
 
 let private isFollower (node: Node) =
     task {
@@ -166,7 +166,7 @@ let private missing =
             do! fill "lost"
             blockLargeFrames leader
             next.Launch()
-            do! waitForOutput next "kv get last --table lost" "has not been replicated"
+            do! untilPrints "has not been replicated" (fun () -> next.Run "kv get last --table lost --timeout 2s")
             do! leader.Stop()
 
             let isRefused (options: string) (lacking: string) =
@@ -190,11 +190,11 @@ let private missing =
             do! next.Run "site promote --force --yes --give-up-tables lost" |> succeeds
             let! copied = next.Run "kv get last --table copied" |> output
             Expect.equal copied "whole" "the table of the third site"
-            do! waitForOutput next "kv get early --table lost" "not found"
+            do! untilPrints "not found" (fun () -> next.Run "kv get early --table lost --timeout 2s")
 
             // The only whole copy of the table is not deleted.
             do! leader.Start()
-            do! waitForOutput leader "site surplus --table lost" "whole"
+            do! untilPrints "whole" (fun () -> leader.Run "site surplus --table lost --timeout 2s")
         })
 
 let private replaced =
@@ -209,7 +209,7 @@ let private replaced =
             do! leader.Run $"""backup restore {fleet.Path "backups"} --replace --yes""" |> succeeds
             let read = $"""kv get large --keys-only --session {fleet.Path "session"}"""
             do! leader.Run read |> succeeds
-            do! waitForOutput next read "has not been replicated"
+            do! untilPrints "has not been replicated" (fun () -> next.Run $"{read} --timeout 2s")
             do! leader.Stop()
             do! next.Run "site promote --force --yes --give-up-tables default" |> succeeds
             do! waitForValue next "default" "key" "the-last-copy"
@@ -233,11 +233,11 @@ let private deposed =
             do! next.Stop()
 
             leader.Launch()
-            do! waitForOutput leader "site promote --force --dry-run" "promote third instead"
+            do! untilPrints "promote third instead" (fun () -> leader.Run "site promote --force --dry-run --timeout 2s")
             let! refused = fullStatusOf (forceWithoutPlan leader)
             Expect.stringContains refused.Detail "promote third instead" "the refusal"
             do! leader.Run "site promote --force --yes --skip-sites third" |> succeeds
-            do! waitForOutput third "table list" "own"
+            do! untilPrints "own" (fun () -> third.Run "table list --timeout 2s")
         })
 
 let private moved =
@@ -293,7 +293,7 @@ let private thirdSite =
         task {
             let! leader, third, next = startThreeSites fleet
             do! leader.Stop()
-            do! waitForOutput third "kv put key early" "nothing was written"
+            do! untilPrints "nothing was written" (fun () -> third.Run "kv put key early --timeout 2s")
             let! _ = forceWithoutPlan next
             let! revision = third.Put("key", "value")
             do! next.WaitForRevision revision
@@ -379,7 +379,7 @@ let private sameName =
             let! third = fleet.Follower(former, named "us")
             do! runAll leader.Run [ "site promote --force --yes"; "kv put key 1 --wait-for us" ]
             do! leader.Stop()
-            do! waitForOutput third "site promote --force --dry-run" "site eu: it does not answer"
+            do! untilPrints "site eu: it does not answer" (fun () -> third.Run "site promote --force --dry-run --timeout 2s")
         })
 
 let private slowed =

@@ -18,7 +18,7 @@ let private dataDirOn (disk: Ext4Disk) = [ "--data-dir"; Path.Combine(disk.Path,
 
 /// A test with file systems of so many megabytes. The nodes have the default low-water mark.
 let private onDisks name (sizes: int list) (body: Fleet -> Ext4Disk list -> Task<unit>) =
-    testCaseTask name (fun () ->
+    taskCase name (fun () ->
         task {
             Ext4Disk.Require "a small file system"
             let disks = [ for size in sizes -> new Ext4Disk(size) ]

@@ -39,7 +39,7 @@ let private sign (credentials: SigningCredentials option) (claims: Map<string, o
 
 /// An issuer, and the parts of a node that use it.
 type private Fixture() =
-    let scratch = new TemporaryDirectory()
+    let scratch = new TempDirectory()
     let stopping = new CancellationTokenSource()
     let key = newKey "first"
 

@@ -84,7 +84,7 @@ let private advanceUntilEnd (clock: FakeTimeProvider) (request: Task) =
     }
 
 let private stalled (name: string, reply: string, start: IBackupStorage -> Task) =
-    testCaseTask $"{name} that stalls fails, and the error names the object" (fun () ->
+    taskCase $"{name} that stalls fails, and the error names the object" (fun () ->
         task {
             use store = new Store()
             let request = start store.Storage
@@ -101,7 +101,7 @@ let private requests: (string * string * (IBackupStorage -> Task)) list =
       "a deletion", "", (fun storage -> storage.DeleteAsync("a", never)) ]
 
 let private slow =
-    testCaseTask "a request is ended only after its progress has stopped" (fun () ->
+    taskCase "a request is ended only after its progress has stopped" (fun () ->
         task {
             let clock = FakeTimeProvider()
             let readings = ref 0L
@@ -114,7 +114,7 @@ let private slow =
         })
 
 let private brokenTwice =
-    testCaseTask "a download whose connection breaks twice starts over, and is intact" (fun () ->
+    taskCase "a download whose connection breaks twice starts over, and is intact" (fun () ->
         task {
             use store = new Store()
             let download = store.Storage.ReadAsync("a", never)
@@ -128,7 +128,7 @@ let private brokenTwice =
         })
 
 let private brokenThrice =
-    testCaseTask "a download whose connection breaks three times fails, and the error names the object" (fun () ->
+    taskCase "a download whose connection breaks three times fails, and the error names the object" (fun () ->
         task {
             use store = new Store()
             let download = store.Storage.ReadAsync("a", never)
@@ -141,7 +141,7 @@ let private brokenThrice =
         })
 
 let private foreignETag (etag: string) =
-    testCaseTask $"a download with the ETag {etag}, which is not the MD5 of its content, is intact" (fun () ->
+    taskCase $"a download with the ETag {etag}, which is not the MD5 of its content, is intact" (fun () ->
         task {
             use store = new Store()
             let download = store.Storage.ReadAsync("a", never)
@@ -152,7 +152,7 @@ let private foreignETag (etag: string) =
         })
 
 let private checksum =
-    testCaseTask "an upload has the MD5 of its content, which a bucket with Object Lock requires" (fun () ->
+    taskCase "an upload has the MD5 of its content, which a bucket with Object Lock requires" (fun () ->
         task {
             use store = new Store()
             let upload = store.Storage.WriteAsync("a", (fun file -> file.WriteAsync("abc"B, 0, 3)), never)
@@ -162,7 +162,7 @@ let private checksum =
         })
 
 let private expiry =
-    testCaseTask "the date on which a lifecycle rule deletes a file is read from x-amz-expiration" (fun () ->
+    taskCase "the date on which a lifecycle rule deletes a file is read from x-amz-expiration" (fun () ->
         task {
             let announced = "x-amz-expiration: expiry-date=\"Sun, 23 Dec 2029 00:00:00 GMT\", rule-id=\"old\"\r\n"
 
@@ -175,7 +175,7 @@ let private expiry =
         })
 
 let private innerCause =
-    testCaseTask "an error has its innermost cause" (fun () ->
+    taskCase "an error has its innermost cause" (fun () ->
         task {
             let cause = Security.Authentication.AuthenticationException "UntrustedRoot"
             let failure = Http.HttpRequestException("The SSL connection could not be established, see inner exception.", cause)

@@ -53,9 +53,9 @@ let private scanInto (counter: TableSizeCounter) (view: ITableView) =
 /// The body gets a store, and a function that applies commands as one entry.
 let private withTable name (body: TableStore -> (TxnCommand list -> unit) -> unit) =
     testCase name (fun () ->
-        use scratch = new TemporaryDirectory()
+        use scratch = new TempDirectory()
         use environment = new StorageEnvironment(StorageOptions(), TimeProvider.System)
-        use store = TableStore.Open(scratch.Sub "table", Incarnation(Guid.NewGuid(), 1L), environment)
+        use store = TableStore.Open(scratch.PathOf "table", Incarnation(Guid.NewGuid(), 1L), environment)
         let machine = TableStateMachine(store, Guid.Empty)
 
         body store (fun commands ->

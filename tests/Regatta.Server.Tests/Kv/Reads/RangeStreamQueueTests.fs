@@ -12,7 +12,7 @@ open Regatta.Server.Options
 open Regatta.Testing
 
 let tests =
-    testCaseTask "of listers that stall on all turns, half make way for one that waits, and half keep their turns" (fun () ->
+    taskCase "of listers that stall on all turns, half make way for one that waits, and half keep their turns" (fun () ->
         task {
             let time = FakeTimeProvider()
             let queue = RangeStreamQueue(ServerOptions(MaxOpenIterations = 4, ApiStallTimeout = TimeSpan.FromDays 30.), time)

@@ -88,7 +88,7 @@ let private isReplaced (watchEnd: WatchEndReason option) =
 let tests =
     testList
         "histories"
-        [ testCaseTask "a watch ends exactly if the table has another history" (fun () ->
+        [ taskCase "a watch ends exactly if the table has another history" (fun () ->
               task {
                   for seed in Seed.current .. Seed.current + 49 do
                       let table, fork = forked seed
@@ -109,7 +109,7 @@ let tests =
                       do! watches.DisposeAsync()
               })
 
-          testCaseTask "a watch that has read all of another history ends at once, or when the table reaches it if it is ahead" (fun () ->
+          taskCase "a watch that has read all of another history ends at once, or when the table reaches it if it is ahead" (fun () ->
               task {
                   for seed in Seed.current .. Seed.current + 49 do
                       let table, fork = forked seed
@@ -133,7 +133,7 @@ let tests =
                       do! watches.DisposeAsync()
               })
 
-          testCaseTask
+          taskCase
               "a lagging watch does not continue in a store that was replaced meanwhile, nor read previous records there"
               (fun () ->
                   task {
@@ -162,7 +162,7 @@ let tests =
                           do! watches.DisposeAsync()
                   })
 
-          testCaseTask "a watch with previous values reports the events that it keeps between two messages" (fun () ->
+          taskCase "a watch with previous values reports the events that it keeps between two messages" (fun () ->
               task {
                   let table = LeaderSiteTable(Random 1, incarnation)
                   table.WriteMany 2500
@@ -177,7 +177,7 @@ let tests =
                   do! watches.DisposeAsync()
               })
 
-          testCaseTask
+          taskCase
               "a watch that waits for its stream's progress notification keeps no later events, and sends them afterwards"
               (fun () ->
                   task {
@@ -204,7 +204,7 @@ let tests =
                       do! watches.DisposeAsync()
                   })
 
-          testCaseTask "a watch that waits for its stream's progress notification leaves later events in its bounded queue" (fun () ->
+          taskCase "a watch that waits for its stream's progress notification leaves later events in its bounded queue" (fun () ->
               task {
                   let table = LeaderSiteTable(Random 1, incarnation)
                   let watches = TableWatches(table, Turns.WithoutScans, table.Time)
@@ -221,7 +221,7 @@ let tests =
                   do! watches.DisposeAsync()
               })
 
-          testCaseTask "a watch stays with the shared reader after its first event, and one that has caught up joins it at once" (fun () ->
+          taskCase "a watch stays with the shared reader after its first event, and one that has caught up joins it at once" (fun () ->
               task {
                   let table, _ = forked Seed.current
                   let watches = TableWatches(table, Turns.WithoutScans, table.Time)
@@ -234,7 +234,7 @@ let tests =
                   do! watches.DisposeAsync()
               })
 
-          testCaseTask "a watch at the end of one store is not fed from another one with the same revision" (fun () ->
+          taskCase "a watch at the end of one store is not fed from another one with the same revision" (fun () ->
               task {
                   let table, fork = forked Seed.current
                   let group = Replaceable table
@@ -254,7 +254,7 @@ let tests =
                   do! watches.DisposeAsync()
               })
 
-          testCaseTask "a watch ends if the table is replaced by a snapshot with a lower revision, and others continue there" (fun () ->
+          taskCase "a watch ends if the table is replaced by a snapshot with a lower revision, and others continue there" (fun () ->
               task {
                   let table, _ = forked Seed.current
                   let group = Replaceable table
@@ -271,7 +271,7 @@ let tests =
                   do! watches.DisposeAsync()
               })
 
-          testCaseTask "a watch with a future start does not prevent others from being fed, and does not go back itself" (fun () ->
+          taskCase "a watch with a future start does not prevent others from being fed, and does not go back itself" (fun () ->
               task {
                   let table, _ = forked Seed.current
                   let watches = TableWatches(table, Turns.WithoutScans, table.Time)

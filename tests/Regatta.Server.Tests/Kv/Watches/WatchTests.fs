@@ -265,7 +265,7 @@ let private run seed =
 let tests =
     testList
         "watches"
-        [ testCaseTask "deliver every change of their keys once and in order" (fun () ->
+        [ taskCase "deliver every change of their keys once and in order" (fun () ->
               task {
                   let count = Scale.pick 50 5_000
                   printfn $"{count} runs of watches from seed {Seed.current}"

@@ -92,7 +92,7 @@ let private expectAt (endpoint: string) (code: int) (text: string) (command: str
     Expect.stringContains (result.Out + result.Error) text command
 
 let private realPrograms =
-    Case.ofTask "nginx and Prometheus stop bad releases, retries are refused, and a rollback completes while nginx is down" (fun () ->
+    taskCase "nginx and Prometheus stop bad releases, retries are refused, and a rollback completes while nginx is down" (fun () ->
         task {
             List.iter (Machine.needsCommand "a release to real programs") [ "nginx"; "prometheus" ]
             use scratch = new TempDirectory()
@@ -173,7 +173,7 @@ let private withIdentity (line: string) =
     Regex.Replace(line, "^regatta ", $"XDG_CONFIG_HOME=/tmp/{identity} regatta ")
 
 let private securedTutorial =
-    Case.ofTask "the commands of docs/tutorials/staged-release.md work with TLS and only the rights that it names" (fun () ->
+    taskCase "the commands of docs/tutorials/staged-release.md work with TLS and only the rights that it names" (fun () ->
         task {
             let page = "docs/tutorials/staged-release.md"
             use scratch = new TempDirectory()

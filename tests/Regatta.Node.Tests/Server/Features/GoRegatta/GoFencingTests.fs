@@ -77,7 +77,7 @@ let private fencing =
                   for _ in 1..20 do
                       put table "k" "stranger" |> ignore
 
-                  use leaderDir = new Scratch()
+                  use leaderDir = new TempDirectory()
                   use! nativeLeader = Nodes.start leaderDir.Path [ "tables.names", "t" ]
                   relay.ForwardTo(portOf nativeLeader)
                   use! follower = start followerDir.Path relay.Address fastPolling
@@ -106,11 +106,11 @@ let private fencing =
       Nodes.test "stores the kind of its leader site when it is created, before it has any table" (fun () ->
           withLeader (fun leader relay followerDir ->
               task {
-                  use elsewhere = new Scratch()
-                  use leaderDir = new Scratch()
+                  use elsewhere = new TempDirectory()
+                  use leaderDir = new TempDirectory()
                   use! nativeLeader = Nodes.start leaderDir.Path []
 
-                  let founded (directory: Scratch) port =
+                  let founded (directory: TempDirectory) port =
                       task {
                           relay.ForwardTo port
                           let! follower = start directory.Path relay.Address fastPolling

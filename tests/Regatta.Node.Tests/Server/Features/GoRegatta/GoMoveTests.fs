@@ -184,7 +184,7 @@ let private moves =
                   leader.State.Add "only-there" |> ignore
                   use! promoted = start followerDir.Path relay.Address longDeadline
                   let! _ = promoted.Create "new"
-                  use elsewhere = new Scratch()
+                  use elsewhere = new TempDirectory()
                   use! other = start elsewhere.Path $"http://127.0.0.1:{(portOf promoted).Value}" longDeadline
                   do! ready other
                   let! _ = other.Put("t", "c", "through the follower")

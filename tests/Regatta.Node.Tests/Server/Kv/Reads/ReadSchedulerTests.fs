@@ -118,7 +118,7 @@ let tests =
                   Expect.equal (List.ofSeq order) [ 1; 2; 3; 1; 2; 3; 1; 2; 3 ] "nobody reads twice before the others have read once"
               })
 
-          testCaseTask "of many concurrent long reads only a few hold results in memory" (fun () ->
+          taskCase "of many concurrent long reads only a few hold results in memory" (fun () ->
               task {
                   let scheduler = ReadScheduler 1
                   let held = ref 0

@@ -214,7 +214,7 @@ let private endings =
 
       Nodes.test "watches end with a status when the node stops" (fun () ->
           task {
-              use scratch = new Scratch()
+              use scratch = new TempDirectory()
               let! node = Nodes.start scratch.Path [ "tables.names", "t" ]
               use stream = watching node
               do! stream.Create(Watching.all 1L "t" 1UL)

@@ -59,7 +59,7 @@ let private snapshots =
       Nodes.test "starts from a snapshot if the changelog was compacted, and uses another one after the next long absence" (fun () ->
           withLeaderFarAhead (fun leader _ _ ->
               task {
-                  use followerDir = new Scratch()
+                  use followerDir = new TempDirectory()
                   let address = string leader.Node.ReplicationAddress
                   let! follower = start followerDir.Path address []
                   do! expectSameHash leader follower 52UL
@@ -87,9 +87,9 @@ let private snapshots =
 
       Nodes.test "gets the snapshot from another node of the leader site if the first one's files are damaged" (fun () ->
           task {
-              use leaderDir = new Scratch()
-              use twin = new Scratch()
-              use followerDir = new Scratch()
+              use leaderDir = new TempDirectory()
+              use twin = new TempDirectory()
+              use followerDir = new TempDirectory()
               let settings = [ "changelog.max-count", "3" ]
               let! leader = Nodes.start leaderDir.Path ([ "tables.names", "t" ] @ settings)
 
@@ -165,8 +165,8 @@ let private snapshots =
 
       Nodes.test "keeps an installed snapshot after a restart, also without the leader site" (fun () ->
           task {
-              use leaderDir = new Scratch()
-              use followerDir = new Scratch()
+              use leaderDir = new TempDirectory()
+              use followerDir = new TempDirectory()
               use relay = new Relay()
               use! leader = Nodes.start leaderDir.Path [ "tables.names", "t"; "changelog.max-count", "3" ]
 

@@ -89,8 +89,8 @@ let private pulling =
 
       Nodes.test "that starts before the leader site reports that it is waiting, and continues when the leader site starts" (fun () ->
           task {
-              use leaderDir = new Scratch()
-              use followerDir = new Scratch()
+              use leaderDir = new TempDirectory()
+              use followerDir = new TempDirectory()
               use relay = new Relay()
               let loggers = new RecordingLoggers()
               let starting = startLogging loggers followerDir.Path relay.Address []
@@ -143,8 +143,8 @@ let private pulling =
 
       Nodes.test "starts and serves its data while the leader site is down, and catches up afterwards" (fun () ->
           task {
-              use leaderDir = new Scratch()
-              use followerDir = new Scratch()
+              use leaderDir = new TempDirectory()
+              use followerDir = new TempDirectory()
               use relay = new Relay()
               use! leader = Nodes.start leaderDir.Path [ "tables.names", "t" ]
               relay.ForwardTo(portOf leader)
@@ -248,8 +248,8 @@ let private writing =
 
       Nodes.test "refuses a write with UNAVAILABLE if no node of the leader site listens, since nothing was written" (fun () ->
           task {
-              use leaderDir = new Scratch()
-              use followerDir = new Scratch()
+              use leaderDir = new TempDirectory()
+              use followerDir = new TempDirectory()
               let! leader = Nodes.start leaderDir.Path [ "tables.names", "t" ]
               use! follower = start followerDir.Path (string leader.Node.ReplicationAddress) []
               let! revision = leader.Put("t", "k", "v")

@@ -51,8 +51,8 @@ let private waitForStaleness (node: RunningNode) =
 /// A leader site of one node with the table `t`, and a follower site of one; both have names.
 let private withNamedSites (body: RunningNode -> Relay -> RunningNode -> Task<unit>) =
     task {
-        use leaderDir = new Scratch()
-        use followerDir = new Scratch()
+        use leaderDir = new TempDirectory()
+        use followerDir = new TempDirectory()
         use relay = new Relay()
         use! leader = Nodes.start leaderDir.Path [ "tables.names", "t"; "site-name", "home" ]
         relay.ForwardTo(portOf leader)

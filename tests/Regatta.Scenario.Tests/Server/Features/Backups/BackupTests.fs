@@ -110,7 +110,7 @@ let private backUp (location: string) (key: string) (minutesAgo: int) (names: st
 let private manifestOf (location: string) (id: string) = Directory.GetFiles(Path.Combine(location, "backups"), id + "*") |> Array.exactlyOne
 
 let private pruning =
-    testCaseTask "pruning keeps the backup of the latest epoch, the highest revision of a table, and the newest rules" (fun () ->
+    taskCase "pruning keeps the backup of the latest epoch, the highest revision of a table, and the newest rules" (fun () ->
         task {
             use scratch = new TempDirectory()
             let location = scratch.PathOf "backups"
@@ -133,7 +133,7 @@ let private pruning =
         })
 
 let private wrongClock =
-    testCaseTask "pruning keeps the newest data, whichever clocks have dated the backups" (fun () ->
+    taskCase "pruning keeps the newest data, whichever clocks have dated the backups" (fun () ->
         task {
             for minutesAgo in [ -5_000_000; -720; 720; 5_000_000 ] do
                 use scratch = new TempDirectory()

@@ -52,7 +52,7 @@ let private everywhere =
             Expect.exists (filesWithSecret site[1]) _.StartsWith("scratch") "a snapshot has the secret"
             Expect.all all (filesWithSecret >> List.exists _.StartsWith("log")) "each Raft log has the secret"
 
-            do! waitForOutput "edge" home.Run "site list"
+            do! untilPrints "edge" (fun () -> home.Run "site list")
             let! _ = Task.WhenAll [| edge.Stop(); site[2].Stop() |]
             let! replaced = home.Put("password", "harmless")
             let fetched = Directory.CreateDirectory(Path.Combine(home.Data, "snapshots", "10001.staged", "parts"))
@@ -219,7 +219,7 @@ let private surplus =
             do! standby.Run $"table purge default --through {replaced} --yes --wait-timeout 1ms" |> expectRefusedWith "home"
             do! home.Start()
             do! purge standby replaced |> expectRemnants [ "home +1 +surplus in quarantine/10001" ]
-            do! waitForOutput "given-up" home.Run "site surplus"
+            do! untilPrints "given-up" (fun () -> home.Run "site surplus")
         })
 
 let private readers =
@@ -236,14 +236,14 @@ let private readers =
             do! home.Run "table purge mistyped --yes" |> expectRefusedWith "not found"
             do! purge home 99L |> expectRefusedWith "no revision 99 yet"
             do! purge edge replaced |> expectRefusedWith "leader site"
-            do! waitForOutput secret[..15] home.Run "kv history password"
+            do! untilPrints secret[..15] (fun () -> home.Run "kv history password")
             do! purge home replaced |> succeeds
-            do! waitForOutput $"through revision {replaced}, which was started" home.Run "table purge default --through 1 --yes"
+            do! untilPrints $"through revision {replaced}, which was started" (fun () -> home.Run "table purge default --through 1 --yes")
 
             for node in [ home; edge ] do
                 let! history = node.Run "kv history password" |> output
                 Expect.isFalse (history.Contains secret[..15]) history
-                do! waitForOutput "first" node.Run "kv history later"
+                do! untilPrints "first" (fun () -> node.Run "kv history later")
                 let past = Etcd.KV.KVClient(node.Etcd).RangeAsync(Etcd.RangeRequest(Key = bytes "password", Revision = written))
                 do! past.ResponseAsync |> expectStatus StatusCode.OutOfRange "a read at a purged revision"
                 do! node.Run $"kv watch password --from-revision {written}" |> expectRefusedWith "compacted"

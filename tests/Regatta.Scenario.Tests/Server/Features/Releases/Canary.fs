@@ -66,11 +66,7 @@ let expectExit (code: int) (pattern: string) (running: Task<Outcome>) : Task =
     }
 
 /// Repeats a command until its output matches.
-let waitForOutput (pattern: string) (node: Node) (command: string) : Task =
-    let matches outcome = Regex.IsMatch(outcome.Errors + outcome.Output, pattern, RegexOptions.Singleline)
-    eventually $"`{command}` prints /{pattern}/" matches (fun () -> node.Run command)
-
-let waitForStatus pattern node = waitForOutput pattern node "release status default"
+let waitForStatus pattern (node: Node) = untilMatches pattern (fun () -> node.Run "release status default")
 
 /// Turns access rules on. Returns the option with the token of each name, and of root.
 let tokens (node: Node) (rights: (string * string) list) =

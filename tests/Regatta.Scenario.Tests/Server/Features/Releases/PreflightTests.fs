@@ -141,7 +141,7 @@ let private write =
             let files = checkout fleet [ "pay", String('x', 5000) ]
             do! node.Run $"apply {files} --dry-run" |> expectExit 1 "add --release"
             do! succeeds (node.Run "limit set table-size default 1KiB")
-            do! waitForOutput "quota" node $"apply {files} --release --dry-run"
+            do! untilMatches "quota" (fun () -> node.Run $"apply {files} --release --dry-run")
             do! expectRefusal node files "quota"
         })
 

@@ -30,8 +30,8 @@ let private retry =
             do! succeeds (node.Run "release start default --insist --yes")
             do! node.Run "release status default --watch" |> expectExit 8 "(?s)^(?=.*release abort).*is stuck.*release promote"
             do! node |> waitForStatus "unknown +readers that have the change: 0"
-            do! waitForOutput "stuck" node "release log default"
-            do! waitForOutput "missed its deadline" node "status"
+            do! untilMatches "stuck" (fun () -> node.Run "release log default")
+            do! untilMatches "missed its deadline" (fun () -> node.Run "status")
             do! runCiJob fleet node [ "pay", "100" ] |> expectExit 1 "still in progress"
             do! node.ExpectContent("default@world", "pay=100")
 
@@ -53,7 +53,7 @@ let private diluted =
             for key in [ "pay"; "unread"; "web" ] do
                 do! node.Draft(key, "1")
 
-            do! waitForOutput @"watches or polls 'unread'\s" node "release start default --dry-run"
+            do! untilMatches @"watches or polls 'unread'\s" (fun () -> node.Run "release start default --dry-run")
             do! node.StartRelease()
             pay.Dispose()
             do! node |> EvidenceTests.expectAborted "1 of 1 readers"
@@ -102,7 +102,7 @@ let private limited =
             for key in [ "pay"; "zone" ] do
                 do! node.Draft(key, "2")
 
-            do! waitForOutput @"watches or polls 'pay'\s" node "release start default --dry-run"
+            do! untilMatches @"watches or polls 'pay'\s" (fun () -> node.Run "release start default --dry-run")
         })
 
 let private denied =
@@ -116,13 +116,13 @@ let private denied =
             use _shop = sync fleet node "grep -Eqx '[0-9]+' app/pay" [ token["shop"] ]
             do! run "kv put -t default@draft pay 200"
             do! run "release start default --yes"
-            do! waitForOutput "unknown[^\n]*1 not counted for lack of the right `reject`" node $"release status default {root}"
+            do! untilMatches "unknown[^\n]*1 not counted for lack of the right `reject`" (fun () -> node.Run $"release status default {root}")
             do! run "release abort default"
             do! run "kv put -t default@draft pay 3OO"
             do! run "release start default --yes"
-            do! waitForOutput "unknown[^\n]*tried to reject, but lacks the right" node $"release status default {root}"
+            do! untilMatches "unknown[^\n]*tried to reject, but lacks the right" (fun () -> node.Run $"release status default {root}")
             do! run "access grant shop default read,reject"
-            do! waitForOutput "was aborted in ring canary.*1 rejected" node $"release status default {root}"
+            do! untilMatches "was aborted in ring canary.*1 rejected" (fun () -> node.Run $"release status default {root}")
         })
 
 let private durable =
@@ -234,7 +234,7 @@ let private siteDown =
             do! edge.Stop()
             let! reader = watcher node ""
             do! node.Draft("pay", "200")
-            do! waitForOutput "skips these silent sites[^\n]*edge" node "release start default --dry-run"
+            do! untilMatches "skips these silent sites[^\n]*edge" (fun () -> node.Run "release start default --dry-run")
             do! node.StartRelease()
             do! node |> waitForStatus "needs approval"
             reader.Dispose()

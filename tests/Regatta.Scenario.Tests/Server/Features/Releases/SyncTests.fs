@@ -180,7 +180,7 @@ let private promotion =
             let! home = fleet.Leader(named "home")
             let! lab = fleet.Follower(home, named "lab")
             let! _ = home.Put("pay", "100")
-            do! waitForOutput "lab" home "site list"
+            do! untilMatches "lab" (fun () -> home.Run "site list")
             do! init fleet home slowCheckPlan
             do! lab.WaitForContent("default@draft", "pay=100")
             use host = new Host(fleet, lab, endlessCheck fleet)

@@ -30,7 +30,7 @@ let private following =
             let! home = fleet.Leader(named "home" @ withoutEtcd)
             let! edge = fleet.Follower(home, named "edge" @ withoutEtcd)
             do! runAll edge.Run [ "kv put a 1 -m first"; "kv put b 1 --ttl 2s" ]
-            do! waitForOutput "lease expired" edge.Run "table log default"
+            do! untilPrints "lease expired" (fun () -> edge.Run "table log default")
             let! original = page home ""
             let! _ = home.Stop()
             let! copy = page edge ""
@@ -73,11 +73,11 @@ let private staged =
             File.WriteAllText(plan, "rings: [{ name: canary, sites: [lab], bake: 1h }, { name: world }]")
             do! runAll home.Run [ "kv put old 1"; $"release init default --plan {plan}"; "kv put new 1 -t default@draft" ]
             do! home.Run "release start default --yes -m try" |> succeeds
-            do! waitForOutput ")\t1\tput new" lab.Run "table log default -o simple"
-            do! waitForOutput "\ttry - release from " lab.Run "table log default -o simple"
+            do! untilPrints ")\t1\tput new" (fun () -> lab.Run "table log default -o simple")
+            do! untilPrints "\ttry - release from " (fun () -> lab.Run "table log default -o simple")
             do! expectLog lab "default --prefix old" "" [ "-|-|1|put old" ]
             do! home.Run "release abort default -m no" |> succeeds
-            do! waitForOutput ": no\t1\tdelete new" lab.Run "table log default -o simple"
+            do! untilPrints ": no\t1\tdelete new" (fun () -> lab.Run "table log default -o simple")
             do! expectLog home "default" "" [ "-|-|1|put old" ]
             let! steps = timeline home
             Expect.equal [ for event in steps.Events -> string event.Release.Kind ] [ "Aborted"; "Started"; "Planned" ] "the timeline"
@@ -91,7 +91,7 @@ let private laterTables =
             let plan = fleet.Path "plan.yaml"
             File.WriteAllText(plan, "rings: [{ name: canary, sites: [edge], bake: 1h }, { name: world }]")
             do! runAll edge.Run [ "site promote"; "table create later"; "kv put a 1 -t later"; $"release init later --plan {plan}" ]
-            do! waitForOutput "the leader site is edge" edge.Run "table log default"
+            do! untilPrints "the leader site is edge" (fun () -> edge.Run "table log default")
             let! log = edge.Run "table log later" |> output
             Expect.stringContains log "put a" "the write"
             Expect.isFalse (log.Contains "the leader site is") log

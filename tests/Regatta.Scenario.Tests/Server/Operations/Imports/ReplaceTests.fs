@@ -257,7 +257,7 @@ let private slowLink =
                 let serveOld () =
                     task {
                         for node in followers do
-                            do! Trees.waitForOutput "later" node.Run "table list"
+                            do! untilPrints "later" (fun () -> node.Run "table list")
 
                             for consistency in [ V1.Consistency.Local; V1.Consistency.Site ] do
                                 let! version = versionAt 2000 consistency node

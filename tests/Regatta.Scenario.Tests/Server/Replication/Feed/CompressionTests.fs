@@ -101,7 +101,7 @@ type HostileLog() =
         responses.WriteAsync message
 
 let private hostileMessage =
-    testCaseTask "a follower refuses a message whose updates together exceed its limit" (fun () ->
+    taskCase "a follower refuses a message whose updates together exceed its limit" (fun () ->
         task {
             let builder = WebApplication.CreateEmptyBuilder(WebApplicationOptions())
 

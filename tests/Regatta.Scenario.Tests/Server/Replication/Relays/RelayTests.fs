@@ -80,7 +80,7 @@ let private cycle =
             do! east.Stop()
             home.Link.Close()
             do! east.Start(upstreams [ west; home ])
-            do! waitForOutput "'east' follows 'west' follows 'east'" east.Run "status --all"
+            do! untilPrints "'east' follows 'west' follows 'east'" (fun () -> east.Run "status --all")
             home.Reconnect()
             do! writeAndReplicate home [ east; west ]
             do! east.Stop()
@@ -149,7 +149,7 @@ let private fenced =
             do! relay.Head.Run "table adopt --yes default" |> succeeds
             do! waitForInterruption "differ from this site's" shop
             do! shop.Run "table adopt --yes default" |> succeeds
-            do! waitForOutput "copied" shop.Run "kv get key"
+            do! untilPrints "copied" (fun () -> shop.Run "kv get key")
         })
 
 let private planned =
@@ -191,7 +191,7 @@ let private forcedPromotionTest (promoted: string) =
             for line in [ "table create one"; "table create two"; "table create three"; "kv put key surplus" ] do
                 do! home.Run line |> succeeds
 
-            do! waitForOutput "surplus" shop.Run "kv get key"
+            do! untilPrints "surplus" (fun () -> shop.Run "kv get key")
             do! home.Stop()
             remoteSite.Link.Close()
             shop.Link.Close()
@@ -202,8 +202,8 @@ let private forcedPromotionTest (promoted: string) =
             do! writeAndReplicate next [ home; relay; leaf; remoteSite; shop ]
             let! value = shop.Run "kv get key" |> output
             Expect.equal value "kept" "the value below the relay"
-            do! waitForOutput "surplus" shop.Run "site surplus"
-            do! waitForOutput "not found" shop.Run "export --consistency site -t three"
+            do! untilPrints "surplus" (fun () -> shop.Run "site surplus")
+            do! untilPrints "not found" (fun () -> shop.Run "export --consistency site -t three")
             do! writeAndReplicate shop [ next ]
         })
 

@@ -34,7 +34,7 @@ let private calls =
             let! lease = Etcd.Lease.LeaseClient(shop.Etcd).LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 600L), withTestTimeout ())
             let! after = shop.Put("leased", "1", lease.ID)
             Expect.equal after (before + 2L) "the next revision"
-            do! waitForOutput $"%x{lease.ID}" shop.Run "lease list"
+            do! untilPrints $"%x{lease.ID}" (fun () -> shop.Run "lease list")
 
             for index, read in
                 List.indexed [ "get key --consistency global"; "get key --max-staleness 1ms"; "get --all --consistency global" ] do
@@ -87,7 +87,7 @@ let private rights =
                 let! shop = startFollowerOf fleet "shop" [ relay ] (tls "shop" @ withoutRouteTo [ home ])
                 do! root shop "kv put key value" |> succeeds
                 let! mirror = startFollowerOf fleet "mirror" [ shop; relay ] (tls "mirror" @ withoutRouteTo [ home ])
-                do! waitForOutput "hidden" (root mirror) "kv get -t secret key"
+                do! untilPrints "hidden" (fun () -> root mirror "kv get -t secret key")
                 let! refused = root mirror "kv put key value"
                 Expect.stringContains refused.Errors "lacks the right 'forward'" "a site that may only follow"
 
@@ -142,16 +142,16 @@ let private releases =
                   "release start flags --yes -m first" ] do
                 do! shop.Run line |> succeeds
 
-            do! waitForOutput "bad" shop.Run "kv get -t flags limit"
-            do! waitForOutput "good" relay.Run "kv get -t flags limit"
+            do! untilPrints "bad" (fun () -> shop.Run "kv get -t flags limit")
+            do! untilPrints "good" (fun () -> relay.Run "kv get -t flags limit")
             do! shop.Run "release abort flags" |> succeeds
-            do! waitForOutput "good" shop.Run "kv get -t flags limit"
+            do! untilPrints "good" (fun () -> shop.Run "kv get -t flags limit")
 
             let! _ = shop.Put("key", "saved")
             do! home.Run $"backup create {backup} --tables default" |> succeeds
             let! _ = shop.Put("key", "later")
             do! home.Run $"backup restore {backup} --tables default --replace --yes" |> succeeds
-            do! waitForOutput "saved" shop.Run "kv get key"
+            do! untilPrints "saved" (fun () -> shop.Run "kv get key")
         })
 
 let private malformed =

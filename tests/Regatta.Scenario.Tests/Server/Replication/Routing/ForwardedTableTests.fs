@@ -59,10 +59,10 @@ let private cutOff =
             let! unrelated = fleet.Leader()
             let! edge = startFollowerOf fleet "edge" [ home ] (viaLink uplink home)
             uplink.Close()
-            do! waitForOutput "nothing was written" edge.Run "kv put key value"
+            do! untilPrints "nothing was written" (fun () -> edge.Run "kv put key value")
             do! expectCreateAndDeleteRefused "nothing was written" edge.Run
             uplink.ForwardTo(Some unrelated.Ports.Replication)
-            do! waitForOutput "this site follows" edge.Run "kv put key value"
+            do! untilPrints "this site follows" (fun () -> edge.Run "kv put key value")
             do! expectCreateAndDeleteRefused "this site follows" edge.Run
 
             for node in [ home; unrelated ] do
@@ -81,7 +81,7 @@ let private options =
             do! runAll shop.Run [ "table create young --token secret"; "table delete young --yes --token secret" ]
             do! home.Stop()
             do! home.Start [ "--tables.enabled"; "false" ]
-            do! waitForOutput "revision" shop.Run "kv put key value -o simple"
+            do! untilPrints "revision" (fun () -> shop.Run "kv put key value -o simple")
             do! expectCreateAndDeleteRefused "tables.enabled" (fun line -> shop.Run $"{line} --token secret")
             use port = dial home.Ports.Replication None
             let listing = V1.Tables.TablesClient(port.Current.Invoker).ListAsync(V1.ListTablesRequest(), withTestTimeout ())

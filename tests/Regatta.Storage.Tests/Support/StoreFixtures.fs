@@ -11,15 +11,6 @@ open Regatta.Storage.Rocks
 open Regatta.Storage.Stores
 open Regatta.Testing
 
-/// A directory of this test's own, gone with it.
-type Scratch() =
-    let root = Directory.CreateTempSubdirectory("regatta-storage-").FullName
-    member _.Root = root
-    member _.Path(name: string) = Path.GetFullPath(name, root)
-
-    interface IDisposable with
-        member _.Dispose() = OpenFiles.deleteDirectory root
-
 module Bytes =
     let ofText (text: string) = Encoding.UTF8.GetBytes text
     let toText (bytes: ReadOnlyMemory<byte>) = Encoding.UTF8.GetString bytes.Span
