@@ -40,6 +40,10 @@ jobs:
         with:
           distribution: temurin
           java-version: 17
+      # For the linters.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: .ci/run
       - uses: actions/upload-artifact@v4
         if: always()
