@@ -29,7 +29,7 @@ let private check name (lines: string list) =
             scratch
             []
             [ $"mkdir -p {repository}/docs/reference"
-              $"cp -r --parents .gitignore tests/run tests/sets tests/allowed-skips tests/scripts {repository}"
+              $"cp -r --parents .gitignore Directory.Build.props tests/run tests/sets tests/allowed-skips tests/scripts {repository}"
               $"cd {repository}"
               "commit() { git add . && git -c user.name=test -c user.email=test@localhost commit -q --allow-empty -m test; }"
               "fails() { if tests/run release \"$@\" > ../output 2>&1; then false; fi; }"
@@ -48,10 +48,22 @@ let tests =
         [ check
               "passes if all steps pass, and writes their table"
               [ "tests/run release --again 7"
-                "shows 'It passed on'"
-                "shows \"commit $(git rev-parse --short=8 HEAD)\""
-                "shows 'the seed 7.'"
-                "shows '| beside | b | passed |'" ]
+                "shows 'It passed for'"
+                "shows '| beside | b | passed |' | grep -F \"| $(git rev-parse --short=8 HEAD) | 7 |\"" ]
+          check
+              "repeats after a fix only the named, the failed and the required steps, and names each step's commit"
+              [ "BESIDE=false fails"
+                "before=$(git rev-parse --short=8 HEAD)"
+                "commit"
+                "rm -r artifacts"
+                "fails --repeat unknown"
+                "tests/run release --repeat last"
+                "ran first 2"
+                "ran beside 2"
+                "ran other 1"
+                "ran last 2"
+                "shows '| other | d | passed |' | grep $before"
+                "shows '| beside | b | passed |' | grep $(git rev-parse --short=8 HEAD)" ]
           check
               "runs the lists of a stage side by side, and the next stage after them"
               [ "mkfifo ../pipe"
