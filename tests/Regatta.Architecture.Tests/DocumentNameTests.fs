@@ -8,12 +8,12 @@ open DocumentNames
 let private document = @"^(README|CONTRIBUTING|SECURITY|chaos/README|tla/README|docs/.*)\.md$"
 
 /// These describe their own date, as CHANGELOG.md does, and keep its names. The last one lists other projects' tests in past runs.
-let private historical = @"/(decisions/\d{4}-.*|track-record|earlier-measurements|etcd-test-suites)\.md$"
+let private historical = @"/(decisions/\d{4}-.*|earlier-measurements|etcd-test-suites)\.md$"
 
 let private currentDocuments =
     testCase "every code name and path in a current document exists in the sources" (fun () ->
         let pages = files |> List.filter (fun file -> Regex.IsMatch(file, document) && not (Regex.IsMatch(file, historical)))
-        Expect.containsAll pages [ "README.md"; "docs/design/architecture.md"; "docs/design/decisions/readme.md" ] "the pages"
+        Expect.containsAll pages [ "README.md"; "docs/design/architecture.md"; "docs/design/storage.md" ] "the pages"
 
         let found =
             [ for page in pages do
