@@ -3,7 +3,7 @@
    hand over and are promoted by force. A replaced leader site goes on writing, replacing the table and making breaks, so two histories can
    use the same revisions. A lost site is one that takes no further step; no invariant counts on a step of such a site. The client's token
    names the latest forced promotion that it has seen. A watch continues across a forced promotion that has kept all that the client has
-   seen. Decision 0098.
+   seen. See docs/design/failover.md#clients-from-another-history.
    Assumed: a later forced promotion reads a later time from its clock. *)
 EXTENDS Naturals, Sequences
 

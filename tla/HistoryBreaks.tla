@@ -2,7 +2,7 @@
 (* A revision number never gets a second meaning. One table name at several sites, through restores and forced promotions, and one client
    that keeps a cache by list and watch and knows nothing but revisions. A break is a change that says: this is revision N, and what lies
    before is compacted. N is the time of day. Assumed: clocks differ by less than the time between two breaks, and a table takes fewer
-   revisions than the clock has ticks, which RevisionThrottle enforces. Decision 0034. *)
+   revisions than the clock has ticks, which RevisionThrottle enforces. See docs/design/failover.md#history-breaks. *)
 EXTENDS Naturals, Sequences, FiniteSets
 
 CONSTANTS

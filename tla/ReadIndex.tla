@@ -1,6 +1,7 @@
 ------------------------------ MODULE ReadIndex ------------------------------
-(* Linearizable reads in a site (G2): ReadIndex over numbered frames, as in decision 0022. Groups have no heartbeats. A leader counts a peer
-   for a read if the peer follows it in that group, and has acknowledged any frame that was sent after the read began.
+(* Linearizable reads in a site (G2): ReadIndex over numbered frames, as in docs/design/architecture.md#one-loop-for-all-groups. Groups have
+   no heartbeats. A leader counts a peer for a read if the peer follows it in that group, and has acknowledged any frame that was sent after
+   the read began.
 
    The model shows one node, the server, and the frames between it and its peers. The other links matter to the server only through their
    results, so a peer may vote and another leader may commit at any time. Frames are lost, delayed, reordered and repeated.

@@ -1,6 +1,6 @@
 ----------------------------- MODULE RelayCycles -----------------------------
-(* Sites change their upstreams at the same time, and close no cycle: rule 7 of decision 0054. A site may choose any other at any time. Its
-   trace visits one site per step, so the tree can change while the trace is under way. *)
+(* Sites change their upstreams at the same time, and close no cycle: rule 7 of docs/design/replication.md#relays. A site may choose any
+   other at any time. Its trace visits one site per step, so the tree can change while the trace is under way. *)
 EXTENDS Naturals, Sequences, FiniteSets
 
 CONSTANTS

@@ -1,7 +1,8 @@
 --------------------------- MODULE RelayWatermarks ---------------------------
-(* Freshness watermarks as deltas on one stream (decision 0053). The upstream may have any true watermark of the table, or none that it may
-   send. The claim is that the follower then gets only true watermarks. By induction that holds at any depth of a tree, and in a cycle.
-   Guarantees shows that true watermarks give true bounds (G5). Other tables only affect the common time, which is arbitrary here. *)
+(* Freshness watermarks as deltas on one stream (docs/design/replication.md#one-stream-per-node). The upstream may have any true watermark
+   of the table, or none that it may send. The claim is that the follower then gets only true watermarks. By induction that holds at any
+   depth of a tree, and in a cycle. Guarantees shows that true watermarks give true bounds (G5). Other tables only affect the common time,
+   which is arbitrary here. *)
 EXTENDS Naturals, Sequences
 
 CONSTANTS

@@ -1,6 +1,6 @@
 ---------------------------- MODULE ReleaseCourse ----------------------------
-(* The course of releases through all rings (decision 0052): what failed does not return, going back works, and a good change completes or
-   is reported as stuck. No person overrides anything.
+(* The course of releases through all rings (docs/design/releases.md#judging-a-release): what failed does not return, going back works, and
+   a good change completes or is reported as stuck. No person overrides anything.
 
    A tick is one bake time, in which at most one ring has trouble. The controller learns of it within the tick, and rings follow a decision
    at once. ReleaseProof has the evidence in detail, and StagedRelease the commands to rings.

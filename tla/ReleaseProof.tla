@@ -1,6 +1,7 @@
 ---------------------------- MODULE ReleaseProof ----------------------------
-(* The promise of decision 0052: a change never leaves the first ring without proof, nor if within the bake time its readers reject it, are
-   lost beyond the threshold, or a check fails. The plan waives nothing, and no person overrides it. ReleaseCourse covers what follows.
+(* The promise of docs/design/releases.md#judging-a-release: a change never leaves the first ring without proof, nor if within the bake time
+   its readers reject it, are lost beyond the threshold, or a check fails. The plan waives nothing, and no person overrides it.
+   ReleaseCourse covers what follows.
 
    The invariants read only "outcome" and "actual", which says what the readers and the check really did. The controller never reads that.
 

@@ -1,7 +1,7 @@
 ----------------------------- MODULE RingReaders -----------------------------
 (* G10 for readers: two ring tables under one name, a follower site of the first ring that lags, and a client that keeps a cache by list
-   and watch, moves between all three, and knows nothing but revisions. Decision 0050; StagedRelease covers how the rings get their
-   commands. Assumed, and checked in HistoryBreaks: a history break is above all earlier revisions. *)
+   and watch, moves between all three, and knows nothing but revisions. See docs/design/releases.md#revisions-of-rings; StagedRelease covers
+   how the rings get their commands. Assumed, and checked in HistoryBreaks: a history break is above all earlier revisions. *)
 EXTENDS Naturals, Sequences, FiniteSets
 
 CONSTANTS
@@ -67,7 +67,7 @@ Retract(write) ==
        /\ Extend(1, [current EXCEPT !.revision = revision, !.content = current.content \ {write}, !.compacted = revision,
                !.retracted = {write}])
 
-(* A prefix of a ring's history, followed by a break at the lowest revision that decision 0034 allows. *)
+(* A prefix of a ring's history, followed by a break at the lowest revision that docs/design/failover.md#history-breaks allows. *)
 Recovered(r, kept) ==
     LET time == Max({entry.revision : entry \in served}) + 2
         revision == IF Broken = "breaks-at-any-revision" THEN time ELSE RoundUp(r, time)

@@ -2,7 +2,7 @@
 (* Which site leads. An epoch is the time of one leader site. It begins at a revision of the catalogue and of each table, and is replicated like any
    other change; sites also tell each other the latest epoch that they know. A leader site hands over by beginning its successor's epoch. After a
    disaster an operator makes a site begin its own one. A site whose table lacks the beginning of the epoch that it follows, and has other changes,
-   gives them up: its surplus, which stays readable there. docs/design/decisions/0027-a-new-leader-site.md.
+   gives them up: its surplus, which stays readable there. See docs/design/failover.md#epochs.
 
    Here a forced promotion is one step, and no disk loses data. SiteRecovery extends this module to the whole recovery machine. *)
 EXTENDS Naturals, Sequences, FiniteSets

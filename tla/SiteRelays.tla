@@ -1,7 +1,7 @@
 ----------------------------- MODULE SiteRelays -----------------------------
-(* One table at sites that pull from each other: rules 1 to 3 of decision 0054. In each step a site may ask any other site, so this covers
-   every tree, every cycle and a change of upstream at every revision. A site is one copy of the table: SiteReplication shows that its nodes
-   behave like one. Site e leads in epoch e. Revisions do not jump here; see HistoryBreaks for that. *)
+(* One table at sites that pull from each other: rules 1 to 3 of docs/design/replication.md#relays. In each step a site may ask any other
+   site, so this covers every tree, every cycle and a change of upstream at every revision. A site is one copy of the table: SiteReplication
+   shows that its nodes behave like one. Site e leads in epoch e. Revisions do not jump here; see HistoryBreaks for that. *)
 EXTENDS Naturals, Sequences
 
 CONSTANTS

@@ -1,6 +1,6 @@
 ---------------------------- MODULE StagedRelease ----------------------------
-(* G10 at the leader site: a release moves through the rings in order, and an abort stops it. Decision 0050; RingReaders covers follower
-   sites and watches.
+(* G10 at the leader site: a release moves through the rings in order, and an abort stops it. See docs/design/releases.md; RingReaders
+   covers follower sites and watches.
 
    Every step of a release is first committed in the draft table, as a decision that says what each ring should hold. A controller reads a
    decision and a ring, and sends the difference as a Release command. Controllers have no variables here: a command computed from any

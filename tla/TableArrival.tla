@@ -1,7 +1,7 @@
 ---------------------------- MODULE TableArrival ----------------------------
 (* Missing data is never shown as no data. A follower site fetches a table that was never empty: at first, and again when the leader site
    has restored it. A state is complete when it has the revision that the leader site had when the fetch began. Reads, backups and a forced
-   promotion use complete states only. Decision 0035. *)
+   promotion use complete states only. See docs/design/replication.md#when-a-table-has-arrived. *)
 EXTENDS Naturals
 
 CONSTANTS

@@ -1,6 +1,6 @@
 -------------------------- MODULE TableRaftRestored --------------------------
 (* The Raft group of one table when an older copy of a node's disk is put back. The node has then forgotten votes and entries that it
-   acknowledged, which Raft does not allow. There are three cases (docs/design/decisions/0017):
+   acknowledged, which Raft does not allow. There are three cases (docs/design/failover.md#a-disk-that-went-back):
 
    - The node notices the copy. It drops its data and recovers as after the loss of its disk, and nothing is lost.
    - The copy is a snapshot of the whole volume, and peers remember how far the disk had come. The node asks each peer before it talks to

@@ -1,5 +1,5 @@
 ------------------------------ MODULE Witnesses ------------------------------
-(* The leader site holds a lease from a quorum of the witnesses, so that there are never two (decision 0063).
+(* The leader site holds a lease from a quorum of the witnesses, so that there are never two (docs/design/failover.md#witnesses).
 
    A voter lends its one lease to one site at a time, and never to an epoch below the one that it has promised. A candidate first reserves
    the lease, which is not durable, and catches up. Only then does it ask for promises. The set of voters changes through a joint set.

@@ -4,15 +4,12 @@ import { sections, unlisted } from './sections.mjs'
 
 const item = (file, text) => ({ text, link: '/' + file.replace(/(readme)?\.md$/i, '') })
 const titled = (file) => item(file, readFileSync(file, 'utf8').match(/^# (.*)$/m)[1].replaceAll('`', ''))
-const isDecision = (file) => file.startsWith('docs/design/decisions/')
 
 const sidebar = Object.entries(sections).map(([text, files]) => ({
   text,
   items: Object.entries(files).map(([file, name]) => item(file, name)),
 }))
-sidebar.push({ text: 'Decisions', collapsed: true, items: unlisted.filter(isDecision).map(titled) })
-const others = unlisted.filter((file) => !isDecision(file))
-if (others.length > 0) sidebar.push({ text: 'More', items: others.map(titled) })
+if (unlisted.length > 0) sidebar.push({ text: 'More', items: unlisted.map(titled) })
 
 export default {
   title: 'Regatta',

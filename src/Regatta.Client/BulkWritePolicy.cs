@@ -3,7 +3,9 @@ using Regatta.Protocol.Channels;
 
 namespace Regatta.Client;
 
-/// <summary>Retries the calls of one bulk load, and chooses the size of its batches. Thread-safe. See docs/design/decisions/0088.</summary>
+/// <summary>
+/// Retries the calls of one bulk load, and chooses the size of its batches. Thread-safe. See docs/design/interfaces.md#import.
+/// </summary>
 /// <param name="retryTimeout">How long to retry a call.</param>
 internal sealed class BulkWritePolicy(TimeProvider clock, TimeSpan retryTimeout)
 {

@@ -4,7 +4,7 @@ namespace Regatta.Core;
 /// Describes a table's latest history break. After a recovery, the table's revision jumps far above any that a client might have seen, so
 /// that no revision number is reused. All fields are 0 if the table has had no break.
 /// </summary>
-/// <remarks><c>EarlierBreakRevision &lt;= RevisionBeforeBreak &lt; Revision</c>. See docs/design/decisions/0034.</remarks>
+/// <remarks><c>EarlierBreakRevision &lt;= RevisionBeforeBreak &lt; Revision</c>. See docs/design/failover.md#history-breaks.</remarks>
 /// <param name="Revision">The revision that the table jumped to. No key changes at this revision.</param>
 /// <param name="RevisionBeforeBreak">The table's last revision before the break.</param>
 /// <param name="EarlierBreakRevision">The revision that the previous break jumped to, or 0 if there was none.</param>

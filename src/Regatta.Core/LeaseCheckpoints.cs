@@ -6,7 +6,7 @@ namespace Regatta.Core;
 
 /// <summary>
 /// Advances the table's <see cref="LeaseClock"/>, and stores or clears the deadlines of leases. The command creates no revision.
-/// See decision 0102.
+/// See docs/design/consensus.md#lease-checkpoints.
 /// </summary>
 /// <param name="RequiredTerm">The command is refused unless it is appended to the Raft log in this term.</param>
 /// <param name="Clock">The clock's new value. The command is refused unless its scope is the table's.</param>

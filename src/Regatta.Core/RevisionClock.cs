@@ -6,7 +6,7 @@ namespace Regatta.Core;
 /// </summary>
 /// <remarks>
 /// The number stays below 10^14 until 2057. This matters for Lua clients, whose JSON library keeps only 14 digits. See
-/// docs/design/decisions/0034.
+/// docs/design/failover.md#history-breaks.
 /// </remarks>
 public static class RevisionClock
 {

@@ -5,7 +5,7 @@ namespace Regatta.Core;
 /// copies under one name, so their revisions must not collide. Each copy therefore uses only the revisions that equal <c>2 * RingSlot</c>
 /// modulo <see cref="RevisionStride"/>. All fields are 0 for an ordinary table.
 /// </summary>
-/// <remarks>See docs/design/decisions/0050.</remarks>
+/// <remarks>See docs/design/releases.md#revisions-of-rings.</remarks>
 /// <param name="RingSlot">Identifies the copy: 0 for the staged table itself, and 1 to 31 for a ring's copy.</param>
 /// <param name="StagedSinceRevision">The revision at which staged releases were turned on.</param>
 /// <param name="RingForkRevision">

@@ -4,7 +4,7 @@ namespace Regatta.Platform;
 /// Gives the managed heap a soft limit, and reports when live objects fill two thirds of its hard limit. It checks on request, and then
 /// on a thread of its own until the process is quiet again. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0082.</remarks>
+/// <remarks>See docs/design/limits.md#the-heap.</remarks>
 public sealed class HeapMonitor
 {
     // What a small container needs beside the heap: RocksDB, TLS, the program's pages, and a child process.

@@ -8,7 +8,7 @@ namespace Regatta.Raft.DotNext;
 /// The experimental Raft engine: the DotNext.Net.Cluster library with Regatta's log and transport, kept for comparison with Regatta's own
 /// engine.
 /// </summary>
-/// <remarks>docs/design/decisions/0007-appendix.md lists what had to be worked around.</remarks>
+/// <remarks>docs/design/consensus.md#the-dotnext-engine lists what had to be worked around.</remarks>
 public sealed class DotNextEngine : ConsensusEngine
 {
     private DotNextEngine()

@@ -7,7 +7,7 @@ namespace Regatta.Tables;
 /// in a <see cref="LatencyWindow"/>, from their proposal until their table begins to apply them. So a flood waits here, where others can
 /// overtake it, and not in the log. Thread-safe.
 /// </summary>
-/// <remarks>Waiting tables get equal bytes, by start-time fair queueing. See docs/design/decisions/0105.</remarks>
+/// <remarks>Waiting tables get equal bytes, by start-time fair queueing. See docs/design/limits.md#isolation-between-tables.</remarks>
 internal sealed class LogAdmission(TimeProvider time)
 {
     private const long MaxWindowBytes = 64 << 20;

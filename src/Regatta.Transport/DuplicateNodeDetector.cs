@@ -5,7 +5,7 @@ namespace Regatta.Transport;
 /// <summary>Keeps a second machine that runs as the same node from replacing one connection. Thread-safe.</summary>
 /// <remarks>
 /// A node closes its connection before it dials again. So if the connection still answers a ping, another process has dialled. After a
-/// restart the connection is closed, has long been silent, or is reset by the ping. See docs/design/decisions/0081.
+/// restart the connection is closed, has long been silent, or is reset by the ping. See docs/design/consensus.md#connections-between-nodes.
 /// </remarks>
 /// <param name="remote">The address at the other end of the connection.</param>
 /// <param name="closed">Completes when the connection is closed.</param>

@@ -8,7 +8,8 @@ namespace Regatta.Transport;
 /// <see cref="Close"/>.
 /// </summary>
 /// <remarks>
-/// The read and write loops have their own threads, so that Raft's messages pass while clients' work fills the thread pool (decision 0105).
+/// The read and write loops have their own threads, so that Raft's messages pass while clients' work fills the thread pool
+/// (docs/design/limits.md#isolation-between-tables).
 /// </remarks>
 internal sealed class PeerConnection : IDisposable
 {

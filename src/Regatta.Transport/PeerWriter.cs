@@ -16,7 +16,7 @@ internal sealed class PeerWriter(Outbox outbox, PeerSocket socket) : IThreadPool
     private readonly Lock _writeLock = new();
     private readonly ArrayBufferWriter<byte> _batch = new();
 
-    // The connection's thread sleeps on this monitor, which does not spin (decision 0008).
+    // The connection's thread sleeps on this monitor, which does not spin (docs/design/architecture.md#threads-timers-and-memory).
     private readonly object _gate = new();
     private bool _isWakeRequested;
     private int _isScheduled;

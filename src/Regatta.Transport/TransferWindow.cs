@@ -4,7 +4,7 @@ namespace Regatta.Transport;
 /// Limits the bytes that a transfer has in flight to what the link delivers within <see cref="TargetDelay"/>. That fills the link, yet
 /// other messages wait only briefly in its queues, and a reset loses little. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0074.</remarks>
+/// <remarks>See docs/design/replication.md#transfers-on-bad-links.</remarks>
 public sealed class TransferWindow(TimeProvider time)
 {
     private const int MinBytes = 8 << 10;

@@ -7,12 +7,12 @@ open DocumentNames
 
 let private document = @"^(README|CONTRIBUTING|SECURITY|chaos/README|tla/README|docs/.*)\.md$"
 
-/// These describe their own date, as CHANGELOG.md does, and keep its names. The last one lists other projects' tests in past runs.
-let private historical = @"/(decisions/\d{4}-.*|earlier-measurements|etcd-test-suites)\.md$"
+/// It lists the tests of other projects.
+let private foreignNames = "docs/reference/etcd-test-suites.md"
 
 let private currentDocuments =
     testCase "every code name and path in a current document exists in the sources" (fun () ->
-        let pages = files |> List.filter (fun file -> Regex.IsMatch(file, document) && not (Regex.IsMatch(file, historical)))
+        let pages = files |> List.filter (fun file -> Regex.IsMatch(file, document) && file <> foreignNames)
         Expect.containsAll pages [ "README.md"; "docs/design/architecture.md"; "docs/design/storage.md" ] "the pages"
 
         let found =
@@ -20,6 +20,23 @@ let private currentDocuments =
                   for mistake in mistakes page (read page) -> $"{page}: {mistake}" ]
 
         if not found.IsEmpty then failtest (String.concat "\n" found))
+
+/// As GitHub and the website derive them.
+let private anchorsOf (page: string) =
+    [ for heading in Regex.Matches(read page, "^#+ (.*)$", RegexOptions.Multiline) ->
+          Regex.Replace(heading.Groups[1].Value.ToLowerInvariant(), @"[^\w -]", "").Replace(' ', '-') ]
+
+let private citations =
+    testCase "every design page and heading that a comment cites exists" (fun () ->
+        let cited =
+            [ for file in files do
+                  if Regex.IsMatch(file, @"\.(cs|fs|tla|proto|csproj|props|targets|txt)$") then
+                      for found in Regex.Matches(read file, @"(docs/design/[\w/-]+(?:\.md)?)(?:#([\w-]+))?") ->
+                          file, found.Groups[1].Value, found.Groups[2].Value ]
+
+        Expect.isNonEmpty cited "citations"
+        let exists (_, page, anchor) = List.contains page files && (anchor = "" || List.contains anchor (anchorsOf page))
+        Expect.equal (List.filter (exists >> not) cited) [] "citations of what does not exist")
 
 let private authorizer = "../src/Regatta.Server/Access/Authorizer.cs"
 
@@ -52,4 +69,4 @@ let private comments =
         let text = "class Real; // Line\n/// Doc\n/* Block\n More */\n(* Note *)\n\\* Spec\n# Shell\n<!-- Markup -->"
         Expect.equal (List.ofSeq (source text).Words) [ "Real" ] "the words")
 
-let all = testList "documents" [ currentDocuments; madeUp; real; comments ]
+let all = testList "documents" [ currentDocuments; citations; madeUp; real; comments ]

@@ -1,4 +1,4 @@
-/// What keeps a quiet node light: decisions 0065 and 0066.
+/// What keeps a quiet node light: docs/design/architecture.md#the-runtime and #threads-timers-and-memory.
 module Regatta.Node.Tests.QuietNodeTests
 
 open System

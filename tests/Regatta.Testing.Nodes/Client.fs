@@ -22,7 +22,7 @@ module TableState =
 
 module Channels =
     /// Connections to a node at a port of this machine, made as our own clients make theirs: those that a gRPC channel makes itself can hang for ever
-    /// (docs/design/track-record.md).
+    /// (docs/design/dependencies.md#grpc-and-kestrel).
     let private connect (timeout: TimeSpan) (port: int) (certificates: CertificateStore option) =
         let scheme = if certificates.IsSome then "https" else "http"
 

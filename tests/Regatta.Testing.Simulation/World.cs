@@ -7,7 +7,7 @@ namespace Regatta.Testing.Simulation;
 
 /// <summary>
 /// Sites of real nodes on one thread, in virtual time. The seed and the scenario decide everything that happens. The first run takes over
-/// the process's thread pool for good. See docs/design/decisions/0060.
+/// the process's thread pool for good. See docs/contributing/simulator.md#how-it-works.
 /// </summary>
 public sealed class World
 {

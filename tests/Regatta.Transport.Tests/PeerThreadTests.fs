@@ -1,4 +1,4 @@
-/// One-way messages, which carry Raft, never wait for the thread pool or for calls (decision 0105).
+/// One-way messages, which carry Raft, never wait for the thread pool or for calls (docs/design/limits.md#isolation-between-tables).
 module Regatta.Transport.Tests.PeerThreadTests
 
 open System

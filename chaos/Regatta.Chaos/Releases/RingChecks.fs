@@ -42,7 +42,7 @@ let isLinearizable (run: Timeline) (reading: Reading) =
     | LocalRead
     | Watched _ -> false
 
-/// Only revisions of one slot are ordered; see decision 0050.
+/// Only revisions of one slot are ordered; see docs/design/releases.md#revisions-of-rings.
 let private slot (listing: Listing) = listing.Revision % 64L
 
 let isAtOrAfter (first: Reading) (second: Reading) =
@@ -55,7 +55,7 @@ let private regresses (run: Timeline) (first: Reading) (second: Reading) =
         && (first.Source.IsLocalRead || first.Source.IsWatched)
         && (first.Session.IsNone || first.Session <> second.Session)
     then
-        // It may have a revision from after the copy, which the ring never gets; see the appendix to decision 0051.
+        // It may have a revision from after the copy, which the ring never gets; see docs/design/releases.md#what-readers-see.
         false
     elif slot first.Listing = slot second.Listing then
         second.Listing.Revision < first.Listing.Revision

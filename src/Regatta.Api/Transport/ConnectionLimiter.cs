@@ -7,7 +7,7 @@ namespace Regatta.Api.Transport;
 /// Limits the connections of one or more ports. A connection counts from its first call, because only then is its client known and a
 /// refusal can carry a reason. No operation visits all connections. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0103.</remarks>
+/// <remarks>See docs/design/limits.md#connections.</remarks>
 internal sealed partial class ConnectionLimiter(int maxConnections, TimeProvider time, ILogger logger)
 {
     /// <summary>How long <c>regatta status</c> reports a limit after it has last refused something.</summary>

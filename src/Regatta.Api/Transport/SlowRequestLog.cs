@@ -7,7 +7,7 @@ using Regatta.Server.Calls;
 namespace Regatta.Api.Transport;
 
 /// <summary>Logs slow reads, writes and lease calls at a bounded rate, with their keys but never their values. Thread-safe.</summary>
-/// <remarks>See docs/design/decisions/0104.</remarks>
+/// <remarks>See docs/design/architecture.md#slow-requests-and-traces.</remarks>
 internal sealed partial class SlowRequestLog(TimeProvider time, ILogger<SlowRequestLog> logger)
 {
     public static readonly TimeSpan Threshold = TimeSpan.FromMilliseconds(500);

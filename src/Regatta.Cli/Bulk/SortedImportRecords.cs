@@ -5,7 +5,7 @@ namespace Regatta.Cli.Bulk;
 
 /// <summary>
 /// The whole input of <c>import</c> in ascending key order. If a key occurs more than once, its last record wins. An external merge sort
-/// keeps the memory bounded. See docs/design/decisions/0088.
+/// keeps the memory bounded. See docs/design/interfaces.md#import.
 /// </summary>
 internal sealed class SortedImportRecords : IDisposable
 {

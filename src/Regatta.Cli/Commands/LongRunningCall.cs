@@ -5,7 +5,7 @@ namespace Regatta.Cli.Commands;
 
 /// <summary>
 /// Runs calls whose duration grows with a table's size, and shows their progress. Only a timeout that the user has set ends them. The
-/// connection's pings detect a node that has gone silent. See decision 0092.
+/// connection's pings detect a node that has gone silent. See docs/design/interfaces.md#commands-on-large-tables.
 /// </summary>
 internal static class LongRunningCall
 {

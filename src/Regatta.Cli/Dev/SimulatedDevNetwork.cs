@@ -6,7 +6,7 @@ namespace Regatta.Cli.Dev;
 
 /// <summary>
 /// The simulated network between the sites of <c>regatta dev</c>. Each node reaches each node of another site through a dedicated TCP
-/// proxy, so the two sites of every connection are always known. See docs/design/decisions/0049-faults-in-regatta-dev.md.
+/// proxy, so the two sites of every connection are always known. See chaos/README.md#faults-in-regatta-dev.
 /// </summary>
 internal sealed class SimulatedDevNetwork(IEnumerable<string> sites, TimeProvider clock) : IAsyncDisposable
 {

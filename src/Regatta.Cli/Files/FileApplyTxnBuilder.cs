@@ -6,7 +6,7 @@ namespace Regatta.Cli.Files;
 
 /// <summary>
 /// Builds the transaction of <c>regatta apply</c>. It writes the planned changes only if no key under the target prefix has changed since
-/// the command read those keys. See docs/design/decisions/0045.
+/// the command read those keys. See docs/design/interfaces.md#files.
 /// </summary>
 internal sealed class FileApplyTxnBuilder(KeyFolderSnapshot baseState, IReadOnlyList<KeyDiff> changes)
 {

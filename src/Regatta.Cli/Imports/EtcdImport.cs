@@ -11,7 +11,7 @@ namespace Regatta.Cli.Imports;
 /// Implements the steps of <c>regatta migrate</c>. Each step reads the import's progress from the target table, so it is safe to repeat
 /// after any failure. Not thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0040.</remarks>
+/// <remarks>See docs/design/interfaces.md#moving-from-etcd.</remarks>
 internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string table, CommandContext context)
 {
     /// <summary>

@@ -7,7 +7,7 @@ namespace Regatta.Client.Caching;
 
 /// <summary>
 /// The libraries' one loop of list and watch. It lists the keys, applies the watch's changes, and starts over if the watch cannot continue.
-/// It never gives up. See docs/design/decisions/0108.
+/// It never gives up. See docs/design/interfaces.md#the-cache.
 /// </summary>
 /// <param name="onPublished">Called with each snapshot from the table.</param>
 internal sealed class CacheSyncLoop<T>(

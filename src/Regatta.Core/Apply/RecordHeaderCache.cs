@@ -4,7 +4,7 @@ namespace Regatta.Core.Apply;
 
 /// <summary>
 /// Every put needs the key's previous header, and looking it up in the store is slow if that causes CPU cache misses. See
-/// docs/design/decisions/0010.
+/// docs/design/consensus.md#many-tables.
 /// </summary>
 /// <remarks>
 /// Each table has its own instance, but all instances share one pool of memory. The pool grows on demand to 14 MiB, enough for 131,072 keys

@@ -3,7 +3,8 @@ namespace Regatta.Core.Queries;
 /// <summary>Counts the keys of a range exactly. Not thread-safe; the view must stay open until the counter is disposed.</summary>
 /// <remarks>
 /// A scan takes turns with corrections of earlier counts, because their costs are not known in advance. When a correction ends, the scan
-/// jumps to the end of its range. Disposing the counter caches how far it got, so a cancelled count can be continued. See decision 0091.
+/// jumps to the end of its range. Disposing the counter caches how far it got, so a cancelled count can be continued. See
+/// docs/design/storage.md#counting-keys.
 /// </remarks>
 public sealed class KeyCounter(ITableView view, KeyRange keys) : IIncrementalQuery<RangePage>
 {

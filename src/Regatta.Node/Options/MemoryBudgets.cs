@@ -1,6 +1,9 @@
 namespace Regatta.Node.Options;
 
-/// <summary>Fits the default cache and buffer sizes to the memory of the container or machine. See decisions 0065 and 0087.</summary>
+/// <summary>
+/// Fits the default cache and buffer sizes to the memory of the container or machine. See docs/design/architecture.md#the-runtime and
+/// docs/design/storage.md#reads-of-large-tables.
+/// </summary>
 public static class MemoryBudgets
 {
     // The default sizes are scaled down only if the available memory is below this value. .NET reports 768 MiB in a 1 GiB container,

@@ -2,7 +2,7 @@ using Regatta.Api.Transport;
 
 namespace Regatta.Node.Options;
 
-/// <summary>Divides a node's memory and file descriptors among its listening ports. See decision 0103.</summary>
+/// <summary>Divides a node's memory and file descriptors among its listening ports. See docs/design/limits.md#connections.</summary>
 internal sealed class PortBudgets(NodeOptions options)
 {
     // What a connection with two streams takes, as tests/bench/watchers measures it: of the heap, and in all, with the native part of TLS.

@@ -15,7 +15,7 @@ internal delegate IPortServer BuildGrpcServer(
 
 /// <summary>
 /// The factories with which a node opens its Raft groups and network connections. The defaults are the real implementations, which the
-/// simulator replaces (docs/design/decisions/0060). Immutable.
+/// simulator replaces (docs/contributing/simulator.md#how-it-works). Immutable.
 /// </summary>
 internal sealed record NodeEnvironment
 {

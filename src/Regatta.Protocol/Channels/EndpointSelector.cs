@@ -6,7 +6,7 @@ internal delegate Task<TimeSpan?> LagProbe(ChannelRoute node, CancellationToken 
 
 /// <summary>
 /// Chooses between the nodes of a <see cref="ChannelSet"/> by their progress, for sites and clients alike. A stale or silent node is left
-/// only for one that has proved to be better. See docs/design/decisions/0076. Thread-safe.
+/// only for one that has proved to be better. See docs/design/interfaces.md#choosing-an-endpoint. Thread-safe.
 /// </summary>
 /// <param name="lagTolerance">A node that lags by no more than this is not compared with others.</param>
 internal sealed class EndpointSelector(ChannelSet nodes, TimeSpan lagTolerance, TimeProvider time)

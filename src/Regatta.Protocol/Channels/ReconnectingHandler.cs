@@ -8,7 +8,7 @@ namespace Regatta.Protocol.Channels;
 /// An HTTP handler that switches to a new connection if that answers a health check, and the old one does not. Requests in flight stay on
 /// the old connection, which may only be busy with an upload. <see cref="DeadConnectionDetector"/> closes it if it is dead. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0114.</remarks>
+/// <remarks>See docs/design/interfaces.md#silent-connections.</remarks>
 internal sealed class ReconnectingHandler : HttpMessageHandler
 {
     // By default, a node sends a watch's progress notifications at this interval. So an idle watch causes no health checks.

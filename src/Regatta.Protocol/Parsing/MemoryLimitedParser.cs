@@ -6,7 +6,7 @@ namespace Regatta.Protocol.Parsing;
 
 /// <summary>
 /// Parses an untrusted protobuf message within a memory budget. Its length is no bound: unknown fields and empty elements take a hundred
-/// times as much once they are parsed. See decision 0082.
+/// times as much once they are parsed. See docs/design/limits.md#parsing.
 /// </summary>
 /// <remarks>
 /// The parser gets its input in chunks. Whenever it opens the next one, the budget is charged what this thread has allocated since the

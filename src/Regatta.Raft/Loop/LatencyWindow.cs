@@ -4,7 +4,7 @@ namespace Regatta.Raft.Loop;
 /// Limits the bytes of large entries on their way to a disk, so that a small entry or a heartbeat that follows them waits only briefly.
 /// The limit is what the disk takes within twice the shortest recent delay, plus <paramref name="slack"/>. Not thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0105.</remarks>
+/// <remarks>See docs/design/limits.md#isolation-between-tables.</remarks>
 /// <param name="maxBytes">The largest limit.</param>
 public sealed class LatencyWindow(TimeProvider time, TimeSpan slack, long maxBytes)
 {

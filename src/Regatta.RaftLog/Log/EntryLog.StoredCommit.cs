@@ -1,7 +1,8 @@
 namespace Regatta.RaftLog.Log;
 
 // Stores the commit index, so that a node that has crashed applies again what it had applied, without waiting for a leader.
-// Invariant while the process runs: applied index <= stored commit index <= commit index. See docs/design/decisions/0017.
+// Invariant while the process runs: applied index <= stored commit index <= commit index. See
+// docs/design/failover.md#a-disk-that-went-back.
 internal sealed partial class EntryLog
 {
     /// <summary>Only the code that applies entries uses it, once the log is open.</summary>

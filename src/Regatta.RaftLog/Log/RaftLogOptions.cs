@@ -8,7 +8,8 @@ public sealed record RaftLogOptions
     /// <see cref="MaxWriteBuffers"/> buffers exist at once.
     /// </summary>
     /// <remarks>
-    /// In a three-node site, 64 MiB was no faster than the default and used 15 to 30 MB more memory per node (decision 0006).
+    /// In a three-node site, 64 MiB was no faster than the default and used 15 to 30 MB more memory per node
+    /// (docs/design/storage.md#the-log-and-the-tables).
     /// </remarks>
     public long WriteBufferBytes { get; init; } = 16L << 20;
 

@@ -24,7 +24,8 @@ internal sealed class RaftLogWriter(
     private static readonly TimeSpan SlowSyncThreshold = TimeSpan.FromSeconds(1.5);
 
     /// <summary>
-    /// The writer thread sleeps on this monitor. SemaphoreSlim is avoided because it spins before it blocks (decision 0008).
+    /// The writer thread sleeps on this monitor. SemaphoreSlim is avoided because it spins before it blocks
+    /// (docs/design/architecture.md#threads-timers-and-memory).
     /// </summary>
     private readonly object _gate = new();
     private List<LogOp> _pendingOps = [];

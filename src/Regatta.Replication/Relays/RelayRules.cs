@@ -31,7 +31,8 @@ public enum RelayRefusal
 public readonly record struct RelayedTable(SiteEpoch Epoch, bool IsInitialSyncDone, bool HasDiverged);
 
 /// <summary>
-/// Decides what a follower site may relay to other sites. Implements rules 1 to 3 of docs/design/decisions/0054. Has no side effects.
+/// Decides what a follower site may relay to other sites. Implements rules 1 to 3 of docs/design/replication.md#relays. Has no side
+/// effects.
 /// </summary>
 public static class RelayRules
 {

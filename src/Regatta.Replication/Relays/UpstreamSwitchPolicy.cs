@@ -2,7 +2,7 @@ namespace Regatta.Replication.Relays;
 
 /// <summary>
 /// Decides when a node should switch to another upstream (the relay or leader site that it pulls from). Implements rules 5 and 6 of
-/// docs/design/decisions/0054. Reads no clock and does no I/O. Not thread-safe.
+/// docs/design/replication.md#relays. Reads no clock and does no I/O. Not thread-safe.
 /// </summary>
 /// <param name="margin">
 /// How far an upstream's copy of a table may fall behind the freshest upstream's copy before it counts as lagging.

@@ -6,7 +6,7 @@ namespace Regatta.Security.Connections;
 
 /// <summary>
 /// Opens outgoing connections: tries the proxy and all addresses of a name, with a time limit for each phase. Failures are
-/// <see cref="ConnectException"/>s. See docs/design/decisions/0075. Thread-safe.
+/// <see cref="ConnectException"/>s. See docs/design/replication.md#opening-connections. Thread-safe.
 /// </summary>
 /// <param name="PhaseTimeout">The time limit of a phase that takes one round trip.</param>
 internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)

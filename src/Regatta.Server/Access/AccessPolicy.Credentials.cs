@@ -4,7 +4,7 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Server.Access;
 
-// Tokens that expire, and revoked keys. See docs/design/decisions/0084.
+// Tokens that expire, and revoked keys. See docs/design/security.md#expiry-and-revocation.
 internal sealed partial record AccessPolicy
 {
     private static readonly TimeSpan TokenExpiryWarningPeriod = TimeSpan.FromDays(7);

@@ -5,7 +5,7 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Access;
 
-// Decides which tables a site is allowed to replicate. See docs/design/decisions/0056.
+// Decides which tables a site is allowed to replicate. See docs/design/replication.md#tables-per-site.
 internal sealed partial record AccessPolicy
 {
     /// <summary>The placements, which limit sites to certain tables, keyed by <see cref="Placement.SitePattern"/>.</summary>

@@ -2,7 +2,7 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Server.Access;
 
-// Limits what an administrator can do with a token. See docs/design/decisions/0084.
+// Limits what an administrator can do with a token. See docs/design/security.md#expiry-and-revocation.
 internal sealed partial class Authorizer
 {
     /// <summary>Authorizes a change of who has access, or of which site leads.</summary>

@@ -21,7 +21,10 @@ internal sealed class CallDeadlinePool(TimeSpan defaultDeadline, TimeProvider ti
 
     public CallDeadline Start(Call call) => Start(call, call.DefaultDeadline ?? defaultDeadline);
 
-    /// <summary>Whether the deadline is so far away that the caller allows any time for the work. See decision 0092.</summary>
+    /// <summary>
+    /// Whether the deadline is so far away that the caller allows any time for the work. See
+    /// docs/design/interfaces.md#commands-on-large-tables.
+    /// </summary>
     public bool IsLongCall(Call call) =>
         call.Deadline != DateTime.MaxValue && call.Deadline - time.GetUtcNow().UtcDateTime > LongCallThreshold;
 

@@ -27,7 +27,8 @@ internal sealed record CatalogueTable(string Name, long IncarnationNumber, long 
 
     /// <summary>
     /// The Raft group of a table that this one has replaced, if a forced promotion has found no copy of this one. Otherwise 0. Until the
-    /// leader site has chosen between the two, no node deletes the old table, and the new one accepts no writes. See decision 0100.
+    /// leader site has chosen between the two, no node deletes the old table, and the new one accepts no writes. See
+    /// docs/design/storage.md#a-promotion-during-a-restore.
     /// </summary>
     public long FallbackGroupId { get; init; }
 

@@ -12,7 +12,7 @@ namespace Regatta.Server.Catalogue;
 /// <remarks>
 /// Before a table is removed from the catalogue, it is marked as retiring (<see cref="RetirementMarks"/>). Each operation checks this mark
 /// when it completes. If the mark is absent, the table still existed when the operation began. Otherwise the operation consults the
-/// catalogue, after a read barrier. See decision 0061.
+/// catalogue, after a read barrier. See docs/design/consensus.md#deleting-or-replacing-a-table.
 /// </remarks>
 internal sealed class DeletionAwareGroup(ITableGroup group, TableCatalogue catalogue) : ITableGroup
 {

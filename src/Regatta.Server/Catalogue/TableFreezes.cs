@@ -12,7 +12,8 @@ internal sealed record FreezeRecord(int Format, long Id, long NodeId, long Epoch
 /// <summary>The freezes in this node's copy of the catalogue. Thread-safe.</summary>
 /// <remarks>
 /// A freeze ends only when its record is deleted, and a table is switched only while that record exists. Both are transactions on the
-/// catalogue, so a table that accepts writes again is never replaced. No clock is needed for that. See decision 0089.
+/// catalogue, so a table that accepts writes again is never replaced. No clock is needed for that. See
+/// docs/design/storage.md#restoring-or-replacing-a-table.
 /// </remarks>
 internal sealed class TableFreezes(TableCatalogue catalogue)
 {

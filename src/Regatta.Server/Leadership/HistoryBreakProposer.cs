@@ -10,7 +10,7 @@ namespace Regatta.Server.Leadership;
 /// At the leader site: makes history breaks, which are jumps in a table's revision after a recovery. They ensure that the revision numbers
 /// of lost writes are never reused. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0034.</remarks>
+/// <remarks>See docs/design/failover.md#history-breaks.</remarks>
 internal sealed partial class HistoryBreakProposer(
     TableCatalogue catalogue, ServedTables served, WriteGate gate, EpochConflictTracker conflicts, TimeProvider time,
     ILogger<HistoryBreakProposer> logger)

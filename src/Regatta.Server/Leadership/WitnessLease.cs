@@ -10,7 +10,7 @@ namespace Regatta.Server.Leadership;
 /// Tracks the configured witnesses and the lease that they have granted to this node. The lease is the node's time-limited permission to
 /// accept writes. Thread-safe. Reads take no lock and allocate nothing unless the catalogue has changed.
 /// </summary>
-/// <remarks>See docs/design/decisions/0063.</remarks>
+/// <remarks>See docs/design/failover.md#witnesses.</remarks>
 internal sealed class WitnessLease(TableCatalogue catalogue, TimeProvider time)
 {
     public const string MissedWitnessSetupMessage =

@@ -2,7 +2,8 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Lifecycle;
 
-// Stops serving the tables that this site is not allowed to have. Their Raft groups keep running: see docs/design/decisions/0056.
+// Stops serving the tables that this site is not allowed to have. Their Raft groups keep running: see
+// docs/design/replication.md#tables-per-site.
 internal sealed partial class TableReconciler
 {
     private Placement? _placement;

@@ -6,7 +6,7 @@ namespace Regatta.Server.Peers;
 
 /// <summary>
 /// Compares a table's replicas by having every node hash the table at the same revision. Writes can continue meanwhile. If a node fails,
-/// its result carries the error. Thread-safe. See decision 0009.
+/// its result carries the error. Thread-safe. See docs/design/storage.md#hashes-at-one-revision.
 /// </summary>
 /// <remarks>The methods' <c>waitDeadline</c>, unless null, is an earlier deadline by which each node must reach the revision.</remarks>
 internal sealed class ReplicaHashComparison(INodeAdminClient site, TimeProvider time)

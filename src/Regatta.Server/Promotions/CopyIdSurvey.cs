@@ -10,7 +10,7 @@ namespace Regatta.Server.Promotions;
 
 /// <summary>
 /// Asks this site's nodes for their <see cref="NodeDirectory.CopyId"/>. A node that has none takes over a peer's, because its data comes
-/// from the same copies. See docs/design/decisions/0110. Thread-safe.
+/// from the same copies. See docs/design/failover.md#copy-ids. Thread-safe.
 /// </summary>
 internal sealed class CopyIdSurvey(
     PeerRpcClient rpc, ISiteMembership membership, WriteGate gate, NodeDirectory directory, ServerOptions options, TimeProvider time,

@@ -10,7 +10,7 @@ namespace Regatta.Server.Promotions;
 /// At a new leader site, ends the restores, imports and replacements that its promotion has interrupted. It keeps no state: the catalogue
 /// says what is left to do. It runs on every node, and each change is conditional, so one of them wins.
 /// </summary>
-/// <remarks>See docs/design/decisions/0100.</remarks>
+/// <remarks>See docs/design/storage.md#a-promotion-during-a-restore.</remarks>
 internal sealed partial class InterruptedRestoreResolver(
     TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, WriteGate gate, InitialSyncStore arrivals,
     CallDeadlinePool deadlines, TimeProvider time, ILogger<InterruptedRestoreResolver> logger)

@@ -12,7 +12,7 @@ namespace Regatta.Server.Promotions;
 /// rewrite its tables and rules. So when TLS and access rules are in use, only these are trusted: sites with the right <c>promote</c>, this
 /// site's configured upstreams, and sites that the operator names. Immutable.
 /// </summary>
-/// <remarks>See docs/design/decisions/0037.</remarks>
+/// <remarks>See docs/design/security.md#trust-in-a-forced-promotion.</remarks>
 internal sealed class PromotionSourceTrust(ITableView catalogue, bool hasTls, IReadOnlyCollection<Uri> upstreams)
 {
     private readonly AccessPolicy _policy = hasTls ? AccessRecords.Read(catalogue) : AccessPolicy.Unrestricted;

@@ -12,7 +12,7 @@ using Regatta.Storage.DataDirectory;
 namespace Regatta.Server.Promotions;
 
 /// <summary>Reports <see cref="StartupFacts"/> to the recovery state machine until that lets this node accept writes.</summary>
-/// <remarks>See docs/design/decisions/0062.</remarks>
+/// <remarks>See docs/design/failover.md#a-leader-site-asks-before-it-writes.</remarks>
 internal sealed partial class StartupCheck(
     SiteLeadership leadership, WriteGate gate, RecoveryDriver driver, StartupSiteSurvey survey, CopyIdSurvey copyIds, EpochGossip gossip,
     SiteNodeRegistry registry, TableCatalogue catalogue, HealthReportCache reports, ServedTables served, NodeDirectory directory,
@@ -150,7 +150,7 @@ internal sealed partial class StartupCheck(
 
     /// <summary>
     /// If the site is part of a handover, and the catalogue lacks the copy id of one of its nodes, then the handover can be older than the
-    /// restore. This node then goes on as if it had just started from a copy. See docs/design/decisions/0107 and 0110.
+    /// restore. This node then goes on as if it had just started from a copy. See docs/design/failover.md#copy-ids.
     /// </summary>
     /// <returns>False if too few peers have answered.</returns>
     private async Task<bool> TryCheckHandoverAsync(CancellationToken stopping)

@@ -5,7 +5,8 @@ namespace Regatta.Storage.DataDirectory;
 
 /// <summary>
 /// A file that holds disk space for the time when another program has filled the disk. Its content is never read. A running node gives up
-/// a quarter of it. The rest is for the next start, which must write before the node can serve reads. See decision 0079.
+/// a quarter of it. The rest is for the next start, which must write before the node can serve reads. See
+/// docs/design/storage.md#full-disks.
 /// </summary>
 public static class DiskReserveFile
 {

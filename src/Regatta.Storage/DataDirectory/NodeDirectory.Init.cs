@@ -3,7 +3,7 @@ using Regatta.Storage.Files;
 
 namespace Regatta.Storage.DataDirectory;
 
-// The two files that exist only while a leader site is being created. See docs/design/files-and-failures.md.
+// The two files that exist only while a leader site is being created. See docs/design/consensus.md#creating-a-leader-site.
 public sealed partial class NodeDirectory
 {
     private const string InitRequestFileName = "init";

@@ -6,7 +6,8 @@ using Regatta.Storage.Stores;
 
 namespace Regatta.Storage.DataDirectory;
 
-// The repair of small files, and the directory's part in the repair of the Raft log. See docs/design/decisions/0078.
+// The repair of small files, and the directory's part in the repair of the Raft log. See
+// docs/design/storage.md#damaged-small-files-and-logs.
 public sealed partial class NodeDirectory
 {
     /// <summary>What is wrong with the Raft log, while it is known to be damaged. Otherwise null.</summary>

@@ -1,6 +1,6 @@
 namespace Regatta.Storage.DataDirectory;
 
-// The directory's part in noticing a disk that has gone back to an older state. See docs/design/decisions/0017.
+// The directory's part in noticing a disk that has gone back to an older state. See docs/design/failover.md#a-disk-that-went-back.
 public sealed partial class NodeDirectory
 {
     /// <summary>The file that says how far the disks of the site's other nodes have come. It might not exist.</summary>

@@ -6,8 +6,8 @@ namespace Regatta.Storage.Files;
 /// <summary>Writes files so that they survive a power loss. All members are thread-safe.</summary>
 /// <remarks>
 /// These methods throw <see cref="SyncFailedException"/> if fsync fails, whereas .NET's flush methods ignore the error (see
-/// docs/design/track-record.md). Callers must then stop rather than retry. The kernel might have dropped the data, so a second sync could
-/// succeed without writing it.
+/// docs/design/dependencies.md#net). Callers must then stop rather than retry. The kernel might have dropped the data, so a second sync
+/// could succeed without writing it.
 /// </remarks>
 public static class DurableFile
 {

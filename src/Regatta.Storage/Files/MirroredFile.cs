@@ -5,7 +5,7 @@ namespace Regatta.Storage.Files;
 /// <summary>Keeps a small file twice: as <c>NAME</c>, and with a checksum as <c>NAME.mirror</c>. Thread-safe.</summary>
 /// <remarks>
 /// The mirror is written first, so an intact mirror is never older than the file, and wins. Without one, the file wins. A write returns
-/// when both are durable. See docs/design/decisions/0078.
+/// when both are durable. See docs/design/storage.md#damaged-small-files-and-logs.
 /// </remarks>
 public static class MirroredFile
 {

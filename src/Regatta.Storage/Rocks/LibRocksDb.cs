@@ -6,7 +6,7 @@ namespace Regatta.Storage.Rocks;
 /// <summary>
 /// P/Invoke declarations for the part of RocksDB's C API that we use. An <c>error</c> is 0 or a pointer to a message (see
 /// <see cref="RocksError.TakeMessage"/>). We avoid the RocksDB package's own binding because it generates code for the whole API at every
-/// start (decision 0042).
+/// start (docs/design/dependencies.md#rocksdb).
 /// </summary>
 internal static unsafe partial class LibRocksDb
 {

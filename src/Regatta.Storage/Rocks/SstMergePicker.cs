@@ -12,7 +12,8 @@ internal readonly record struct LiveFile(Family Family, int Level, string Name, 
 
 /// <summary>
 /// Picks small SST files to merge, so that they do not pile up. RocksDB itself merges only files whose keys overlap. If keys are written in
-/// ascending order, as in the changelog, files never overlap, and every flush adds one more to the last level. See decision 0033.
+/// ascending order, as in the changelog, files never overlap, and every flush adds one more to the last level. See
+/// docs/design/storage.md#the-number-of-files.
 /// </summary>
 internal static class SstMergePicker
 {

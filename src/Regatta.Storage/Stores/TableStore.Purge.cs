@@ -5,7 +5,7 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 // This part of the class purges a table: it physically removes old revisions from the files. Only one thread may purge at a time. See
-// design decision 0064.
+// docs/design/storage.md#purging-history.
 public sealed partial class TableStore
 {
     private const long NotPurged = -1;

@@ -4,7 +4,7 @@ using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
 
-// This part of the class serves nodes that are short of disk space. See design decision 0079.
+// This part of the class serves nodes that are short of disk space. See docs/design/storage.md#full-disks.
 public sealed partial class TableStore
 {
     // A smaller table's compactions fit in the space that each flush leaves free.

@@ -2,7 +2,7 @@ using Regatta.Core;
 
 namespace Regatta.Tables.Disks;
 
-/// <summary>Decides which commands may use the disk space below the low-water mark. See decision 0079.</summary>
+/// <summary>Decides which commands may use the disk space below the low-water mark. See docs/design/storage.md#full-disks.</summary>
 internal static class LowDiskWritePolicy
 {
     /// <summary>

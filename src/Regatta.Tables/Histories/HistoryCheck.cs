@@ -11,7 +11,7 @@ namespace Regatta.Tables.Histories;
 /// was restored. Compares the applied state with the leader's after the start, with every new leader, and periodically. If they differ, the
 /// node does not serve the table and acknowledges no entries until it has the leader's state. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0017.</remarks>
+/// <remarks>See docs/design/failover.md#a-disk-that-went-back.</remarks>
 /// <param name="isLeader">Returns whether this node is the Raft leader, whose copy is correct by definition.</param>
 /// <param name="getAckedIndex">Returns the last log index that this node has acknowledged in the given term.</param>
 /// <param name="onDiverged">

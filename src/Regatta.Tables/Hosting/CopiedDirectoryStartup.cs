@@ -9,7 +9,7 @@ namespace Regatta.Tables.Hosting;
 /// lack writes that this node has acknowledged. If the other nodes have all the data, this node discards the copy and fetches the data
 /// from them. Otherwise it uses the copy.
 /// </summary>
-/// <remarks>See docs/design/decisions/0017.</remarks>
+/// <remarks>See docs/design/failover.md#a-disk-that-went-back.</remarks>
 internal static partial class CopiedDirectoryStartup
 {
     /// <summary>

@@ -7,7 +7,8 @@ namespace Regatta.Tables.Hosting;
 
 /// <summary>
 /// Checks the Raft log at the start, and replaces a damaged one if other nodes or the upstream have what it held. Otherwise it changes
-/// nothing. A log counts as damaged unless its files prove that it is complete. See docs/design/decisions/0078 and 0099.
+/// nothing. A log counts as damaged unless its files prove that it is complete. See docs/design/storage.md#damaged-small-files-and-logs and
+/// #truncated-and-lost-files.
 /// </summary>
 internal sealed partial class LogRepair(NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time)
 {

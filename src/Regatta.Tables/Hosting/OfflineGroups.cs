@@ -14,7 +14,7 @@ namespace Regatta.Tables.Hosting;
 /// <summary>
 /// Reads and modifies the Raft groups in a stopped node's data directory, without contacting other nodes. Not thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0038.</remarks>
+/// <remarks>See docs/design/failover.md#without-a-majority.</remarks>
 public sealed class OfflineGroups : IDisposable
 {
     /// <summary>

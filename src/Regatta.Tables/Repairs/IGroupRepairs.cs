@@ -3,7 +3,9 @@ using Regatta.Tables.Snapshots;
 
 namespace Regatta.Tables.Repairs;
 
-/// <summary>Finds damaged tables on this node, and replaces them with good copies. Thread-safe. See docs/design/decisions/0077.</summary>
+/// <summary>
+/// Finds damaged tables on this node, and replaces them with good copies. Thread-safe. See docs/design/storage.md#damaged-tables.
+/// </summary>
 public interface IGroupRepairs
 {
     /// <summary>Raised when an open table turns out to be damaged. Handlers must not block.</summary>

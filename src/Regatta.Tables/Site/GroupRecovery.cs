@@ -19,7 +19,7 @@ namespace Regatta.Tables.Site;
 /// <remarks>
 /// The node first asks all other nodes for their terms, because it might have voted for any of them. It then sends ReadIndex requests to
 /// find a leader whose term is at least the highest of those terms. Finally, it fetches a snapshot of everything that this leader has
-/// applied, and records a vote for this leader. See docs/design/decisions/0007.
+/// applied, and records a vote for this leader. See docs/design/consensus.md#a-node-that-lost-its-disk.
 /// </remarks>
 /// <param name="connectToNodes">Connects to the nodes that peers have reported as members of the site.</param>
 internal sealed partial class GroupRecovery(

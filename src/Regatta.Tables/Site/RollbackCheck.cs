@@ -14,7 +14,7 @@ namespace Regatta.Tables.Site;
 /// </summary>
 /// <remarks>
 /// Invariant: what a peer remembers &lt;= what the disk has synced. The actions are <c>Tell</c> and <c>Notice</c> of
-/// tla/TableRaftRestored.tla. See docs/design/decisions/0017.
+/// tla/TableRaftRestored.tla. See docs/design/failover.md#a-disk-that-went-back.
 /// </remarks>
 internal sealed partial class RollbackCheck(DiskPosition disk, SiteMembers members, TimeProvider time, ILogger<RollbackCheck> logger)
     : IAsyncDisposable

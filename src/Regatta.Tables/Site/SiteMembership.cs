@@ -13,7 +13,7 @@ namespace Regatta.Tables.Site;
 /// <remarks>
 /// An operator's change first updates the list of nodes, which is stored in the catalogue's Raft log. Each group's leader then changes the
 /// group's members to match, one voter at a time. A new node is a learner until it has caught up. The catalogue's own group changes last,
-/// because new tables start with its members. See docs/design/decisions/0028.
+/// because new tables start with its members. See docs/design/consensus.md#membership.
 /// </remarks>
 public sealed class SiteMembership : ISiteMembership
 {

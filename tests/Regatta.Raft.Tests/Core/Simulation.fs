@@ -14,7 +14,8 @@ type Settings =
         /// Messages of one pair keep their order, and are lost only with their connection.
         IsFifo: bool
         LosesDisks: bool
-        /// The nodes do not agree who the first members are: some know one more voter. Then the first change writes down what its leader believes. See docs/design/decisions/0028.
+        /// The nodes do not agree who the first members are: some know one more voter. Then the first change writes down what its leader
+        /// believes. See docs/design/consensus.md#membership.
         FirstMembersDiffer: bool
         Steps: int
     }

@@ -1,4 +1,4 @@
-/// The rules of decision 0054, without nodes.
+/// The rules of docs/design/replication.md#relays, without nodes.
 module Regatta.Replication.Tests.RelayRuleTests
 
 open System

@@ -1,4 +1,4 @@
-/// What a call allocates must not depend on what else the node holds. See docs/design/costs.md.
+/// What a call allocates must not depend on what else the node holds. See docs/performance.md#what-a-call-costs.
 module Regatta.Scenario.Tests.CallCostTests
 
 open System

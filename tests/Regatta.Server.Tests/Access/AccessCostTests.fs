@@ -1,4 +1,4 @@
-/// Decisions about one caller must not read the rules of others. See docs/design/costs.md.
+/// Decisions about one caller must not read the rules of others. See docs/performance.md#what-a-call-costs.
 module Regatta.Server.Tests.AccessCostTests
 
 open System

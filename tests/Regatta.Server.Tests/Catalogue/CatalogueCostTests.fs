@@ -1,4 +1,4 @@
-/// Work for one table must not read the others. See docs/design/costs.md.
+/// Work for one table must not read the others. See docs/performance.md#what-a-call-costs.
 module Regatta.Server.Tests.CatalogueCostTests
 
 open System

@@ -1,4 +1,5 @@
-/// Checks what a promotion does with a restore or a replacement that it interrupts. See docs/design/decisions/0100.
+/// Checks what a promotion does with a restore or a replacement that it interrupts. See
+/// docs/design/storage.md#a-promotion-during-a-restore.
 module Regatta.Simulator.Fallbacks
 
 open System

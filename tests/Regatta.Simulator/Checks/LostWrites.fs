@@ -23,7 +23,8 @@ type private Recovery =
     }
 
 /// Checks that a write vanishes only if no trusted, reachable site had it when a recovery asked, or if the operator discarded it.
-/// It knows only what nodes apply, which links work, and what the operator types. See docs/design/decisions/0073.
+/// It knows only what nodes apply, which links work, and what the operator types. See
+/// docs/design/failover.md#how-the-simulator-judges-a-failover.
 type LostWrites(fleet: Fleet, oracle: Oracle) =
     let journal, lineage = fleet.Journal, oracle.Lineage
     let recoveries = List<Recovery>()

@@ -19,7 +19,8 @@ type IMovingClient =
     abstract ServedAt: float
     abstract Visit: Node -> Task<unit>
 
-/// A session that carries its token. It must see one history, or be told why it cannot. See docs/design/decisions/0098.
+/// A session that carries its token. It must see one history, or be told why it cannot. See
+/// docs/design/failover.md#clients-from-another-history.
 type MovingSession(fleet: Fleet, oracle: Oracle, table: string) =
     let journal, lineage = fleet.Journal, oracle.Lineage
     let name = $"the moving session of {table}"

@@ -7,7 +7,7 @@ open Regatta.Core
 open Regatta.Replication.Pull
 open Regatta.Testing.Simulation
 
-/// Checks the ways by which changes travel, while the faults last: the rules for relays of docs/design/decisions/0054.
+/// Checks the ways by which changes travel, while the faults last: the rules for relays of docs/design/replication.md#relays.
 type Routes(fleet: Fleet, oracle: Oracle) =
     /// Seconds within which a site must have found a working upstream, or left a cycle.
     static let bound = 15

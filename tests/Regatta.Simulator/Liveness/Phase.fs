@@ -1,4 +1,5 @@
-/// The liveness phase of a run: a core is healed, all other faults stay, and no operator helps. See docs/design/decisions/0073.
+/// The liveness phase of a run: a core is healed, all other faults stay, and no operator helps. See
+/// docs/design/failover.md#how-the-simulator-judges-a-failover.
 module Regatta.Simulator.Liveness.Phase
 
 open System.Collections.Generic

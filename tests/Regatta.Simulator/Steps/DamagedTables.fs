@@ -5,7 +5,7 @@ open Regatta.Core
 open Regatta.Testing.Simulation
 open Regatta.Testing.Simulation.Groups
 
-/// Damages tables, and checks their repairs. See docs/design/decisions/0077.
+/// Damages tables, and checks their repairs. See docs/design/storage.md#damaged-tables.
 type DamagedTables(fleet: Fleet, oracle: Oracle) =
     let journal = fleet.Journal
 

@@ -1,4 +1,4 @@
-/// What the index of old key versions costs, counted in steps of RocksDB's iterators. See docs/design/costs.md.
+/// What the index of old key versions costs, counted in steps of RocksDB's iterators. See docs/performance.md#what-a-call-costs.
 module Regatta.Storage.Tests.HistoryCostTests
 
 open System

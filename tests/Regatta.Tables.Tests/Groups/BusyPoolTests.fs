@@ -1,4 +1,4 @@
-/// Raft goes on while clients' work fills the thread pool (decision 0105).
+/// Raft goes on while clients' work fills the thread pool (docs/design/limits.md#isolation-between-tables).
 module Regatta.Tables.Tests.BusyPoolTests
 
 open System

@@ -2,7 +2,7 @@ using Regatta.Core;
 
 namespace Regatta.Testing.Simulation.Groups;
 
-/// <summary>The two states of a damaged table in docs/design/decisions/0077.</summary>
+/// <summary>The two states of a damaged table in docs/design/storage.md#damaged-tables.</summary>
 public enum TableDamage
 {
     /// <summary>The scrub has found a bad block that no read needs. The table works, but supplies no snapshot.</summary>

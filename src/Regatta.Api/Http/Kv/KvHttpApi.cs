@@ -9,8 +9,8 @@ using Regatta.Server.Access;
 namespace Regatta.Api.Http.Kv;
 
 /// <summary>
-/// Serves keys as plain HTTP resources under <c>/v1/</c> (design decision 0046). Dispatches each request to its <see cref="KvHttpRoute"/>,
-/// with the same checks and error handling as a gRPC call. Thread-safe.
+/// Serves keys as plain HTTP resources under <c>/v1/</c> (docs/design/interfaces.md#http). Dispatches each request to its
+/// <see cref="KvHttpRoute"/>, with the same checks and error handling as a gRPC call. Thread-safe.
 /// </summary>
 /// <param name="requiresAuth">True if anonymous calls must be refused; see <see cref="GrpcJsonGateway"/>.</param>
 internal sealed class KvHttpApi(

@@ -15,7 +15,7 @@ namespace Regatta.Cli.Commands.Files;
 
 /// <summary>
 /// <c>regatta import --prune</c>: makes a table, or its keys under a prefix, equal to the input. Writes only the differences. See
-/// docs/design/decisions/0088.
+/// docs/design/interfaces.md#import.
 /// </summary>
 internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient client, BulkWritePolicy policy)
 {

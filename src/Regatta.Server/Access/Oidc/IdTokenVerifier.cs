@@ -9,7 +9,7 @@ using static Regatta.Server.Access.Oidc.TokenClaims;
 
 namespace Regatta.Server.Access.Oidc;
 
-/// <summary>Identifies clients by the ID tokens of an OpenID Connect issuer (docs/design/decisions/0068). Thread-safe.</summary>
+/// <summary>Identifies clients by the ID tokens of an OpenID Connect issuer (docs/design/security.md#sign-in). Thread-safe.</summary>
 internal sealed class IdTokenVerifier(OidcOptions options, IssuerKeyCache keys, TimeProvider time)
 {
     /// <summary>The memory of a cache entry, without its token and the caller's groups.</summary>

@@ -8,7 +8,7 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Access.Oidc;
 
 /// <summary>
-/// Passes each ID token to the issuer that it names (docs/design/decisions/0085). Issuers share neither keys nor a cache. Thread-safe.
+/// Passes each ID token to the issuer that it names (docs/design/security.md#sign-in). Issuers share neither keys nor a cache. Thread-safe.
 /// </summary>
 internal sealed class OidcIssuerRegistry
 {

@@ -12,7 +12,9 @@ namespace Regatta.Server.Features.GoRegatta;
 /// Runs the checks for promoting a site that follows Go Regatta, which has no handover protocol. It compares the tables, pauses this site's
 /// writes, and verifies that nobody else is writing to Go Regatta. These steps change no data, and are safe to interrupt. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0041. <see cref="GoWriteForwarder"/> guarantees that no write through this site is lost.</remarks>
+/// <remarks>
+/// See docs/design/interfaces.md#moving-from-go-regatta. <see cref="GoWriteForwarder"/> guarantees that no write through this site is lost.
+/// </remarks>
 internal sealed class GoRegattaTakeover(
     GoLeaderSiteClient leader, GoTableComparison comparison, GoTableLimitsCheck limits, GoWriteForwarder writes, ServedTables served,
     PeerRpcClient rpc, TimeProvider time) : ITakeover

@@ -15,8 +15,8 @@ using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
 namespace Regatta.Server.Features.Purges;
 
 /// <summary>
-/// Starts the purge of a table's history from all sites, and lists the places that might still hold that history. See decision 0064.
-/// Thread-safe.
+/// Starts the purge of a table's history from all sites, and lists the places that might still hold that history. See
+/// docs/design/storage.md#purging-history. Thread-safe.
 /// </summary>
 internal sealed class HistoryPurgeAdmin(
     Authorizer access, AccessPolicyCache policies, TableCatalogue catalogue, ReconciledTables reconciled, ServedTables served,

@@ -11,7 +11,7 @@ namespace Regatta.Server.Features.Quotas;
 /// At the leader site: refuses a client's write that exceeds the client's write rate or the table's size quota. Only puts and lease grants
 /// are ever refused. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0058.</remarks>
+/// <remarks>See docs/design/limits.md#quotas.</remarks>
 internal sealed class QuotaCheck(
     QuotaCache quotas, TableSizeMonitor sizes, WriteRateLimiter rates, TableCatalogue catalogue, Authorizer access) : IWriteLimiter
 {

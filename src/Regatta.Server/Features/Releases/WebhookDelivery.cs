@@ -74,7 +74,7 @@ internal sealed class WebhookDelivery(
     /// <summary>Whether some sites are still fetching their ring's copy of the table after the first <c>release init</c>.</summary>
     /// <remarks>
     /// Until that copy arrives, their clients watch the staged table itself, and a write to it would end those watches. Saving the result
-    /// of a delivery is such a write, so it must wait. See docs/design/decisions/0051.
+    /// of a delivery is such a write, so it must wait. See docs/design/releases.md#what-readers-see.
     /// </remarks>
     private bool AreRingsBeingCopied(Decision decision) => decision.Mark == table.Group.Reader.RevisionScheme.StagedSinceRevision
         && queries.GetStatus(table, decision).Rings.SelectMany(static ring => ring.Sites).Any(static site => !site.IsCurrent

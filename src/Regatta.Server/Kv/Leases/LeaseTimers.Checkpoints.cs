@@ -4,7 +4,7 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Kv.Leases;
 
-// This part decides what the next checkpoint holds. See decision 0102.
+// This part decides what the next checkpoint holds. See docs/design/consensus.md#lease-checkpoints.
 internal sealed partial class LeaseTimers
 {
     /// <summary>Keeps a checkpoint below 64 KiB, so that it needs no large share of the Raft log.</summary>

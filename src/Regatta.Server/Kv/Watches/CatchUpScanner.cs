@@ -9,7 +9,7 @@ namespace Regatta.Server.Kv.Watches;
 /// <remarks>
 /// Scans start alternately at the lowest position and at that of the watch that has waited longest. The first kind picks up every other
 /// watch on its way, and so bounds the total work by twice the length of the changelog. The second kind lets no watch starve. See
-/// docs/design/decisions/0101.
+/// docs/design/replication.md#watches-that-resume.
 /// </remarks>
 internal sealed class CatchUpScanner(TableWatches table, CatchUpOptions options, TimeProvider time, CancellationToken stopping)
 {

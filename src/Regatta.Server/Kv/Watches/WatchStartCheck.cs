@@ -6,7 +6,7 @@ using Regatta.Server.Replication.Routing;
 namespace Regatta.Server.Kv.Watches;
 
 /// <summary>Keeps a watch from waiting for, or continuing at, a position that belongs to another history. Thread-safe.</summary>
-/// <remarks>See docs/design/decisions/0098.</remarks>
+/// <remarks>See docs/design/failover.md#clients-from-another-history.</remarks>
 internal sealed class WatchStartCheck(
     ServedTables tables, TableCatalogue catalogue, IReadSources sources, ClientHistoryCheck histories, CallDeadlinePool deadlines)
 {

@@ -19,7 +19,7 @@ namespace Regatta.Server.Membership.Joining;
 /// Creates join tokens. A new site's tokens, rights and allowed tables are written in one transaction, so a token is never valid before the
 /// site's restrictions apply. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0057.</remarks>
+/// <remarks>See docs/design/security.md#join-tokens.</remarks>
 internal sealed class SiteInviter(
     TableCatalogue catalogue, AccessWriter rules, Authorizer access, JoinCertificateIssuer authority, SiteLeadership leadership,
     NodeAdminClient nodes, SiteHealthQueries reports, PromotionRights rights, CallDeadlinePool deadlines, TimeProvider time)

@@ -6,7 +6,7 @@ using CreateTokenResponse = Regatta.Protocol.V1Ext.CreateTokenResponse;
 
 namespace Regatta.Server.Operations.Admin;
 
-// Creates and deletes tokens, and revokes the keys of certificates. See docs/design/decisions/0084.
+// Creates and deletes tokens, and revokes the keys of certificates. See docs/design/security.md#expiry-and-revocation.
 internal sealed partial class AccessAdmin
 {
     // How many of an owner's expired tokens stay. They are not all deleted, because a wrong clock makes valid tokens look expired.

@@ -8,7 +8,7 @@ using RestoreAccessResponse = Regatta.Protocol.V1Ext.RestoreAccessResponse;
 
 namespace Regatta.Server.Operations.Admin;
 
-// Installs the rules, tokens, table limits and joined sites of a backup. See docs/design/decisions/0081.
+// Installs the rules, tokens, table limits and joined sites of a backup. See docs/design/failover.md#restoring-a-backup.
 internal sealed partial class AccessAdmin
 {
     /// <summary>

@@ -18,7 +18,7 @@ namespace Regatta.Server.Operations.Imports;
 /// Continues and finishes the imports that <see cref="ImportSnapshotLoader"/> has begun, at the leader site. The table's revision is the
 /// only record of progress, so any node can take the next call, and every call can be repeated. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0040.</remarks>
+/// <remarks>See docs/design/interfaces.md#moving-from-etcd.</remarks>
 internal sealed partial class TableImports(
     Authorizer access, TableCatalogue catalogue, ReconciledTables reconciled, ServedTables served, SiteLeadership leadership,
     WriteGate gate, IGroupHost groups, CallDeadlinePool deadlines, ServerOptions options, TimeProvider time, ILogger<TableImports> logger)

@@ -19,7 +19,7 @@ namespace Regatta.Server.Operations.Imports;
 /// Serves <c>regatta import --replace</c>: builds a table's files from sorted records, and restores the table from them. Until the last
 /// record has come, only this node's scratch directory changes, and the table is frozen. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0089.</remarks>
+/// <remarks>See docs/design/storage.md#restoring-or-replacing-a-table.</remarks>
 internal sealed class TableReplacements(
     TableImports imports, TableInstaller installer, IRestoreGuard guard, TableCatalogue catalogue, IGroupHost groups,
     HistoryBreakProposer breaks, IWriteLimiter limiter, ReadScheduler scheduler, CallDeadlinePool deadlines, ServerOptions options,

@@ -14,7 +14,7 @@ namespace Regatta.Server.Operations.Recovery;
 /// The data directory of a stopped node, for <c>regatta site recover</c> and for offline backups. Opening the directory locks it and
 /// replays the Raft logs in a temporary clone; only <see cref="RecoverAsSingleNodeSiteAsync"/> changes the original data. Not thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0038.</remarks>
+/// <remarks>See docs/design/failover.md#without-a-majority.</remarks>
 public sealed class StoppedNodeDirectory : IDisposable
 {
     private readonly NodeDirectory _directory;

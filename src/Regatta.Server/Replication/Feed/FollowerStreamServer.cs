@@ -8,7 +8,7 @@ namespace Regatta.Server.Replication.Feed;
 
 /// <summary>
 /// Serves the <c>Log.Follow</c> RPC, which streams changes to follower sites. Each follower node has one stream. See
-/// docs/design/decisions/0053. Thread-safe.
+/// docs/design/replication.md#one-stream-per-node. Thread-safe.
 /// </summary>
 internal sealed class FollowerStreamServer(
     Authorizer access, AccessPolicyCache rules, ReplicationSource tableFeeds, SharedFeedRegistry feeds, WatermarkRoundCache rounds,

@@ -6,8 +6,8 @@ using Regatta.Protocol.Replication;
 namespace Regatta.Server.Replication.Feed;
 
 /// <summary>
-/// Compresses changes and snapshots for other sites with zstd (docs/design/decisions/0090). No state outlives a call, so an idle node holds
-/// no memory for it, and one table's content never affects the size of another's. Thread-safe.
+/// Compresses changes and snapshots for other sites with zstd (docs/design/replication.md#compression). No state outlives a call, so an
+/// idle node holds no memory for it, and one table's content never affects the size of another's. Thread-safe.
 /// </summary>
 internal static class LinkCompression
 {

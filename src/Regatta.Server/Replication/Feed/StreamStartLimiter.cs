@@ -6,7 +6,7 @@ namespace Regatta.Server.Replication.Feed;
 /// Limits the rate at which new follower streams start, admitting them in order of arrival. Each new stream holds one of a fixed number of
 /// slots for a second, or longer while this node is still sending its backlog. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0053.</remarks>
+/// <remarks>See docs/design/replication.md#one-stream-per-node.</remarks>
 internal sealed class StreamStartLimiter(TimeProvider time) : IDisposable
 {
     private const int MaxStartingStreams = 50;

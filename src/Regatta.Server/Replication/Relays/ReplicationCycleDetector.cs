@@ -9,7 +9,7 @@ namespace Regatta.Server.Replication.Relays;
 
 /// <summary>
 /// Detects replication cycles, by checking whether a relay gets its data from this site, directly or indirectly. Thread-safe. See rule 7 in
-/// docs/design/decisions/0054.
+/// docs/design/replication.md#relays.
 /// </summary>
 internal sealed class ReplicationCycleDetector(
     SiteLeadership leadership, SiteNodeRegistry registry, IRemoteSiteClient sites, PeerRpcClient rpc, RoundTripTracker linkTrips,

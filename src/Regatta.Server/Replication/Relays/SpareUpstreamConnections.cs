@@ -6,7 +6,8 @@ namespace Regatta.Server.Replication.Relays;
 
 /// <summary>
 /// Keeps connections open to every node that this node could replicate from, if one of them is distant. A new connection takes four round
-/// trips, and a failover needs up to two in a row: one to ask for an offer, and one to replicate. See docs/design/decisions/0112.
+/// trips, and a failover needs up to two in a row: one to ask for an offer, and one to replicate. See
+/// docs/design/replication.md#distant-and-thin-links.
 /// </summary>
 internal sealed class SpareUpstreamConnections(
     UpstreamRoutes routes, UpstreamOfferExchange offers, RoundTripTracker trips, TimeProvider time,

@@ -12,7 +12,7 @@ namespace Regatta.Server.Replication.Routing;
 /// Handles a client that has seen more of a table than this node has. Either the node lags, or the client comes from another history.
 /// Revisions cannot tell the two apart, so the node asks its leader site. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0098.</remarks>
+/// <remarks>See docs/design/failover.md#clients-from-another-history.</remarks>
 internal sealed class ClientHistoryCheck(
     ServedTables tables, ReconciledTables reconciled, TableCatalogue catalogue, SiteLeadership leadership, ReadFreshnessGate freshness,
     IReadSources sources, EpochConflictTracker conflicts, TimeProvider time)

@@ -12,7 +12,10 @@ namespace Regatta.Server.Replication.Staleness;
 /// Tracks whether this node makes progress. Health checks report what it finds (G13). Calls that the node could only let time out are
 /// refused at once, so that their callers fail over (G12). Thread-safe. On a healthy node, the checks for a call allocate nothing.
 /// </summary>
-/// <remarks>A problem counts only after a grace period, and stops counting as soon as it ends. See docs/design/decisions/0072.</remarks>
+/// <remarks>
+/// A problem counts only after a grace period, and stops counting as soon as it ends. See
+/// docs/design/architecture.md#health-comes-from-progress.
+/// </remarks>
 /// <param name="electionTimeout">The shortest time after which a node starts an election.</param>
 internal sealed class NodeStallDetector(
     IGroupHost groups, ServedTables served, TableCatalogue catalogue, SiteLeadership leadership, WriteGate gate,
@@ -200,7 +203,8 @@ internal sealed class NodeStallDetector(
 
     private bool IsStale(ServedTable table) => IsPastGracePeriod(StallCause.Stale, table.Group.GroupId) && IsStaleNow(table);
 
-    // A table that is still arriving is reported as missing instead, and does not make the node unready (decision 0035).
+    // A table that is still arriving is reported as missing instead, and does not make the node unready
+    // (docs/design/replication.md#when-a-table-has-arrived).
     private bool IsStaleNow(ServedTable table) =>
         !(freshness.Staleness(table) <= _maxStaleness) && freshness.IsStalenessMeasurable && table.IsInitialSyncDone;
 }

@@ -1,4 +1,4 @@
-/// Sessions and watches that come from another history of their table (decision 0098).
+/// Sessions and watches that come from another history of their table (docs/design/failover.md#clients-from-another-history).
 module Regatta.Scenario.Tests.OtherHistoryTests
 
 open System

@@ -1,4 +1,4 @@
-/// Decision 0061: no node confirms anything in a table that was deleted or replaced.
+/// See docs/design/consensus.md#deleting-or-replacing-a-table: no node confirms anything in a table that was deleted or replaced.
 module Regatta.Scenario.Tests.RetirementTests
 
 open System

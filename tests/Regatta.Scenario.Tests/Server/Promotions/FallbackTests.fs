@@ -1,4 +1,4 @@
-/// A promotion while the standby still fetches a replaced table. See docs/design/decisions/0100.
+/// A promotion while the standby still fetches a replaced table. See docs/design/storage.md#a-promotion-during-a-restore.
 module Regatta.Scenario.Tests.FallbackTests
 
 open System

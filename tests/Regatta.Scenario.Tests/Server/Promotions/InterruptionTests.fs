@@ -1,4 +1,4 @@
-/// A promotion at each step of each operation that takes several. docs/design/interrupted-operations.md has the list.
+/// A promotion at each step of each operation that takes several. docs/design/storage.md#interrupted-operations has the list.
 module Regatta.Scenario.Tests.InterruptionTests
 
 open System

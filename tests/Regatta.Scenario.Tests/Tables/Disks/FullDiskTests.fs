@@ -1,4 +1,4 @@
-/// A full disk stops only what grows (decision 0079). No test restarts a node that has stopped by itself.
+/// A full disk stops only what grows (docs/design/storage.md#full-disks). No test restarts a node that has stopped by itself.
 module Regatta.Scenario.Tests.FullDiskTests
 
 open System

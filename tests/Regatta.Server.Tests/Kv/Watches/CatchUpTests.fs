@@ -1,4 +1,4 @@
-/// Watches that resume far back share the reading of the changelog (decision 0101).
+/// Watches that resume far back share the reading of the changelog (docs/design/replication.md#watches-that-resume).
 module Regatta.Server.Tests.CatchUpTests
 
 open System

@@ -4,7 +4,9 @@ using Regatta.Platform;
 
 namespace Regatta.Server.Features.Releases.Guards;
 
-/// <summary>Evaluates JSON Schemas in a node's child process. See docs/design/decisions/0086. Not thread-safe.</summary>
+/// <summary>
+/// Evaluates JSON Schemas in a node's child process. See docs/design/security.md#untrusted-release-plans. Not thread-safe.
+/// </summary>
 /// <remarks>
 /// The process prints <see cref="ReadyLine"/>. Then it reads inputs as <c>[is a schema u8][length i32 LE][JSON]</c>, and prints a line for
 /// each. Never change this protocol: once a package is upgraded, a running node starts the new program.

@@ -19,7 +19,9 @@ internal sealed record DatedEvidence(Evidence Evidence, TimeSpan ObservedAt);
 internal sealed record ReleaseHealthAssessment(
     ReleaseVerdict Verdict, IReadOnlyList<Evidence> Evidence, TimeSpan OldestEvidenceAt, KeptEvidence EvidenceToStore, bool IsHeld);
 
-/// <summary>Combines the health evidence about a release into a verdict (docs/design/decisions/0052). No side effects.</summary>
+/// <summary>
+/// Combines the health evidence about a release into a verdict (docs/design/releases.md#judging-a-release). No side effects.
+/// </summary>
 internal static class ReleaseVerdictRules
 {
     public static readonly TimeSpan NotObserved = TimeSpan.MinValue;

@@ -19,7 +19,7 @@ internal enum WatchCloseReason
 /// </summary>
 /// <remarks>
 /// A client that reconnects cannot be recognized. So if one reader leaves and another starts reading the same changed keys, the second is
-/// assumed to replace the first. See docs/design/decisions/0052.
+/// assumed to replace the first. See docs/design/releases.md#counting-readers.
 /// </remarks>
 internal sealed class ReaderLivenessTracker
 {

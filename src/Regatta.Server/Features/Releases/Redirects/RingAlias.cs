@@ -15,7 +15,7 @@ namespace Regatta.Server.Features.Releases.Redirects;
 /// </summary>
 /// <remarks>
 /// Lookups never block. Once the ring table is present, the result is cached, so a lookup allocates only after a change. See
-/// docs/design/decisions/0051-appendix.md.
+/// docs/design/releases.md#what-readers-see.
 /// </remarks>
 internal sealed class RingAlias(
     ServedTables served, StagedTables staged, ServerOptions options, TimeProvider time, ILogger<RingAlias> logger) : IReadSources

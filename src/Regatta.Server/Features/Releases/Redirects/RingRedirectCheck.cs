@@ -14,7 +14,7 @@ namespace Regatta.Server.Features.Releases.Redirects;
 /// This node's knowledge of the rings can be out of date. So this class verifies after a read of a staged table that it used this site's
 /// ring table, and has the read retried if it did not. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0051-appendix.md.</remarks>
+/// <remarks>See docs/design/releases.md#what-readers-see.</remarks>
 internal sealed class RingRedirectCheck(
     RingAlias alias, ServedTables tables, TableCatalogue catalogue, ReconciledTables reconciled, WriteGate gate,
     ReadFreshnessGate freshness, SessionConsistency sessions, CallDeadlinePool deadlines) : IRedirectCheck
