@@ -17,6 +17,8 @@ open Microsoft.Extensions.DependencyInjection
 open Regatta.Client
 open Regatta.Testing
 open Regatta.Testing.Nodes
+// Aspire has a TempDirectory, too.
+open Regatta.Testing.Prelude
 
 let private timeout = TimeSpan.FromMinutes 2.
 

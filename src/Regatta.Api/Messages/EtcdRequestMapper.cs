@@ -100,6 +100,7 @@ internal static class EtcdRequestMapper
                 new() { Key = WireBytes.Wrap(keys.Start), RangeEnd = CommandProtoMapper.RangeEnd(keys), PrevKv = delete.WantPrevious },
         },
         TxnOp.Txn txn => new() { RequestTxn = ToRequest(txn.Command) },
+        TxnOp.Range => throw new ArgumentException("Only a transaction of regatta.v1 has such a range.", nameof(operation)),
     };
 
     private static WireCompare ToRequest(Compare compare)

@@ -131,6 +131,7 @@ internal sealed class V1WatchStreamAdapter(
                 ErrorReason = V1Errors.ReasonOf(error.Kind),
             },
         },
+        WatchMessage.StreamProgress => throw new ArgumentException("Only etcd's clients ask for a stream's progress.", nameof(message)),
     };
 
     private WireEvent ToFittingEvent(WatchEvent change) => V1ReplyLimit.Fit(ToWireEvent(change), _maxEventBytes);

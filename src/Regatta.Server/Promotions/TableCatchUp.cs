@@ -1,6 +1,7 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Replication.Pull;
+using Regatta.Security;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;

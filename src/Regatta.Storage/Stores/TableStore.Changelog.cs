@@ -1,5 +1,6 @@
 using Regatta.Core;
 using Regatta.Core.Changes;
+using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;

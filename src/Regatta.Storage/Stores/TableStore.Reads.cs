@@ -1,5 +1,4 @@
 using Regatta.Core;
-using Regatta.Core.Changes;
 using Regatta.Core.Queries;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;

@@ -16,7 +16,7 @@ type private Kind = Command.Types.CommandType
 let fastPolling = [ "replication.poll-interval", "10ms"; "replication.reconcile-interval", "20ms" ]
 
 /// A leader site with the table `t`, the way to it, and a directory for a follower.
-let withLeader (body: GoLeader -> Relay -> Scratch -> Task<unit>) =
+let withLeader (body: GoLeader -> Relay -> TempDirectory -> Task<unit>) =
     task {
         use followerDir = new TempDirectory()
         use relay = new Relay()

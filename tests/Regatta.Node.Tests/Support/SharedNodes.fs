@@ -10,7 +10,7 @@ open Regatta.Protocol.V1
 
 /// Nodes that several tests share, because they do not affect each other. Stopped at the end of the run.
 module SharedNodes =
-    let private nodes = Dictionary<NodeSetup, RunningNode * Scratch>()
+    let private nodes = Dictionary<NodeSetup, RunningNode * TempDirectory>()
 
     // Not the settings' short deadline: it is for the calls under test.
     let private longDeadline () = CallOptions(deadline = Nullable(DateTime.UtcNow.AddSeconds 60.0))
