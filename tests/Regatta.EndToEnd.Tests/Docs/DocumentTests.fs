@@ -79,11 +79,14 @@ let private replacePorts (ports: Map<string, int>) (text: string) =
     Regex.Replace(text.Replace("127.0.0.1:2379", "127.0.0.1:8447"), @"\b8[4-6]\d[3-7]\b", (fun port -> string ports[port.Value]))
 
 /// Runs a page on free ports, between the commands `before` and `after`. It may use the nodes of docs/examples/three-nodes.
-let private pageTestBetween (before: string list) (after: string list Lazy) name page =
+/// `fillIn` makes the changes that the page asks of its reader.
+let private pageTestWith (fillIn: string -> string) (before: string list) (after: string list Lazy) name page =
     Case.ofTask name (fun () ->
         task {
             Machine.needsCommand page "curl"
-            if (read page).Contains "promtool" then Machine.needsCommand page "promtool"
+
+            for command in [ "promtool"; "amtool" ] do
+                if (read page).Contains command then Machine.needsCommand page command
 
             use scratch = new TempDirectory()
             let nodes = [ for first in [ "844"; "845"; "846"; "847"; "854" ] -> first, Ports.Take() ]
@@ -106,12 +109,14 @@ let private pageTestBetween (before: string list) (after: string list Lazy) name
                     File.WriteAllText(scratch.PathOf file.Name, adapt (File.ReadAllText file.FullName))
 
                 // The line after the title is blank, so line numbers stay the same.
-                let lines = shellLines (read page) |> List.updateAt 1 (String.concat "; " before)
+                let lines = shellLines (fillIn (read page)) |> List.updateAt 1 (String.concat "; " before)
                 run page (lines @ after.Value) (adapt "127.0.0.1:8443") scratch adapt
             finally
                 for _, taken in nodes do
                     (taken :> IDisposable).Dispose()
         })
+
+let private pageTestBetween before after name page = pageTestWith id before after name page
 
 let private withExampleNodes = pageTestBetween [] (lazy [])
 
@@ -131,11 +136,32 @@ let private quickstart =
         "the commands of docs/tutorials/quickstart.md start, break and repair a site of three nodes, and add a follower site"
         "docs/tutorials/quickstart.md"
 
+/// As in the checklist's section "Practise on one machine", but with its files in the scratch directory and on free ports.
+let private onOneMachine (page: string) =
+    let onLoopback = Regex.Replace(page, @"\b10(\.\d\.0\.\d)\b", "127$1")
+
+    onLoopback
+        .Replace("s3://regatta-backups", "/tmp/backups")
+        .Replace("https://pager.example.com", "http://127.0.0.1:8475")
+        .Replace("localhost:9090", "127.0.0.1:8476")
+        .Replace("localhost:9093", "127.0.0.1:8477")
+        .Replace("~/", "/tmp/")
+
+let private afterChecklist () =
+    [ "until grep 'firing RegattaTest' $machines/pages; do sleep 1; done"
+      // security.md reads a node's audit log.
+      "ln -s $machines/127.1.0.1/var/lib/regatta/eu.audit ."
+      yield! shellLines (read "docs/how-to/add-site.md")
+      yield! shellLines (read "docs/how-to/security.md") ]
+
 let private checklist =
-    pageTestBetween
-        [ "unset REGATTA_ENDPOINTS"; "export XDG_CONFIG_HOME=/tmp/config" ]
-        (lazy ([ "docs/how-to/add-site.md"; "docs/how-to/security.md" ] |> List.collect (read >> shellLines)))
-        "the commands of docs/how-to/checklist.md set up three secure sites, and add-site.md and security.md continue with them"
+    pageTestWith
+        onOneMachine
+        [ "unset REGATTA_ENDPOINTS"
+          "export XDG_CONFIG_HOME=/tmp/config TMPDIR=/tmp/"
+          "source docs/examples/one-machine.sh 8476 8477 8475" ]
+        (lazy (afterChecklist ()))
+        "the commands of docs/how-to/checklist.md set up three secure sites and fail over, and add-site.md and security.md continue"
         "docs/how-to/checklist.md"
 
 let private leakedKey =
