@@ -31,5 +31,7 @@ let run (directory: string) (files: string list) (configuration: string) (root: 
     let arguments =
         tuning @ [ $"-Djava.io.tmpdir={directory}"; "-cp"; jar; "tlc2.TLC"; "-cleanup"; "-config"; configuration; root ]
 
-    let start = ProcessStartInfo("java", arguments, WorkingDirectory = directory, RedirectStandardOutput = true, RedirectStandardError = true)
+    let start =
+        ProcessStartInfo("java", arguments, WorkingDirectory = directory, RedirectStandardOutput = true, RedirectStandardError = true)
+
     Process.RunAndCaptureText(start).StandardOutput

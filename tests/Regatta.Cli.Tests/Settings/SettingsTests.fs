@@ -141,7 +141,10 @@ let private files =
 
               expectError "api.adress is not an option; did you mean api.address?" (yaml [ "api:"; "  adress: x" ])
               expectError "apo is not an option" (yaml [ "apo:"; "  address: x" ])
-              expectError "node.json, line 1: raft.nodeid is not an option; did you mean raft.node-id?" (json """{"raft": {"nodeid": 1}}"""))
+
+              expectError
+                  "node.json, line 1: raft.nodeid is not an option; did you mean raft.node-id?"
+                  (json """{"raft": {"nodeid": 1}}"""))
 
           testCase "that gives an option twice, or without a value, or of the wrong shape, is refused" (fun () ->
               expectError

@@ -97,56 +97,54 @@ let private tableless =
 let private rateLimitOptions = [ "--raft.rate-limit-bytes"; "200000" ]
 
 let private deletedMeanwhile =
-    taskCase
-        "a node with a new disk does not wait for a table that is deleted while it is fetched, and keeps none of its files"
-        (fun () ->
-            task {
-                use site = new Site(rateLimitOptions)
-                do! site.StartAll()
-                let tables = site.Clients[0].Tables
-                let! created = tables.CreateAsync(CreateTableRequest(Name = "big")).ResponseAsync
-                use big = new Client(site.Port 0, "big", timeout)
-                let random = Random Seed.current
+    taskCase "a node with a new disk does not wait for a table that is deleted while it is fetched, and keeps none of its files" (fun () ->
+        task {
+            use site = new Site(rateLimitOptions)
+            do! site.StartAll()
+            let tables = site.Clients[0].Tables
+            let! created = tables.CreateAsync(CreateTableRequest(Name = "big")).ResponseAsync
+            use big = new Client(site.Port 0, "big", timeout)
+            let random = Random Seed.current
 
-                for index in 1..40 do
-                    let bytes = Array.zeroCreate 150_000
-                    random.NextBytes bytes
-                    let! _ = big.Put($"key-{index}", Convert.ToBase64String bytes)
-                    ()
+            for index in 1..40 do
+                let bytes = Array.zeroCreate 150_000
+                random.NextBytes bytes
+                let! _ = big.Put($"key-{index}", Convert.ToBase64String bytes)
+                ()
 
-                let! status = site.Clients[0].Status()
-                let sourceNode = int status.Tables["big"].Leader - 1
-                let lostNode = Site.Except sourceNode |> List.last
-                do! site.Kill [ lostNode ]
-                Directory.Delete(site.Data lostNode, true)
-                site.Start lostNode
-                let fetching = $"Group {created.Id}: fetching snapshot"
+            let! status = site.Clients[0].Status()
+            let sourceNode = int status.Tables["big"].Leader - 1
+            let lostNode = Site.Except sourceNode |> List.last
+            do! site.Kill [ lostNode ]
+            Directory.Delete(site.Data lostNode, true)
+            site.Start lostNode
+            let fetching = $"Group {created.Id}: fetching snapshot"
 
-                match!
-                    site.Node(lostNode).WaitForStartup(fun _ -> site.Node(lostNode).Output.Contains(fetching, StringComparison.Ordinal))
-                with
-                | NotReady _ -> ()
-                | Ready
-                | Ended -> site.Fail $"node {lostNode + 1} was to fetch a table of 8 MB at 200 kB a second, and is ready or has ended"
+            match!
+                site.Node(lostNode).WaitForStartup(fun _ -> site.Node(lostNode).Output.Contains(fetching, StringComparison.Ordinal))
+            with
+            | NotReady _ -> ()
+            | Ready
+            | Ended -> site.Fail $"node {lostNode + 1} was to fetch a table of 8 MB at 200 kB a second, and is ready or has ended"
 
-                let! _ = tables.DeleteAsync(DeleteTableRequest(Name = "big")).ResponseAsync
-                // Its snapshots that are still open would be served.
-                do! site.Kill [ sourceNode ]
-                site.Start sourceNode
-                do! site.WaitUntilReady()
-                let! served = site.Tables lostNode
-                Expect.equal served [ Launch.table ] "what the node serves"
+            let! _ = tables.DeleteAsync(DeleteTableRequest(Name = "big")).ResponseAsync
+            // Its snapshots that are still open would be served.
+            do! site.Kill [ sourceNode ]
+            site.Start sourceNode
+            do! site.WaitUntilReady()
+            let! served = site.Tables lostNode
+            Expect.equal served [ Launch.table ] "what the node serves"
 
-                // A node is ready before it has deleted the files of dropped tables.
-                let isLeft () =
-                    try
-                        Directory.EnumerateFileSystemEntries(site.Data lostNode, "*", SearchOption.AllDirectories)
-                        |> Seq.exists (fun path -> path.Split(Path.DirectorySeparatorChar) |> Array.contains created.Id)
-                    with :? DirectoryNotFoundException ->
-                        true
+            // A node is ready before it has deleted the files of dropped tables.
+            let isLeft () =
+                try
+                    Directory.EnumerateFileSystemEntries(site.Data lostNode, "*", SearchOption.AllDirectories)
+                    |> Seq.exists (fun path -> path.Split(Path.DirectorySeparatorChar) |> Array.contains created.Id)
+                with :? DirectoryNotFoundException ->
+                    true
 
-                while isLeft () do
-                    do! Task.Delay(Readers.retryDelay, TimeProvider.System)
-            })
+            while isLeft () do
+                do! Task.Delay(Readers.retryDelay, TimeProvider.System)
+        })
 
 let tests = Expecto.Tests.testList "starts" [ waiting; tableless; deletedMeanwhile ]

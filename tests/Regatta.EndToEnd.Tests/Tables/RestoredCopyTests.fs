@@ -138,30 +138,28 @@ let private oneNode =
         })
 
 let private threeMoments =
-    longTaskCase
-        "three nodes get copies of different times: they end equal, with everything that a majority of the copies has"
-        (fun () ->
-            task {
-                use operator = new RestorableSite()
-                let site = operator.Site
-                do! site.StartAll()
+    longTaskCase "three nodes get copies of different times: they end equal, with everything that a majority of the copies has" (fun () ->
+        task {
+            use operator = new RestorableSite()
+            let site = operator.Site
+            do! site.StartAll()
 
-                for moment in Site.All do
-                    let! _ = operator.Write(0, keys $"moment{moment}")
-                    let! _ = site.WaitForAgreement()
-                    do! operator.Stop Site.All
-                    operator.Copy("-old", [ moment ])
-                    do! site.StartAll()
-
-                let! _ = operator.Write(0, keys "lost")
+            for moment in Site.All do
+                let! _ = operator.Write(0, keys $"moment{moment}")
+                let! _ = site.WaitForAgreement()
                 do! operator.Stop Site.All
-                operator.Restore("-old", Site.All)
+                operator.Copy("-old", [ moment ])
                 do! site.StartAll()
-                let! _ = operator.Write(0, keys "after")
-                do! operator.ExpectConsistent(keys "moment0" @ keys "moment1" @ keys "moment2" @ keys "lost" @ keys "after")
-                let! _, stored = site.Clients[0].Get("moment1-10", true)
-                Expect.equal (Option.map _.Value stored) (Some "moment1-10") "what two of the three copies have"
-            })
+
+            let! _ = operator.Write(0, keys "lost")
+            do! operator.Stop Site.All
+            operator.Restore("-old", Site.All)
+            do! site.StartAll()
+            let! _ = operator.Write(0, keys "after")
+            do! operator.ExpectConsistent(keys "moment0" @ keys "moment1" @ keys "moment2" @ keys "lost" @ keys "after")
+            let! _, stored = site.Clients[0].Get("moment1-10", true)
+            Expect.equal (Option.map _.Value stored) (Some "moment1-10") "what two of the three copies have"
+        })
 
 let private oneTable =
     taskCase

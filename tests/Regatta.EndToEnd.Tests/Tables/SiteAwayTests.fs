@@ -101,52 +101,50 @@ let private waitForTables (site: Site) (index: int) (expected: string list) =
     }
 
 let private awayForLong =
-    taskCase
-        "a node that was offline while the log was compacted gets a snapshot, and learns about created and deleted tables"
-        (fun () ->
-            task {
-                use site = new Site(eagerCompactionOptions)
-                let random = Random Seed.current
-                let load = SiteLoad(site, { Workers = 8; KeysPerWorker = 20; MaxValueBytes = 10_000 }, 6)
-                do! site.StartAll()
-                do! create site.Clients[0] "t00"
-                let absences = Scale.pick 1 20
-                let mutable snapshots = 0
+    taskCase "a node that was offline while the log was compacted gets a snapshot, and learns about created and deleted tables" (fun () ->
+        task {
+            use site = new Site(eagerCompactionOptions)
+            let random = Random Seed.current
+            let load = SiteLoad(site, { Workers = 8; KeysPerWorker = 20; MaxValueBytes = 10_000 }, 6)
+            do! site.StartAll()
+            do! create site.Clients[0] "t00"
+            let absences = Scale.pick 1 20
+            let mutable snapshots = 0
 
-                for absence in 1..absences do
-                    do! load.Begin(random.Next(50, 500))
-                    let! offlineNode = pickVictim site random absence
-                    do! site.Kill [ offlineNode ]
-                    let! _ = load.WaitForWritesOn(Site.Except offlineNode, $"node {offlineNode + 1} was killed")
-                    let onlineClient = site.Clients[(offlineNode + 1) % 3]
-                    let newTable, oldTable = $"t{absence:d2}", $"t{absence - 1:d2}"
-                    do! create onlineClient newTable
-                    let! _ = onlineClient.Tables.DeleteAsync(DeleteTableRequest(Name = oldTable)).ResponseAsync
-                    let! leader = site.Leader()
-                    do! waitForCompaction site leader
-                    do! waitForCompaction site leader
-                    site.Start offlineNode
-                    do! site.WaitUntilReady()
-                    do! waitForTables site offlineNode [ Launch.table; newTable ]
-                    use client = new Client(site.Port offlineNode, newTable)
-                    let! revision = client.Put("born", "while you were away")
-                    let! readRevision, stored = client.Get("born", true)
+            for absence in 1..absences do
+                do! load.Begin(random.Next(50, 500))
+                let! offlineNode = pickVictim site random absence
+                do! site.Kill [ offlineNode ]
+                let! _ = load.WaitForWritesOn(Site.Except offlineNode, $"node {offlineNode + 1} was killed")
+                let onlineClient = site.Clients[(offlineNode + 1) % 3]
+                let newTable, oldTable = $"t{absence:d2}", $"t{absence - 1:d2}"
+                do! create onlineClient newTable
+                let! _ = onlineClient.Tables.DeleteAsync(DeleteTableRequest(Name = oldTable)).ResponseAsync
+                let! leader = site.Leader()
+                do! waitForCompaction site leader
+                do! waitForCompaction site leader
+                site.Start offlineNode
+                do! site.WaitUntilReady()
+                do! waitForTables site offlineNode [ Launch.table; newTable ]
+                use client = new Client(site.Port offlineNode, newTable)
+                let! revision = client.Put("born", "while you were away")
+                let! readRevision, stored = client.Get("born", true)
 
-                    Expect.equal
-                        (readRevision, Option.map _.Value stored)
-                        (revision, Some "while you were away")
-                        "the new table on the node that was away"
+                Expect.equal
+                    (readRevision, Option.map _.Value stored)
+                    (revision, Some "while you were away")
+                    "the new table on the node that was away"
 
-                    do! load.WaitForWrites 50
-                    do! load.StopAndVerify $"after node {offlineNode + 1} was away"
+                do! load.WaitForWrites 50
+                do! load.StopAndVerify $"after node {offlineNode + 1} was away"
 
-                    if not (site.Node(offlineNode).Output.Contains("installed a snapshot at index", StringComparison.Ordinal)) then
-                        site.Fail $"node {offlineNode + 1} got no snapshot, so the test shows nothing"
+                if not (site.Node(offlineNode).Output.Contains("installed a snapshot at index", StringComparison.Ordinal)) then
+                    site.Fail $"node {offlineNode + 1} got no snapshot, so the test shows nothing"
 
-                    snapshots <- snapshots + 1
+                snapshots <- snapshots + 1
 
-                Report.record
-                    $"site, long absences: {absences}, {snapshots} of them ended with a snapshot, a table created and one deleted in each; {load.Summary}"
-            })
+            Report.record
+                $"site, long absences: {absences}, {snapshots} of them ended with a snapshot, a table created and one deleted in each; {load.Summary}"
+        })
 
 let tests = testList "nodes that were offline" [ wipedNodes; awayForLong ]

@@ -130,7 +130,10 @@ let private manyTables =
 
             // A dozen tables tell nothing: the processes' own memory varies by more.
             if idleTables >= 100 then
-                Expect.isLessThan (1024.0 * kib) 1e6 "bytes that an idle table takes on a node, docs/design/architecture.md#threads-timers-and-memory"
+                Expect.isLessThan
+                    (1024.0 * kib)
+                    1e6
+                    "bytes that an idle table takes on a node, docs/design/architecture.md#threads-timers-and-memory"
         })
 
 /// Bytes written while a node is offline, to a table whose log is compacted meanwhile.

@@ -84,7 +84,10 @@ let private firstFetch =
             site |> List.iter _.Launch()
 
             for node in site do
-                do! untilPrints $"'default' {notReplicatedMessage}: the node is at revision {early} of {last}" (fun () -> node.Run "status --all --timeout 2s")
+                do!
+                    untilPrints $"'default' {notReplicatedMessage}: the node is at revision {early} of {last}" (fun () ->
+                        node.Run "status --all --timeout 2s")
+
                 do! expectUnavailable "a read of etcd's API" (etcdRead node "always")
                 let request = V1.RangeRequest(Table = bytes "default", Key = bytes "always")
                 do! expectUnavailable "a read" (V1.KV.KVClient(node.V1).RangeAsync(request, withTestTimeout ()).ResponseAsync)
@@ -159,7 +162,10 @@ let private replacement =
                     let newer = fleet.Path $"new-session-{round}"
                     do! leader.Run $"backup restore {backups} --replace --yes" |> succeeds
                     do! leader.Run $"kv put mine v --session {newer}" |> succeeds
-                    do! untilPrints $"'default' {notReplicatedMessage}" (fun () -> follower.Run $"kv get always --session {newer} --timeout 2s")
+
+                    do!
+                        untilPrints $"'default' {notReplicatedMessage}" (fun () ->
+                            follower.Run $"kv get always --session {newer} --timeout 2s")
 
                 let servesTheFormer () =
                     task {

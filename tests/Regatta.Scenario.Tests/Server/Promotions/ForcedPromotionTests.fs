@@ -7,7 +7,8 @@ open Regatta.Scenario.Tests.ArrivalTests
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let private waitForReachable (node: Node) (site: string) = untilPrints $"site {site} answers" (fun () -> node.Run "site promote --force --dry-run --timeout 2s")
+let private waitForReachable (node: Node) (site: string) =
+    untilPrints $"site {site} answers" (fun () -> node.Run "site promote --force --dry-run --timeout 2s")
 
 let private waitForValue (node: Node) (table: string) (key: string) (value: string) =
     untilPrints value (fun () -> node.Run $"kv get {key} --table {table} --timeout 2s")

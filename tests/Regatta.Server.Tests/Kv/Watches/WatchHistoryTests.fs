@@ -133,34 +133,32 @@ let tests =
                       do! watches.DisposeAsync()
               })
 
-          taskCase
-              "a lagging watch does not continue in a store that was replaced meanwhile, nor read previous records there"
-              (fun () ->
-                  task {
-                      for seed in Seed.current .. Seed.current + 9 do
-                          let table, fork = forked seed
-                          let group = Replaceable table
-                          let watches = TableWatches(group, Turns.WithoutScans, table.Time)
-                          let plain = follow watches false 21L (Nullable())
-                          let replacing = follow watches true 21L (Nullable())
-                          // A watch that has sent nothing yet is bound to no history.
-                          written table 10
+          taskCase "a lagging watch does not continue in a store that was replaced meanwhile, nor read previous records there" (fun () ->
+              task {
+                  for seed in Seed.current .. Seed.current + 9 do
+                      let table, fork = forked seed
+                      let group = Replaceable table
+                      let watches = TableWatches(group, Turns.WithoutScans, table.Time)
+                      let plain = follow watches false 21L (Nullable())
+                      let replacing = follow watches true 21L (Nullable())
+                      // A watch that has sent nothing yet is bound to no history.
+                      written table 10
 
-                          for watch in [ plain; replacing ] do
-                              Expect.isNonEmpty (drain watch) $"seed {seed}: the first events"
+                      for watch in [ plain; replacing ] do
+                          Expect.isNonEmpty (drain watch) $"seed {seed}: the first events"
 
-                          written table 2_000
-                          written fork 4_000
-                          group.Table <- fork
-                          Expect.isTrue (isReplaced (endOf (drain plain))) $"seed {seed}: it has to be made again"
+                      written table 2_000
+                      written fork 4_000
+                      group.Table <- fork
+                      Expect.isTrue (isReplaced (endOf (drain plain))) $"seed {seed}: it has to be made again"
 
-                          match drain replacing with
-                          | [ :? WatchItem.Ended as last ] ->
-                              Expect.isTrue (isReplaced (Some last.Reason)) $"seed {seed}: nothing of the other one"
-                          | other -> failtest $"seed {seed}: %A{other}"
+                      match drain replacing with
+                      | [ :? WatchItem.Ended as last ] ->
+                          Expect.isTrue (isReplaced (Some last.Reason)) $"seed {seed}: nothing of the other one"
+                      | other -> failtest $"seed {seed}: %A{other}"
 
-                          do! watches.DisposeAsync()
-                  })
+                      do! watches.DisposeAsync()
+              })
 
           taskCase "a watch with previous values reports the events that it keeps between two messages" (fun () ->
               task {
@@ -177,32 +175,30 @@ let tests =
                   do! watches.DisposeAsync()
               })
 
-          taskCase
-              "a watch that waits for its stream's progress notification keeps no later events, and sends them afterwards"
-              (fun () ->
-                  task {
-                      let table = LeaderSiteTable(Random 1, incarnation)
-                      table.Put "a"
-                      table.Put "b"
-                      table.WriteMany 500
-                      let watches = TableWatches(table, Turns.WithoutScans, table.Time)
+          taskCase "a watch that waits for its stream's progress notification keeps no later events, and sends them afterwards" (fun () ->
+              task {
+                  let table = LeaderSiteTable(Random 1, incarnation)
+                  table.Put "a"
+                  table.Put "b"
+                  table.WriteMany 500
+                  let watches = TableWatches(table, Turns.WithoutScans, table.Time)
 
-                      for start, withPrevious in List.allPairs [ 1L; 3L ] [ true; false ] do
-                          let watch =
-                              watches.Watch(WatchSubscription(everything.Range, withPrevious), WatchStart(start, 0L, Nullable()), ignore)
+                  for start, withPrevious in List.allPairs [ 1L; 3L ] [ true; false ] do
+                      let watch =
+                          watches.Watch(WatchSubscription(everything.Range, withPrevious), WatchStart(start, 0L, Nullable()), ignore)
 
-                          watch.RequestProgress 2L
+                      watch.RequestProgress 2L
 
-                          if start = 1L then
-                              Expect.equal (revisionsOf [ nonNull (watch.Next 2L) ]) [ 1L; 2L ] "the events before the notification"
-                              Expect.equal watch.RetainedBytes 0L "bytes after those events"
+                      if start = 1L then
+                          Expect.equal (revisionsOf [ nonNull (watch.Next 2L) ]) [ 1L; 2L ] "the events before the notification"
+                          Expect.equal watch.RetainedBytes 0L "bytes after those events"
 
-                          Expect.equal (nonNull (watch.Next 2L) :?> WatchItem.Progress).Revision 2L "the notification"
-                          Expect.equal watch.RetainedBytes 0L "bytes while it waits"
-                          Expect.equal (revisionsOf (drain watch)) (List.replicate 500 3L) "the later events"
+                      Expect.equal (nonNull (watch.Next 2L) :?> WatchItem.Progress).Revision 2L "the notification"
+                      Expect.equal watch.RetainedBytes 0L "bytes while it waits"
+                      Expect.equal (revisionsOf (drain watch)) (List.replicate 500 3L) "the later events"
 
-                      do! watches.DisposeAsync()
-                  })
+                  do! watches.DisposeAsync()
+              })
 
           taskCase "a watch that waits for its stream's progress notification leaves later events in its bounded queue" (fun () ->
               task {

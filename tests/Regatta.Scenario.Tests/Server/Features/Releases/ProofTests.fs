@@ -116,7 +116,11 @@ let private denied =
             use _shop = sync fleet node "grep -Eqx '[0-9]+' app/pay" [ token["shop"] ]
             do! run "kv put -t default@draft pay 200"
             do! run "release start default --yes"
-            do! untilMatches "unknown[^\n]*1 not counted for lack of the right `reject`" (fun () -> node.Run $"release status default {root}")
+
+            do!
+                untilMatches "unknown[^\n]*1 not counted for lack of the right `reject`" (fun () ->
+                    node.Run $"release status default {root}")
+
             do! run "release abort default"
             do! run "kv put -t default@draft pay 3OO"
             do! run "release start default --yes"
