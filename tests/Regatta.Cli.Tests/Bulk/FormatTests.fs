@@ -176,6 +176,8 @@ let private spreadsheets =
             "key,value\ntea ,3", "line 2: the key begins or ends with a space"
             "key,value\n\uFEFFkey,value", "line 2: this row repeats the header"
             "key,value\nnail,5\" long\ntea,3", "line 2: a quote is in the middle of a cell"
+            "key;value\n1,23457E+11;3", "line 2: the key is a number that a spreadsheet has rounded"
+            "key,value\na,\"open\nb,2\nc,\"x\"\nd,4\n", "line 2: a quote is never closed, so its cell takes in the following lines"
             "key,value\ntea,\"3\ncoffee,4\n", "line 2: a quote is never closed" ] do
           testCase $"CSV is refused with its cause: {error}" (fun () ->
               let outcome = read csv text

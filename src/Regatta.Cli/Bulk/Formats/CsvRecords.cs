@@ -36,7 +36,7 @@ internal sealed class CsvRecords
             _valueIndex = hasTwoColumns && header.IndexOf("value") != _keyIndex ? header.IndexOf("value") : -1;
     }
 
-    /// <exception cref="InvalidDataException">The header is missing or lacks a column, or a row is too large.</exception>
+    /// <exception cref="InvalidDataException">The header is missing or lacks a column, or the end of a row cannot be found.</exception>
     public static async IAsyncEnumerable<ParsedRecord> ReadAsync(
         ReadBuffer text, RecordColumns columns, ImportNotes notes, [EnumeratorCancellation] CancellationToken token)
     {
@@ -49,6 +49,7 @@ internal sealed class CsvRecords
         {
             if (rows.LineNumber <= header.Line || IsBlank(rows))
                 continue;
+            records.ThrowIfRowsAreSwallowed(rows);
             ParsedRecord record = records.ToRecord(rows);
             if (IsTotal(record.Key.Span))
                 notes.TotalLine = record.Position;
@@ -78,6 +79,10 @@ internal sealed class CsvRecords
     private static bool HasOuterSpace(ReadOnlySpan<byte> key) =>
         key.Trim(" \t\r\n"u8).Length < key.Length || key.StartsWith("\u00A0"u8) || key.EndsWith("\u00A0"u8);
 
+    // Excel saves a barcode of 12 digits or more as 1.23457E+11, so different rows would get one key.
+    private static bool IsRoundedNumber(ReadOnlySpan<byte> key) =>
+        key is [_, .., (byte)'E', (byte)'+', _, _] && !key[..^4].ContainsAnyExcept("0123456789.,"u8);
+
     private CsvReaderOptions CreateOptions() => new()
     {
         Separator = _header.Separator,
@@ -102,6 +107,18 @@ internal sealed class CsvRecords
         }
     }
 
+    /// <summary>Skipping such a row would also skip the rows that its quote has taken in, so it ends the import.</summary>
+    private void ThrowIfRowsAreSwallowed(CsvReader row)
+    {
+        if (_quotingError is null)
+            return;
+        for (int index = 0; index < row.FieldCount; index++)
+        {
+            if (row.GetSpan(index).TrimEnd("\r\n"u8).ContainsAny((byte)'\n', (byte)'\r'))
+                throw new InvalidDataException($"line {row.LineNumber}: a quote is never closed, so its cell takes in the following lines");
+        }
+    }
+
     private ParsedRecord ToRecord(CsvReader row)
     {
         if ((_quotingError ?? FindShapeError(row)) is { } error)
@@ -110,6 +127,8 @@ internal sealed class CsvRecords
         _key.Write(row.GetSpan(_keyIndex));
         if (HasOuterSpace(_key.WrittenSpan))
             return ParsedRecord.Malformed(row.LineNumber, "the key begins or ends with a space; remove it");
+        if (IsRoundedNumber(_key.WrittenSpan))
+            return ParsedRecord.Malformed(row.LineNumber, "the key is a number that a spreadsheet has rounded; format its column as text");
         _value.ResetWrittenCount();
         if (_valueIndex >= 0)
             _value.Write(row.GetSpan(_valueIndex));
