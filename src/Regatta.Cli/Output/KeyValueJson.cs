@@ -42,6 +42,8 @@ internal static class KeyValueJson
             WriteNumber(output, ",\"mod_revision\":"u8, pair.ModRevision);
             WriteNumber(output, ",\"version\":"u8, pair.Version);
         }
+        if (withRevisions && pair.Lease != 0)
+            output.Write(",\"expires\":true"u8);
     }
 
     public static void WriteList(IBufferWriter<byte> output, IEnumerable<KeyValue> pairs, bool withValue)

@@ -117,6 +117,14 @@ let private volume =
         shell.ExpectFailure(ExitCode.Usage, "apply ~/bad -y", "points outside the directory")
         Expect.equal shell.Keys "color=blue db/url=x" "the keys")
 
+let private expiring =
+    oneSite "import leaves out a key with a TTL that kv get has printed" (fun shell ->
+        shell.Do "kv put lock 1 --ttl 10m"
+        shell.Do "kv put kept 2"
+        shell.Write [ "keys.jsonl", shell.Output(0, "kv get --all -o jsonl") ]
+        shell.ExpectFailure(ExitCode.Ok, "import ~/keys.jsonl --prefix copy/", "ignoring 1 key with a lease or a TTL")
+        Expect.equal shell.Keys "copy/kept=2 kept=2 lock=1" "the keys")
+
 let private importing =
     oneSite "import shows the first records in a dry run, lists the formats, and reads what kv get prints" (fun shell ->
         shell.Write [ "prices.csv", "sku;price\r\ntea;3\r\ncoffee;4,5\r\n" ]
@@ -146,4 +154,4 @@ let private lateSignal =
         listener.OnSignal(PosixSignalContext PosixSignal.SIGTERM)
         Expect.isTrue listener.SigtermToken.IsCancellationRequested "the token")
 
-let tests = testList "typed input" [ arguments; requests; encodings; ignoring; volume; importing; lateSignal ]
+let tests = testList "typed input" [ arguments; requests; encodings; ignoring; volume; expiring; importing; lateSignal ]

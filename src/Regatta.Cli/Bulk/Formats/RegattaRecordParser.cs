@@ -27,7 +27,7 @@ internal sealed class RegattaRecordParser(ImportNotes notes) : JsonRecordParser
             return Key.ReadBase64(ref reader, "key_b64");
         if (reader.ValueTextEquals("value_b64"u8))
             return Value.ReadBase64(ref reader, "value_b64");
-        if (reader.ValueTextEquals("left_seconds"u8))
+        if (reader.ValueTextEquals("expires"u8) || reader.ValueTextEquals("left_seconds"u8))
             return ReadTtl(ref reader);
         if (!IsRevisionField(ref reader))
             return UnknownField(ref reader);
@@ -46,12 +46,13 @@ internal sealed class RegattaRecordParser(ImportNotes notes) : JsonRecordParser
     private string? ReadTtl(ref Utf8JsonReader reader)
     {
         reader.Read();
-        if (reader.TokenType == JsonTokenType.Null)
+        if (reader.TokenType is JsonTokenType.Null or JsonTokenType.False)
             return null;
-        if (reader.TokenType != JsonTokenType.Number)
-            return "left_seconds must be a number or null";
+        if (reader.TokenType is not (JsonTokenType.Number or JsonTokenType.True))
+            return "expires must be true or false, and left_seconds a number or null";
+        if (!IsIgnored)
+            notes.LeasedKeys++;
         IsIgnored = true;
-        notes.LeasedKeys++;
         return null;
     }
 }
