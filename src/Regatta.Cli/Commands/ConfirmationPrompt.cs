@@ -1,4 +1,5 @@
 using System.CommandLine;
+using System.Text;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
@@ -41,7 +42,7 @@ internal sealed class ConfirmationPrompt
     {
         if (IsDryRun(run))
         {
-            await run.PrintRowsAsync(["plan"], plan.Select(static line => (object[])[line]), OutputFormat.Simple);
+            await PrintDryRunAsync(run, plan);
             return false;
         }
 
@@ -72,5 +73,17 @@ internal sealed class ConfirmationPrompt
     {
         foreach (string line in plan)
             run.Context.StandardError.WriteLine("plan: " + line);
+    }
+
+    private static Task PrintDryRunAsync(CommandInvocation run, IEnumerable<string> plan)
+    {
+        if (run.GetFormat() != OutputFormat.Simple)
+            return run.PrintRowsAsync(["plan"], plan.Select(static line => (object[])[line]));
+        // The keys and values in a plan are already escaped, so their backslashes must stay as they are.
+        return run.Context.PrintAsync(output =>
+        {
+            foreach (string line in plan)
+                output.WriteLine(ByteEscaping.EscapeForTerminal(Encoding.UTF8.GetBytes(line)).ReplaceLineEndings(@"\n"));
+        });
     }
 }

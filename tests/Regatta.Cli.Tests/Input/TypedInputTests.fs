@@ -65,11 +65,13 @@ let private encodings =
 
         for file, text, command in textFiles do
             shell.Write [ file, text ]
-            let expected = shell.Output(0, command)
+            // A ring's sites are pending until they have reported the plan.
+            let read () = shell.Output(0, command).Replace(" (pending)", "")
+            let expected = read ()
 
             for encoding in [ Encoding.UTF8; Encoding.Unicode ] do
                 save shell encoding file (text.ReplaceLineEndings "\r\n")
-                Expect.equal (shell.Output(0, command)) expected $"{file} in {encoding.WebName}"
+                Expect.equal (read ()) expected $"{file} in {encoding.WebName}"
 
             save shell Encoding.Latin1 file text
             shell.ExpectFailure(ExitCode.Usage, command, $"{Path.GetFileName file}, line 2: this is not UTF-8")
@@ -127,9 +129,9 @@ let private expiring =
 
 let private importing =
     oneSite "import shows the first records in a dry run, lists the formats, and reads what kv get prints" (fun shell ->
-        shell.Write [ "prices.csv", "sku;price\r\ntea;3\r\ncoffee;4,5\r\n" ]
+        shell.Write [ "prices.csv", "sku;price\r\ntea;3\r\ncoffee;4,5\\kg\r\n" ]
         let import = "import ~/prices.csv --format csv --key-column sku --value-column price --prefix shop/"
-        let plan = "line 2: shop/tea = 3\nline 3: shop/coffee = 4,5\nwrite 2 records to table default\n"
+        let plan = "line 2: shop/tea = 3\nline 3: shop/coffee = 4,5\\\\kg\nwrite 2 records to table default\n"
         Expect.equal (shell.Output(0, $"{import} --dry-run --show-values")) plan "the dry run"
         Expect.stringStarts (shell.Output(0, $"{import} --dry-run")) "line 2: shop/tea\n" "the dry run in a log"
         shell.ExpectFailure(ExitCode.Ok, $"{import} --prune --dry-run", "plan: line 2: shop/tea\n")
