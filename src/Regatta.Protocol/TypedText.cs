@@ -9,6 +9,8 @@ namespace Regatta.Protocol;
 /// </summary>
 internal static partial class TypedText
 {
+    private const string UnexpandedVariable = "has a variable that was not expanded; write its value";
+
     /// <summary>.NET replaces invalid UTF-8 in arguments and variables with U+FFFD.</summary>
     public static bool HasLostBytes(string text) => text.Contains('\uFFFD', StringComparison.Ordinal);
 
@@ -34,6 +36,8 @@ internal static partial class TypedText
                 return string.Create(CultureInfo.InvariantCulture, $"has the invisible character U+{(int)character:X4}; remove it");
         }
 
+        if (text.Contains('$', StringComparison.Ordinal) && PlaceholderRegex().IsMatch(text))
+            return UnexpandedVariable;
         return text.AsSpan().Trim().Length < text.Length ? "begins or ends with a space; remove it" : null;
     }
 
@@ -45,11 +49,15 @@ internal static partial class TypedText
         if (path.StartsWith('~'))
             return "begins with ~, which only a shell expands; write the whole path";
         if (path.AsSpan().ContainsAny('$', '%') && VariableRegex().IsMatch(path))
-            return "has a variable that was not expanded; write its value";
+            return UnexpandedVariable;
         if (!Path.IsPathRooted(path) && path is [_, ':', '\\', ..])
             return "is a Windows path, which means nothing on this system";
         return null;
     }
+
+    // Only whole placeholders, because a random secret can have a dollar sign.
+    [GeneratedRegex(@"\$\{[A-Za-z_]\w*(:?-[^}]*)?\}|\$\([A-Z_]+\)", RegexOptions.CultureInvariant)]
+    private static partial Regex PlaceholderRegex();
 
     [GeneratedRegex(@"(^|/)\$[A-Z_]|\$[{(]|^%\w+%", RegexOptions.CultureInvariant)]
     private static partial Regex VariableRegex();

@@ -75,6 +75,8 @@ internal static class TxnOperationParser
         bool isPrefix = options.ContainsKey("--prefix");
         if (operands.Count is 0 or > 2 || (operands.Count == 2 && isPrefix))
             throw new FormatException($"wrong number of arguments; use `{verb} KEY`, `{verb} KEY RANGE_END` or `{verb} --prefix PREFIX`");
+        if (operands is [_, { IsQuoted: false, Text: ['#', ..] } end])
+            throw new FormatException($"{end} would be the end of a range; put a comment on its own line, or quote the end");
         if (isPrefix && verb == "del" && ToBytes(operands[0]).IsEmpty)
             throw new FormatException("del --prefix needs a non-empty prefix; an empty one would delete every key");
         if (isPrefix)

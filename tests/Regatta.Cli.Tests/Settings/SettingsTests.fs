@@ -393,6 +393,8 @@ let private asTyped =
                 "BACKUP_STORAGE", "'s3://bucket'", "backup.storage has quotes around it"
                 "TLS_CA", "/etc/$(POD_NAME)/ca.crt", "tls.ca has a variable"
                 "TABLES_TOKEN", "\"secret\"", "tables.token has quotes around it"
+                "TABLES_TOKEN", "${TOKEN}", "tables.token has a variable that was not expanded"
+                "SITE_NAME", "shop-$(SHOP)", "site-name has a variable that was not expanded"
                 "RAFT_NODE_ID", "2\r", "raft.node-id ends with a carriage return"
                 "SITE_NAME", "eu\t", "site-name has the invisible character U+0009"
                 "SITE_NAME", "eu,us", "site-name must have at most 300 characters, without commas" ] do

@@ -160,6 +160,7 @@ let private sections =
               Expect.equal (turned.Compare.Count, turned.Success.Count, turned.Failure.Count) (1, 1, 1) "turned round")
 
           testCase "cannot be more than three, nor begin before the first heading" (fun () ->
+              expectError 2 "#obsolete would be the end of a range" [ "success:"; "del old #obsolete" ]
               expectError 7 "a fourth section" [ "mod(a) = 1"; ""; "get a"; ""; "get a"; ""; "get a" ]
               expectError 1 "start with a section heading" [ "get a"; "success:"; "get b" ]) ]
 
