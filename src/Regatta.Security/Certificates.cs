@@ -325,7 +325,8 @@ public sealed class Certificates
         {
             throw new CertificateException(
                 $"'{keyFile}' is not the private key of the certificate '{file}', or is encrypted; "
-                    + "use the matching RSA or ECDSA key as unencrypted PEM", e);
+                    + "use the matching RSA or ECDSA key as unencrypted PEM"
+                    + (chain.Count > 1 ? ", and put its certificate before those of the CAs" : ""), e);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {

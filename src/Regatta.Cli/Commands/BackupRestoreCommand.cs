@@ -107,7 +107,9 @@ internal static class BackupRestoreCommand
         })
         ?? throw new CommandException(
             ExitCode.Failed, names.Length == 0 ? "there is no complete backup" : $"no backup has {string.Join(" and ", names)}",
-            "run `regatta backup list` to see what each backup contains, then choose with --tables or --backup");
+            backupList.Readable is []
+                ? "the location has no backups at all; check it"
+                : "run `regatta backup list` to see what each backup contains, then choose with --tables or --backup");
 
     /// <summary>A backup of single tables lacks the rules that protected them. Call this if the restore installs no rules.</summary>
     private static async Task ThrowIfTablesWouldBeOpenAsync(

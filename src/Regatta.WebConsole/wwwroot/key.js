@@ -9,7 +9,7 @@ import { otherChange } from './other-change.js'
 import { button, confirmDiscard, element, notice, setText } from './page.js'
 import { leasedKeyMessage, review } from './review.js'
 import { mayEdit } from './rights.js'
-import { rollout } from './rollout.js'
+import { forgetSave, rollout } from './rollout.js'
 import { linkTo } from './routes.js'
 import { draftOf } from './staging.js'
 import { size } from './text.js'
@@ -70,6 +70,7 @@ export async function keyPane(table, key, isReleased, editToResume) {
   /** @param {boolean} dirty */
   function setDirty(dirty) {
     isDirty = dirty
+    if (dirty) forgetSave()
     save.disabled = discard.hidden = !dirty
   }
 

@@ -32,12 +32,17 @@ function chip() {
   return { node, update }
 }
 
+/** The editor no longer shows what was saved. */
+export function forgetSave() {
+  lastSave = undefined
+}
+
 /** @param {TableClient} table @param {string | 0} revision 0: the latest one. */
 export function rollout(table, revision) {
   const summary = element('span', { role: 'status' })
   const chips = element('ul', { class: 'bar' })
   const save = lastSave?.table === table.name && lastSave.revision === revision ? lastSave : undefined
-  const saved = save ? 'Saved. ' : ''
+  const saved = () => save && save === lastSave ? 'Saved. ' : ''
 
   /** @param {AbortSignal} signal */
   async function fetch(signal) {
@@ -52,7 +57,7 @@ export function rollout(table, revision) {
   /** @param {Awaited<ReturnType<typeof fetch>>} presence */
   function show({ sites, found }) {
     const lacking = sites.filter(site => site.presence !== 'PRESENT')
-    const text = `${saved}Revision ${found} is confirmed at ${sites.length - lacking.length} of ${count(sites.length, 'site')}`
+    const text = `${saved()}Revision ${found} is confirmed at ${sites.length - lacking.length} of ${count(sites.length, 'site')}`
     const shown = sites.length > maxChips ? lacking : sites
     setText(summary, shown.length > maxChips ? `${text}. The first ${maxChips} of the others:` : text)
     list(chips, shown.slice(0, maxChips), site => site.id, chip)
@@ -62,8 +67,8 @@ export function rollout(table, revision) {
     fetch,
     show,
     interval: 1500,
-    loadingText: `${saved}Checking sites…`,
-    explain: error => `${saved}Cannot check the sites. ${error.message}`,
+    loadingText: `${saved()}Checking sites…`,
+    explain: error => `${saved()}Cannot check the sites. ${error.message}`,
   }, element('div', { class: 'bar apart' }, summary, chips))
   return element('div', { class: 'rollout' }, sites.node)
 }
