@@ -93,9 +93,12 @@ let private requests engine =
 
                   let crashedAt = TimeProvider.System.GetTimestamp()
 
-                  for _ in 1..20 do
+                  let mutable leads = true
+
+                  while leads do
                       let! contactAt = awaitResult (lastQuorumContact leader)
-                      if contactAt.HasValue then Expect.isLessThan contactAt.Value crashedAt "no later than a majority was there"
+                      leads <- contactAt.HasValue
+                      if leads then Expect.isLessThan contactAt.Value crashedAt "no later than a majority was there"
                       do! Task.Delay 5
               }
 
@@ -361,8 +364,8 @@ let private durability engine =
                   let! _ = put (site.Node(leader).Group 7L) "key" "value"
                   do! await follower.Gate.Reached
                   let stop = (follower.Group 7L).DisposeAsync().AsTask()
-                  // Long enough for a stop that waits for no disk.
-                  let! _ = Task.WhenAny(stop, Task.Delay 1000)
+                  // This stop begins later, and takes the same steps, but its disk works.
+                  do! await ((site.Node((others site leader)[1]).Group 7L).DisposeAsync().AsTask())
                   Expect.isFalse stop.IsCompleted "an entry is on its way to the disk"
                   follower.Gate.Open()
                   do! await stop
