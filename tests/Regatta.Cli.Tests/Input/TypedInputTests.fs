@@ -147,7 +147,7 @@ let private importing =
             shell.Write [ "own", shell.Output(0, $"kv get --all --show-ttl -o {format}") ]
             shell.Do $"table create {format}"
             shell.ExpectFailure(ExitCode.Ok, $"import ~/own --format {format} -t {format}", "ignoring 1 key with a lease or a TTL")
-            Expect.equal (shell.Output(0, $"kv get --all -o simple -t {format}")) "shop/coffee\t4,5\nshop/tea\t3\n" format)
+            Expect.equal (shell.Output(0, $"kv get --all -o simple -t {format}")) "shop/coffee\t4,5\\\\kg\nshop/tea\t3\n" format)
 
 let private lateSignal =
     testCase "a signal whose handler runs after the listener's end does no harm" (fun () ->
