@@ -24,7 +24,7 @@ spec:
       initContainers:
         # Holds the application back until the files exist.
         - name: fetch
-          image: &image regatta:1.0.0-rc.3
+          image: &image regatta:1.0.0-rc.4
           args: [sync, /config, --table, flags, --token-file, /etc/regatta/token, --cacert, /etc/regatta/ca.crt, --once]
           env: &env
             - name: REGATTA_ENDPOINTS
