@@ -14,6 +14,8 @@ internal sealed class CsvRecords
 {
     private const int MaxRowBytes = 8 << 20;
 
+    private static readonly SearchValues<byte> NumberCharacters = SearchValues.Create("0123456789.,"u8);
+
     private readonly CsvHeader _header;
     private readonly byte[][] _names;
     private readonly int _keyIndex;
@@ -81,7 +83,7 @@ internal sealed class CsvRecords
 
     // Excel saves a barcode of 12 digits or more as 1.23457E+11, so different rows would get one key.
     private static bool IsRoundedNumber(ReadOnlySpan<byte> key) =>
-        key is [_, .., (byte)'E', (byte)'+', _, _] && !key[..^4].ContainsAnyExcept("0123456789.,"u8);
+        key is [_, .., (byte)'E', (byte)'+', _, _] && !key[..^4].ContainsAnyExcept(NumberCharacters);
 
     private CsvReaderOptions CreateOptions() => new()
     {
