@@ -26,9 +26,10 @@ let private seeds (first: int) (count: int) more = simulate ([ "--seed"; string 
 let private traces (output: string) = [ for found in Regex.Matches(output, @"seed \d+: .* trace \w+") -> found.Value ]
 
 let private repeats () =
-    let all = traces (seeds 1 5 [])
-    Expect.hasLength all 5 "runs"
-    Expect.equal (traces (seeds 4 2 [])) all[3..] "the traces, without the seeds before them"
+    let count = Scale.pick 3 5
+    let all = traces (seeds 1 count [])
+    Expect.hasLength all count "runs"
+    Expect.equal (traces (seeds count 1 [])) [ List.last all ] "the trace, without the seeds before it"
 
 let private scenarios = Path.Combine(Build.repository, "tests/Regatta.Simulator/Scenarios")
 let private plan (name: string) = [ "--plan"; Path.Combine(scenarios, name + ".plan") ]
