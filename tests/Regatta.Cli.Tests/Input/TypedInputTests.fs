@@ -8,6 +8,7 @@ open System.Text
 open Expecto
 open Regatta.Cli.Running
 open Workspace
+open Regatta.Testing
 
 let private runWith (shell: Shell) variables (words: string list) =
     wait (Run.withSetup { shell.Setup with Environment = shell.Setup.Environment @ variables } words)
@@ -156,4 +157,5 @@ let private lateSignal =
         listener.OnSignal(PosixSignalContext PosixSignal.SIGTERM)
         Expect.isTrue listener.SigtermToken.IsCancellationRequested "the token")
 
-let tests = testList "typed input" [ arguments; requests; encodings; ignoring; volume; expiring; importing; lateSignal ]
+let tests =
+    testList "typed input" [ arguments; requests; Tier.medium encodings; ignoring; volume; expiring; importing; lateSignal ]

@@ -65,5 +65,5 @@ let tests =
     testList
         "kill -9"
         [ killTest "under small writes: every acknowledged write exists after a restart" smallWorkload (Scale.pick 2 240)
-          killTest "under large writes: every acknowledged write exists after a restart" largeWorkload (Scale.pick 1 80)
-          |> Tier.medium ]
+          killTest "under large writes: every acknowledged write exists after a restart" largeWorkload (Scale.pick 1 80) ]
+    |> Tier.medium

@@ -7,6 +7,7 @@ open System.IO.Compression
 open System.Text
 open Expecto
 open Regatta.Scenario.Tests.Inviting
+open Regatta.Testing
 open Regatta.Testing.Sites
 
 let private unzip (path: string) =
@@ -101,4 +102,4 @@ let private outage =
             Expect.equal nothing (4, [ false; false; false ]) "without any node"
         })
 
-let tests = testList "the bundle for a bug report" [ secrets; outage ]
+let tests = testList "the bundle for a bug report" [ Tier.medium secrets; outage ]

@@ -92,4 +92,4 @@ let private heldUp =
             do! expectValue follower "a" (large "2")
         })
 
-let tests = testList "large values" [ everyApi; copies; Tier.medium heldUp ]
+let tests = testList "large values" [ everyApi; Tier.medium copies; Tier.medium heldUp ]

@@ -155,4 +155,4 @@ let private noticesLostSeal =
                 Expect.stringContains outcome.Errors "OPENED' is missing" version
         })
 
-let tests = TestList([ readsEveryVersion; noticesLostSeal ], Normal)
+let tests = TestList([ readsEveryVersion; noticesLostSeal ], Normal) |> Tier.medium

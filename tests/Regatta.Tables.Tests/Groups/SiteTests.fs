@@ -10,6 +10,7 @@ open Regatta.RaftLog
 open Regatta.RaftLog.Engines
 open Regatta.Raft.DotNext
 open Regatta.Tables
+open Regatta.Testing
 open Regatta.Testing.TaskFixtures
 open Regatta.RaftLog.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
@@ -405,8 +406,7 @@ let private durability engine =
               } ]
 
 /// What tables need of consensus, whichever engine it is.
-let tests =
-    testList
-        "Site"
-        [ for engine in [ ConsensusEngine.Raft; DotNextEngine.Instance ] ->
-              testList (string engine) [ requests engine; failover engine; transfer engine; durability engine ] ]
+let private testsOf (engine: ConsensusEngine) =
+    testList (string engine) [ requests engine; failover engine; transfer engine; durability engine ]
+
+let tests = testList "Site" [ testsOf ConsensusEngine.Raft; Tier.medium (testsOf DotNextEngine.Instance) ]
