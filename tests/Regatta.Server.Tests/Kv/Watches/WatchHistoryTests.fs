@@ -135,7 +135,7 @@ let tests =
 
           taskCase "a lagging watch does not continue in a store that was replaced meanwhile, nor read previous records there" (fun () ->
               task {
-                  for seed in Seed.current .. Seed.current + Scale.pick 2 9 do
+                  for seed in Seed.current .. Seed.current + 9 do
                       let table, fork = forked seed
                       let group = Replaceable table
                       let watches = TableWatches(group, Turns.WithoutScans, table.Time)
