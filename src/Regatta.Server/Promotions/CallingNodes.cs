@@ -10,13 +10,16 @@ using Regatta.Server.Peers;
 namespace Regatta.Server.Promotions;
 
 /// <summary>A node of a site that is ahead, which keeps calling this site.</summary>
-/// <param name="Via">The node of this site at which its calls arrive.</param>
+/// <param name="Via">The node of this site that has its mailbox.</param>
 internal sealed record CallingNode(InventoryResponse Inventory, long Via);
 
 /// <summary>
 /// At a leader site that holds writes: reads files from the nodes of the sites that are ahead, without connecting to them. A request waits
 /// for the node's next call, and the node sends the reply in further calls (<see cref="NewerDataReporter"/>). Thread-safe.
 /// </summary>
+/// <remarks>
+/// Replication, a relay or a load balancer can move the calls to another node at any time. So each call names the node with its mailbox.
+/// </remarks>
 internal sealed class CallingNodes(PeerRpcClient rpc, ServerOptions options, TimeProvider time) : IPeerRequestHandler
 {
     /// <summary>How long a node's call waits for requests.</summary>
@@ -38,6 +41,7 @@ internal sealed class CallingNodes(PeerRpcClient rpc, ServerOptions options, Tim
     [
         new(NodeRequest.RequestOneofCase.CallingNodes, _ => new NodeResponse { CallingNodes = new() { Inventories = { ListLocal() } } }),
         new(NodeRequest.RequestOneofCase.CallingNodeFiles, ReadForPeerAsync),
+        new(NodeRequest.RequestOneofCase.CallingNodeReport, ReceiveForPeerAsync),
     ];
 
     public static string SiteNameOf(InventoryResponse inventory) =>
@@ -65,8 +69,48 @@ internal sealed class CallingNodes(PeerRpcClient rpc, ServerOptions options, Tim
         return response.Refusal is { } refusal ? throw new IOException(refusal.Message) : response.CallingNodeFiles.Memory;
     }
 
-    /// <summary>Records a node's call, and returns the requests for it. Waits for one, up to <see cref="PollTime"/>.</summary>
-    public async Task<FilesCall[]> TakeCallsAsync(InventoryResponse inventory, CancellationToken cancellationToken)
+    /// <summary>Passes an inventory or a reply to its mailbox. An inventory waits for requests, up to <see cref="PollTime"/>.</summary>
+    /// <exception cref="ServerException">The node that waits for the reply cannot be reached.</exception>
+    public async Task<NewerDataReceipt> ReceiveAsync(NewerDataReport report, CancellationToken cancellationToken)
+    {
+        long owner = (long)report.MailboxNodeId;
+        if (owner == options.RaftNodeId)
+            return await ReceiveLocallyAsync(report, cancellationToken);
+        if (await TryForwardAsync(owner, report, cancellationToken) is { } receipt)
+            return receipt;
+        if (report.Reply is not null)
+            throw ServerError.Unavailable($"node {owner} waits for this reply, but does not answer").ToException();
+        // The mailbox opens with the next call. If this receipt is lost, none remains that the caller does not know.
+        return new NewerDataReceipt { Holds = true, MailboxNodeId = (ulong)options.RaftNodeId };
+    }
+
+    private async Task<NewerDataReceipt?> TryForwardAsync(long owner, NewerDataReport report, CancellationToken cancellationToken)
+    {
+        if (!rpc.PeerIds.Contains(owner))
+            return null;
+        NodeRequest forwarded = new() { CallingNodeReport = report };
+        return (await rpc.TryCallAsync(owner, forwarded, PollTime + PeerTimeout, cancellationToken))?.CallingNodeReceipt;
+    }
+
+    private async Task<NodeResponse> ReceiveForPeerAsync(NodeRequest request, CancellationToken cancellationToken) =>
+        new() { CallingNodeReceipt = await ReceiveLocallyAsync(request.CallingNodeReport, cancellationToken) };
+
+    private async Task<NewerDataReceipt> ReceiveLocallyAsync(NewerDataReport report, CancellationToken cancellationToken)
+    {
+        if (report.Reply is { } reply)
+            AddReply(reply);
+        if (report.Inventory is not { Node: not null } inventory)
+            return new NewerDataReceipt();
+        return new NewerDataReceipt
+        {
+            Holds = true,
+            Calls = { await TakeCallsAsync(inventory, cancellationToken) },
+            MaxPartBytes = (uint)(options.MaxRequestBytes / 2),
+            MailboxNodeId = (ulong)options.RaftNodeId,
+        };
+    }
+
+    private async Task<FilesCall[]> TakeCallsAsync(InventoryResponse inventory, CancellationToken cancellationToken)
     {
         ChangeWaiter next = new();
         Mailbox? mailbox = Open(inventory);
@@ -79,7 +123,7 @@ internal sealed class CallingNodes(PeerRpcClient rpc, ServerOptions options, Tim
     }
 
     /// <summary>Ignores a part that is repeated, or that nobody waits for.</summary>
-    public void AddReply(FilesCallReply reply)
+    private void AddReply(FilesCallReply reply)
     {
         BatchPart part = reply.Part ?? new BatchPart();
         lock (_gate)

@@ -40,6 +40,8 @@ internal sealed partial class NewerDataReporter(
     // The epoch in which the leader site has said that it holds writes for this site.
     private SiteEpoch? _heldEpoch;
 
+    private ulong _mailboxNodeId;
+
     private bool IsTrusted => catalogue.UpstreamKind.HasEpochs && rights.CheckPromoteRight(rights.LocalIdentity) is null;
 
     private bool HasFoundLeaderBehind => served.Snapshot.Tables.Select(static table => table.Group.GroupId)
@@ -99,7 +101,9 @@ internal sealed partial class NewerDataReporter(
     /// <returns>Whether the leader site holds writes for this site.</returns>
     private async Task<bool> PollAsync(CancellationToken stopping)
     {
-        NewerDataReceipt receipt = await SendAsync(new NewerDataReport { Inventory = inventory.GetLocal() }, stopping);
+        NewerDataReport report = new() { Inventory = inventory.GetLocal(), MailboxNodeId = _mailboxNodeId };
+        NewerDataReceipt receipt = await SendAsync(report, stopping);
+        _mailboxNodeId = receipt.MailboxNodeId;
         foreach (Task done in _replies.Keys.Where(static reply => reply.IsCompleted))
         {
             _replies.TryRemove(done, out _);
@@ -107,12 +111,13 @@ internal sealed partial class NewerDataReporter(
         }
 
         foreach (FilesCall call in receipt.Calls)
-            _replies[ReplyAsync(call, (int)Math.Clamp(receipt.MaxPartBytes, 1, int.MaxValue), stopping)] = true;
+            _replies[ReplyAsync(call, receipt, stopping)] = true;
         return receipt.Holds;
     }
 
-    private async Task ReplyAsync(FilesCall call, int maxPartBytes, CancellationToken stopping)
+    private async Task ReplyAsync(FilesCall call, NewerDataReceipt receipt, CancellationToken stopping)
     {
+        int maxPartBytes = (int)Math.Clamp(receipt.MaxPartBytes, 1, int.MaxValue);
         try
         {
             (ReadOnlyMemory<byte> reply, string error) = await ReadFilesAsync(call.Request ?? new FilesRequest(), stopping);
@@ -121,7 +126,8 @@ internal sealed partial class NewerDataReporter(
             {
                 ByteString data = ByteString.CopyFrom(reply.Span.Slice(offset, Math.Min(maxPartBytes, reply.Length - offset)));
                 BatchPart part = new() { Offset = (uint)offset, TotalBytes = (uint)reply.Length, Data = data };
-                await SendAsync(new NewerDataReport { Reply = new FilesCallReply { Id = call.Id, Part = part, Error = error } }, stopping);
+                FilesCallReply next = new() { Id = call.Id, Part = part, Error = error };
+                await SendAsync(new NewerDataReport { Reply = next, MailboxNodeId = receipt.MailboxNodeId }, stopping);
                 offset += data.Length;
             }
             while (offset < reply.Length);

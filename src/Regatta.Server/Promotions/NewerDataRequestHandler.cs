@@ -6,14 +6,13 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leadership;
-using Regatta.Server.Options;
 
 namespace Regatta.Server.Promotions;
 
 /// <summary>At the leader site: answers the calls of a follower site's <see cref="NewerDataReporter"/>. Thread-safe.</summary>
 internal sealed class NewerDataRequestHandler(
     Authorizer access, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, InventoryComparison comparison,
-    NewerDataHold hold, CallingNodes callers, CallerConsents consents, ServerOptions options, CallDeadlinePool deadlines)
+    NewerDataHold hold, CallingNodes callers, CallerConsents consents, CallDeadlinePool deadlines)
 {
     public Task<NewerDataReceipt> HandleAsync(Call call, NewerDataReport report) => SiteRequests.MapInvalidDataAsync(() =>
     {
@@ -23,10 +22,10 @@ internal sealed class NewerDataRequestHandler(
         catalogue.ThrowIfOtherDeployment(report.HistoryId);
         if (!leadership.IsLeaderSite)
             throw ServerError.NotLeaderSite.ToException();
-        if (report.Inventory is { } inventory)
-            return CompareAsync(call, inventory);
-        if (report.Reply is { } reply)
-            callers.AddReply(reply);
+        if (report.Inventory is not null)
+            return CompareAsync(call, report);
+        if (report.Reply is not null)
+            return callers.ReceiveAsync(report, call.Cancellation);
         return Task.FromResult(new NewerDataReceipt { WantsInventory = report.Node is { } node && consents.Awaits(node) });
     });
 
@@ -38,8 +37,9 @@ internal sealed class NewerDataRequestHandler(
             _ = CommandProtoMapper.FromProto(table.Epoch);
     }
 
-    private async Task<NewerDataReceipt> CompareAsync(Call call, InventoryResponse inventory)
+    private async Task<NewerDataReceipt> CompareAsync(Call call, NewerDataReport report)
     {
+        InventoryResponse inventory = report.Inventory;
         Validate(inventory);
         string site = CallingNodes.SiteNameOf(inventory);
         SiteEpoch epoch = catalogue.Epoch;
@@ -55,12 +55,7 @@ internal sealed class NewerDataRequestHandler(
         // The epoch has changed during the comparison.
         if (!hold.Sites.Contains(site))
             throw ServerError.NotLeaderSite.ToException();
-        return new NewerDataReceipt
-        {
-            Holds = true,
-            Calls = { await callers.TakeCallsAsync(inventory, call.Cancellation) },
-            MaxPartBytes = (uint)(options.MaxRequestBytes / 2),
-        };
+        return await callers.ReceiveAsync(report, call.Cancellation);
     }
 
     private async Task<bool> IsAheadAsync(Call call, InventoryResponse inventory)

@@ -150,6 +150,23 @@ let private restarts =
             do! expectAgreement (us :: eu) "old" lost
         })
 
+let private movedCalls (moment: string, virtualMilliseconds: float) =
+    onlySimulated $"a leader site fetches from a site without an address whose calls move to another node {moment}" (fun fleet ->
+        task {
+            let! eu, us = twoSites fleet 3 [] withoutAddress
+            let! lost = rollBack eu us []
+            do! startAll eu impatient
+            do! us.Start()
+            let! keep = advised eu.Head "keep"
+            do! sleep virtualMilliseconds
+
+            // As a load balancer may do.
+            eu.Head.Link.ForwardTo(Some eu[1].Ports.Replication)
+            eu.Head.Link.ResetConnections()
+            do! runAsTyped eu.Head keep |> succeeds
+            do! expectAgreement (us :: eu) "newer" lost
+        })
+
 let private unknownSite (choice: string, value: string) =
     onlySimulated $"a site that the old disks do not know holds writes, until the command to {choice}" (fun fleet ->
         task {
@@ -275,6 +292,8 @@ let tests =
           unknownSite choice
       yield! forks
       restarts
+      movedCalls ("at once", 0.)
+      movedCalls ("later", 3000.)
       forkedCatalogue
       reusedId
       laggingNode
