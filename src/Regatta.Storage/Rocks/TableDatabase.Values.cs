@@ -51,6 +51,6 @@ internal sealed partial class TableDatabase
             while (addresses.MoveNext()) ThrowIfClosing();
         }
 
-        SstFileRewriter.Run(handle, Directory, FamilyHandle(Family.Values), default, default, Closing, blobShare);
+        Rewrite(FamilyHandle(Family.Values), default, default, blobShare, Closing);
     }
 }

@@ -242,12 +242,29 @@ internal sealed unsafe partial class TableDatabase : SafeHandle
     internal void RewriteFiles(CancellationToken cancellationToken)
     {
         using var linked = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Closing);
-        foreach (nint family in _families) SstFileRewriter.Run(handle, Directory, family, default, default, linked.Token, blobShare: 1);
+        foreach (nint family in _families) Rewrite(family, default, default, blobShare: 1, linked.Token);
     }
 
     /// <summary>Like <see cref="RewriteFiles"/>, for the data files with keys in [first, last]. An empty end is open.</summary>
     internal void RewriteRange(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last) =>
-        SstFileRewriter.Run(handle, Directory, FamilyHandle(Family.Data), first, last, Closing);
+        Rewrite(FamilyHandle(Family.Data), first, last, blobShare: 0, Closing);
+
+    private void Rewrite(nint family, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last, double blobShare, CancellationToken token)
+    {
+        try
+        {
+            SstFileRewriter.Run(handle, Directory, family, first, last, token, blobShare);
+        }
+        catch (StorageException)
+        {
+            // RocksDB reveals the cause, such as a damaged file, only by failing the next write.
+            nint empty = rocksdb_writebatch_create();
+            rocksdb_write(handle, _writeOptions, empty, out nint error);
+            rocksdb_writebatch_destroy(empty);
+            if (error != 0) Throw(error);
+            throw;
+        }
+    }
 
     /// <summary>
     /// Lists the files in the database's directory that are obsolete or still being written. The caller must keep the database open.

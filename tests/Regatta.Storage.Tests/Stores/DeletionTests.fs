@@ -2,6 +2,7 @@
 module Regatta.Storage.Tests.DeletionTests
 
 open System
+open System.IO
 open System.Threading
 open Expecto
 open Regatta.Core
@@ -66,6 +67,22 @@ let tests =
                   Expect.isLessThan (skippedTombstones store) 10L "after it"
                   use view = store.OpenView()
                   Expect.hasLength (Store.content view) (records + 1 - 4_000) "the records"))
+
+          testCase "a compaction of deleted keys that meets a damaged file says so, and marks the table for repair" (fun () ->
+              filled (fun store ->
+                  apply store [ for number in 0..3_999 -> delete (KeyRange.Single(key number)) ]
+
+                  for _ in 1..100 do
+                      skippedTombstones store |> ignore
+
+                  for sst in DirectoryInfo(store.Directory).GetFiles "*.sst" |> Array.filter (fun sst -> sst.Length > 20_000L) do
+                      use file = sst.Open(FileMode.Open, FileAccess.Write, FileShare.ReadWrite)
+                      file.Position <- file.Length / 2L
+                      file.Write("damage"B, 0, 6)
+
+                  let compact () = store.CompactSkippedDeletions(fun () -> Int64.MaxValue)
+                  Expect.throwsT<StorageCorruptionException> compact "the compaction"
+                  Expect.stringContains (string store.Damage) "The files of this table are damaged" "the mark"))
 
           testCase "a range delete removes earlier records and no later ones" (fun () ->
               filled (fun store ->
