@@ -73,6 +73,12 @@ let private threeMachines (scratch: TempDirectory) =
              "for n in 1 2 3; do on 10.0.0.$n sh -c '! readlink /proc/$(systemctl show -p MainPID --value regatta-leader@node)/exe | grep deleted'; done"
              "shows \"$(grep -c revision writes)\" regatta kv get --consistency site last" ])
 
+/// The page's first command, which compiles the native program, unless the packages are already built.
+let private getPackage (scratch: TempDirectory) =
+    match Environment.GetEnvironmentVariable "REGATTA_TEST_PACKAGES" with
+    | null -> (commands "# Run nodes as systemd services").Head.Replace("/tmp", scratch.Path)
+    | packages -> $"cp '{packages}'/regatta_*.deb {scratch.Path}"
+
 let private services =
     testCase
         "the commands of docs/how-to/services.md install nodes on machines with systemd, and upgrade them while clients write"
@@ -83,8 +89,7 @@ let private services =
                 Machine.needsCommand "machines with systemd" name
 
             use scratch = new TempDirectory()
-            let make = (commands "# Run nodes as systemd services").Head.Replace("/tmp", scratch.Path)
-            Page.run scratch [] [ make; $"{start} {scratch.Path}" ]
+            Page.run scratch [] [ getPackage scratch; $"{start} {scratch.Path}" ]
             let trial = $"cd '{Build.repository}'; machines={scratch.Path}; . {start}; boot trial --private-network"
             let started = Machine.run (TimeSpan.FromMinutes 3.) "unshare" [ "-mn"; "bash"; "-c"; trial ]
             if started.ExitCode <> 0 then skiptest $"left out: systemd does not start in a container here: {started.Error}"
