@@ -145,6 +145,7 @@ let tests =
         "simulator"
         [ testCase "random seeds have no findings, and the same traces in another process" repeats
           Tier.medium (passAll "plans that once broke a recovery have no findings" "recoveries")
+          Tier.medium (passAll "plans that once broke a start from old disks have no findings" "old-disks")
           Tier.medium (passAll "plans that lose a promotion or replace a table have no findings" "histories")
           Tier.medium (testCase "caches converge after each kind of break, and know how stale they are in another ring" cachesCrossBreaks)
           Tier.medium (testCase "watchers continue across a forced promotion unless it discards their writes" watchersCrossPromotions)
